@@ -337,7 +337,7 @@ impl World {
                 continue;
             }
             match frame.body {
-                FrameBody::Voters(_) | FrameBody::DiskTest(_) => {}
+                FrameBody::Voters(_) | FrameBody::DiskTest(_) | FrameBody::Echo(_) => {}
                 FrameBody::ToVoter(message) => {
                     self.voter(to, group, Some((sender, message)));
                     if self.faults_on && self.rng.one_in(50) {

@@ -1,6 +1,5 @@
 //! The simulator as a test: every profile, a fixed number of seeds, and all seeds that ever failed.
 
-use hotspare_sim::invariants::ok_takes_over;
 use hotspare_sim::{profile, run};
 
 const SEEDS: u64 = 40;
@@ -26,21 +25,6 @@ fn check_every_other_profile(first: usize) {
         }
         assert!(acquisitions > SEEDS, "profile {}: the role hardly moved ({acquisitions})", profile.name);
     }
-}
-
-#[test]
-fn ok_means_that_a_standby_takes_over() {
-    let names =
-        ["two-data-and-arbiter", "three-data", "five-voters", "data", "two-and-a-fence", "three-copies", "places"];
-    let mut broken = Vec::new();
-    for profile in profile::all().into_iter().filter(|profile| names.contains(&profile.name)) {
-        let trials: Vec<_> = (1..=100).filter_map(|seed| Some((seed, ok_takes_over::trial(&profile, seed)?))).collect();
-        assert!(trials.iter().any(|(_, trial)| trial.was_ok), "{}: never OK", profile.name);
-        assert!(trials.iter().any(|(_, trial)| !trial.took_over), "{}: the faults are harmless", profile.name);
-        let false_promises = trials.iter().filter(|(_, trial)| trial.was_ok && !trial.took_over);
-        broken.extend(false_promises.map(|(seed, _)| (profile.name, *seed)));
-    }
-    assert!(broken.is_empty(), "ok_takes_over: {broken:?}");
 }
 
 #[test]

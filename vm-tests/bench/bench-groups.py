@@ -38,7 +38,8 @@ beta.succeed("hotspare apply", timeout=400)
 alpha.succeed("hotspare apply", timeout=400)
 witness.succeed("systemctl restart hotspare-arbiter hotspare-heartbeat")
 log.info(f"all run after {all_run(alpha, 120):.0f} s")
-beta.wait_until_succeeds("hotspare status", timeout=400)
+# So many groups can exceed the outage budget, which is what this measures.
+beta.wait_until_succeeds("(hotspare status --json || true) | jq -e 'all(.answers[]; any(.nodes[]; .condition == \"ready\"))'", timeout=400)
 before = [used(node) for node in everywhere]
 time.sleep(REST)
 for node, then in zip(everywhere, before, strict=True):

@@ -138,6 +138,10 @@ impl ClusterVoter {
                 announced_voters = Some(digest);
                 continue;
             }
+            if from_client && matches!(body, FrameBody::Echo(_)) {
+                outbox.clients.entry(from).or_default().push(Frame { group, body });
+                continue;
+            }
             if let FrameBody::Resources(message) = body {
                 match message {
                     ResourceMessage::Covers(digest) => announced_resources = Some(digest),

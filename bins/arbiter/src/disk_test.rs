@@ -60,7 +60,8 @@ impl DiskTest {
 
     /// Starts testing. Without a thread, the disk remains untested.
     pub fn start(&self, config: &Config) {
-        let limit = config.groups.iter().map(|group| write_limit(group.outage_budget)).min().unwrap_or(Duration::MAX);
+        let limit =
+            config.groups.iter().map(|group| write_limit(group.outage_budget, 1)).min().unwrap_or(Duration::MAX);
         let services = config.groups.iter().filter(|group| !group.is_lock());
         let registers: Vec<PathBuf> = services.map(|group| crate::store::path(&self.directory, &group.name)).collect();
         let (done, first_result) = mpsc::sync_channel(1);

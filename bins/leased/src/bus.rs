@@ -3,7 +3,7 @@
 
 use crate::standby::MissingPrerequisites;
 use crate::strays::Strays;
-use crate::{failures, restarts, standby, stop_commands, strays};
+use crate::{failures, restarts, standby, start_path, stop_commands, strays};
 use hotspare_bus::lease1::{self, Lease1};
 use hotspare_bus::systemd::ManagerProxy;
 use hotspare_core::GroupId;
@@ -21,6 +21,7 @@ const UNITS_PER_CONNECTION: usize = 96;
 /// An observation about a group, sent to the main loop by a background task.
 pub enum GroupEvent {
     Prerequisites(MissingPrerequisites),
+    Start(start_path::StartEvidence),
     /// These units of the primary role have failed permanently.
     Failed(String),
     /// A unit of the primary role has changed its state.
@@ -146,6 +147,8 @@ async fn connected(
     for item in watched {
         let (stops_reported, first_stops) = tokio::sync::oneshot::channel();
         if !item.standby.is_empty() {
+            let interval = strays::idle_interval(groups);
+            followers.spawn(start_path::follow(pool.reserve(1).await?, item.clone(), interval, changes.clone()));
             let watches = item.standby.len() + item.standby_units.len() + item.fence_units.len();
             let (manager, item, changes) = (pool.reserve(watches).await?, item.clone(), changes.clone());
             followers.spawn(async move {

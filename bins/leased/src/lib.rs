@@ -28,7 +28,10 @@ mod placement;
 mod replicas;
 mod requests;
 mod restarts;
+mod round_trips;
 mod standby;
+mod start_path;
+mod status;
 mod stop_commands;
 mod strays;
 mod timers;
@@ -45,7 +48,6 @@ use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity, journal, notify, run, say};
-use hotspare_local::NodeStatus;
 use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage, decode, encode};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -112,6 +114,7 @@ pub fn main() -> ExitCode {
             fencing,
             placement,
             history: history::History::open(),
+            round_trips: round_trips::RoundTrips::default(),
             next_sweep: 0,
             sweep_pending: false,
         };
@@ -170,6 +173,7 @@ struct Daemon {
     fencing: fencing::FenceActions,
     placement: placement::Placement,
     history: history::History,
+    round_trips: round_trips::RoundTrips,
     /// Earliest time of the next sweep over all groups.
     next_sweep: u64,
     /// Something may have changed since the last sweep.
@@ -245,6 +249,7 @@ async fn serve(
                         node.groups.get_mut(&group).map(|run| run.set_no_carrier(interfaces))
                     }
                     GroupEvent::Health(health) => node.groups.get_mut(&group).map(|run| run.set_health(health)),
+                    GroupEvent::Start(found) => node.groups.get_mut(&group).map(|run| run.set_start_evidence(found)),
                     GroupEvent::Accounts(accounts) => node.groups.get_mut(&group).map(|run| {
                         run.eligibility.accounts = accounts;
                         Input::Tick
@@ -354,13 +359,19 @@ impl Daemon {
                 disk_test = Some(result);
                 continue;
             }
+            if let FrameBody::Echo(sent) = body {
+                self.round_trips.record(now, from, sent);
+                continue;
+            }
             // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
             let is_renewal = matches!(body, FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. }));
             self.sweep_pending |= !(is_renewal && self.groups.get(&group).is_some_and(GroupDriver::is_stable_primary));
             let input = match body {
                 FrameBody::FromVoter(message) if from_voter => {
                     let Some(run) = self.groups.get_mut(&group) else { continue };
-                    run.eligibility.evidence.record_reply(now, from, disk_test);
+                    let round_trip = self.round_trips.median(from);
+                    let vote = disk_test.map(|disk| disk.with_round_trip(round_trip, run.config.timetable));
+                    run.eligibility.evidence.record_reply(now, from, vote);
                     Input::Voter { from, message }
                 }
                 FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
@@ -514,9 +525,10 @@ impl Daemon {
         let now = Duration::from_nanos(clock::now().boot);
         self.to_voters.refresh();
         self.to_peers.refresh();
-        for frames in out.voters.values_mut() {
+        for (voter, frames) in &mut out.voters {
             // Datagrams hold an even number of frames, so each pair stays together.
             *frames = frames.drain(..).flat_map(|frame| [self.groups[&frame.group].covers(), frame]).collect();
+            frames.extend(self.round_trips.request(now, *voter));
         }
         let list = Frame::voters(identity::voter_list(&self.config).digest());
         for (frames, endpoint, routes, head) in [
@@ -553,48 +565,6 @@ impl Daemon {
         }
         for (datagram, to) in out.raw {
             socket.send(&datagram, &to);
-        }
-    }
-
-    fn status(&self) -> NodeStatus {
-        // Groups are listed in configuration order.
-        let drivers = self.config.groups.iter().filter_map(|group| self.groups.get(&group.id));
-        let mut groups: Vec<_> = drivers.map(|run| run.status(&self.config, &self.me)).collect();
-        group::add_forecasts(&self.config, &self.me.name, &mut groups);
-        NodeStatus {
-            cluster: self.config.cluster.clone(),
-            node: self.me.name.clone(),
-            config: format!("{:016x}", self.config.digest),
-            paused: self.groups.values().any(GroupDriver::paused),
-            fences: self.fence_lines(),
-            groups,
-        }
-    }
-
-    /// Publishes changed state to systemd and D-Bus.
-    fn publish(&mut self) {
-        let mut changed = false;
-        for (id, run) in &self.groups {
-            let state = run.bus_state(&self.config, &self.me);
-            if self.published.get(id) != Some(&state)
-                && self.bus.try_send(BusRequest::Publish(run.config.name.clone(), state.clone())).is_ok()
-            {
-                self.published.insert(*id, state);
-                changed = true;
-            }
-        }
-        if changed {
-            let line = |(id, state): (&GroupId, &hotspare_bus::lease1::Lease1)| {
-                let name = &self.groups[id].config.name;
-                format!(
-                    "{name}: {} (epoch {}, {})",
-                    state.role,
-                    state.epoch,
-                    if state.quorum { "quorum" } else { "no quorum" }
-                )
-            };
-            let lines: Vec<_> = self.published.iter().map(line).collect();
-            notify::status_soon(lines.join("; "));
         }
     }
 }

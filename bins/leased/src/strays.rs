@@ -53,6 +53,11 @@ impl Strays {
     }
 }
 
+/// Returns the interval at which each of so many `groups` polls systemd.
+pub fn idle_interval(groups: u32) -> Duration {
+    IDLE_INTERVAL.max(INTERVAL_PER_GROUP * groups)
+}
+
 /// Reports unit states until the connection closes.
 ///
 /// # Errors
@@ -72,7 +77,7 @@ pub async fn follow(
         streams.push(unit.receive_active_state_changed().await.map(move |change| (name.clone(), change)));
     }
     request_reconcile();
-    let rarely = IDLE_INTERVAL.max(INTERVAL_PER_GROUP * groups);
+    let rarely = idle_interval(groups);
     let (mut any, mut before, mut reported) = (select_all(streams), Strays::default(), Strays::default());
     loop {
         let found = scan(&manager, &item).await?;

@@ -29,7 +29,14 @@ impl Group {
     #[must_use]
     pub fn facts(&self, holder: Option<&str>, candidates: Vec<CandidateFacts>) -> GroupFacts {
         let holder = holder.map(NodeId::from_name);
-        GroupFacts { id: self.id, rules: self.placement_rules(), outage_budget: self.outage_budget, holder, candidates }
+        GroupFacts {
+            id: self.id,
+            rules: self.placement_rules(),
+            outage_budget: self.outage_budget,
+            has_data: self.has_data(),
+            holder,
+            candidates,
+        }
     }
 }
 

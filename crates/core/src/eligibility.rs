@@ -146,6 +146,8 @@ causes! {
     ResourceInUse = 22 => Ineligible,
     /// The stop command of a service has not finished since the last lease term.
     StopIncomplete = 23 => Ineligible,
+    /// There is no recent evidence that systemd would start the primary role.
+    StartBlocked = 31 => Warning,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,

@@ -4,11 +4,13 @@
 //! each voter tests its disk and attaches the result to its replies, and each candidate reports what it receives.
 
 mod forecast;
+mod room;
 
 pub use forecast::{CandidateFacts, ClusterFacts, GroupFacts, Loss, Outlook, Readiness};
 
 use crate::id::{NodeId, majority};
 use crate::lease::VoterStatus;
+use crate::timetable::Timetable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,6 +35,10 @@ pub enum VoteEvidence {
     Unreachable,
     /// The voter answers, but would refuse the candidate's bid, because their configurations differ.
     Refuses,
+    /// The voter answers, but only after this time, which is too late for a renewal.
+    Distant {
+        ms: u32,
+    },
     /// The voter answers, but it or the candidate runs a release without disk tests. It counts, because a rolling
     /// upgrade waits for OK between nodes.
     OlderRelease,
@@ -54,13 +60,26 @@ impl VoteEvidence {
         }
     }
 
+    /// Disqualifies a voter whose replies are late. A holder repeats a renewal after one step, and then ignores the
+    /// replies to the previous attempt.
+    #[must_use]
+    pub fn with_round_trip(self, round_trip: Duration, timetable: Timetable) -> VoteEvidence {
+        let ms = round_trip.as_millis().try_into().unwrap_or(u32::MAX);
+        if round_trip >= timetable.step() { Self::Distant { ms } } else { self }
+    }
+
     /// Returns whether the voter would record a new primary, given the longest acceptable write.
     #[must_use]
     pub fn counts(self, write_limit: Duration) -> bool {
         match self {
             Self::Written { ms } => Duration::from_millis(ms.into()) <= write_limit,
             Self::OlderRelease => true,
-            Self::WriteFailed { .. } | Self::Stalled | Self::Unreachable | Self::Refuses | Self::Untested => false,
+            Self::WriteFailed { .. }
+            | Self::Stalled
+            | Self::Unreachable
+            | Self::Refuses
+            | Self::Distant { .. }
+            | Self::Untested => false,
         }
     }
 }
@@ -102,10 +121,11 @@ impl<Node: Ord> Evidence<Node> {
 
 /// Returns the longest synced write that fits an outage budget.
 ///
-/// A takeover waits for at least two thirds of a lease, which is 0.6 budgets, and then for two writes in sequence.
+/// A takeover waits for at least two thirds of a lease, which is 0.6 budgets, and then for two writes in sequence. A voter
+/// writes one register at a time, so the `groups` that need its disk together share that time.
 #[must_use]
-pub fn write_limit(outage_budget: Duration) -> Duration {
-    outage_budget / 5
+pub fn write_limit(outage_budget: Duration, groups: u32) -> Duration {
+    outage_budget / 5 / groups.max(1)
 }
 
 /// Why an eligible standby would not take over in time.
@@ -119,7 +139,7 @@ pub enum Obstacle {
     Voters(Vec<NodeId>),
     /// The takeover would succeed, but these voters would delay it beyond the outage budget.
     SlowVoters(Vec<NodeId>),
-    /// Other groups would use up the standby's `room`. At best it takes over late, after stopping one of them.
+    /// Other groups could use up the standby's `room`. It then takes over late, after stopping one of them, or never.
     NoRoom,
     /// The standby would acquire the lease, but reports a fault, so the group may not work there.
     Faulty,
@@ -132,6 +152,8 @@ struct Quorum<'a> {
     /// A fenced voter counts as granting (F3).
     fence_pair: bool,
     outage_budget: Duration,
+    /// The number of groups that write to the voters at the same time; at least one.
+    writers: u32,
 }
 
 impl Quorum<'_> {
@@ -148,10 +170,10 @@ impl Quorum<'_> {
             if failing.len() > spare { Err(failing) } else { Ok(()) }
         };
         // A bid is abandoned if its accept takes three quarters of a lease.
-        require(self.outage_budget * 2 / 3).map_err(Obstacle::Voters)?;
+        require(self.outage_budget * 2 / 3 / self.writers).map_err(Obstacle::Voters)?;
         if fences && evidence.fence != Some(FenceEvidence::Passed) {
             return Err(Obstacle::Fencing);
         }
-        require(write_limit(self.outage_budget)).map_err(Obstacle::SlowVoters)
+        require(write_limit(self.outage_budget, self.writers)).map_err(Obstacle::SlowVoters)
     }
 }

@@ -158,9 +158,13 @@ mod tests {
 
     #[test]
     fn report_round_trips() {
-        for sent in
-            [frames(3, "db.service"), frames(0, ""), [Frame::disk_test(VoteEvidence::WriteFailed { errno: 30 })]]
-        {
+        for sent in [
+            frames(3, "db.service"),
+            frames(0, ""),
+            [Frame::disk_test(VoteEvidence::WriteFailed { errno: 30 })],
+            [Frame::disk_test(VoteEvidence::Distant { ms: 200 })],
+            [Frame::echo(std::time::Duration::from_secs(7))],
+        ] {
             assert_eq!(decode(&encode(&sent)).unwrap(), sent);
         }
     }

@@ -46,6 +46,8 @@ pub enum FrameBody {
     Voters(u64),
     /// A voter's latest disk test. It precedes the replies in every datagram.
     DiskTest(VoteEvidence),
+    /// A lease client's boot-clock time, which a voter sends back.
+    Echo(std::time::Duration),
 }
 
 /// A reserved group ID. Releases without [`FrameBody::Voters`] see a request for an unknown group and ignore it.
@@ -70,6 +72,12 @@ impl Frame {
     #[must_use]
     pub fn disk_test(result: VoteEvidence) -> Frame {
         Frame { group: evidence::MESSAGE_ID, body: FrameBody::DiskTest(result) }
+    }
+
+    /// Returns the frame that measures the round trip to a voter.
+    #[must_use]
+    pub fn echo(sent: std::time::Duration) -> Frame {
+        Frame { group: evidence::ECHO_ID, body: FrameBody::Echo(sent) }
     }
 
     /// Returns the frame that announces the sender's voter list.
@@ -153,6 +161,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
                 w.u64(0);
             }
             FrameBody::DiskTest(result) => evidence::write_disk_test(&mut w, *result),
+            FrameBody::Echo(sent) => evidence::write_echo(&mut w, *sent),
             FrameBody::Start(word) => start::write(&mut w, word),
             FrameBody::Report(status) => report::write(&mut w, frame.group, status),
             FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
@@ -211,6 +220,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             fragments::KIND if group == evidence::MESSAGE_ID => {
                 FrameBody::DiskTest(evidence::read_vote(&mut Reader(&r.take::<16>()?))?)
             }
+            fragments::KIND if group == evidence::ECHO_ID => FrameBody::Echo(Reader(&r.take::<16>()?).span()?),
             tag @ 32..=35 => FrameBody::Peer(read_peer(&mut r, tag)?),
             48 => FrameBody::PeerVoter(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
             49 => FrameBody::PeerVoter(read_recalled(&mut r)?),

@@ -6,7 +6,9 @@ use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 
 /// The reserved group ID of a voter's disk test.
 pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 24);
-/// More than any voter list has, and few enough for a candidate report.
+/// The reserved group ID of a timestamp that a voter sends back.
+pub(crate) const ECHO_ID: GroupId = GroupId(u64::MAX - 25);
+/// The number of voters that fit into a candidate report. Any others count as unreachable.
 const VOTERS_MAX: usize = 14;
 
 pub(crate) fn write_vote(w: &mut Writer, vote: VoteEvidence) {
@@ -18,6 +20,7 @@ pub(crate) fn write_vote(w: &mut Writer, vote: VoteEvidence) {
         VoteEvidence::OlderRelease => (4, 0),
         VoteEvidence::Stalled => (5, 0),
         VoteEvidence::Refuses => (6, 0),
+        VoteEvidence::Distant { ms } => (7, ms),
     };
     w.u8(kind);
     w.0.extend(value.to_be_bytes());
@@ -31,6 +34,7 @@ pub(crate) fn read_vote(r: &mut Reader) -> Result<VoteEvidence, Malformed> {
         (4, _) => VoteEvidence::OlderRelease,
         (5, _) => VoteEvidence::Stalled,
         (6, _) => VoteEvidence::Refuses,
+        (7, ms) => VoteEvidence::Distant { ms },
         _ => VoteEvidence::Untested,
     })
 }
@@ -40,6 +44,13 @@ pub(crate) fn write_disk_test(w: &mut Writer, result: VoteEvidence) {
     w.u8(crate::fragments::KIND);
     write_vote(w, result);
     w.0.extend([0; 11]);
+}
+
+/// Writes a timestamp as one fragment.
+pub(crate) fn write_echo(w: &mut Writer, sent: std::time::Duration) {
+    w.u8(crate::fragments::KIND);
+    w.span(sent);
+    w.u64(0);
 }
 
 pub(crate) fn write(w: &mut Writer, evidence: &Evidence) {

@@ -1,23 +1,38 @@
-//! If the forecast has named a successor for the detection time, killing the primary leads to a takeover.
+//! If a node's verdict on a group has been OK for the detection time, killing the primary leads to a takeover.
 //!
-//! Eligibility and the forecast are the production code. Only what the daemons observe on their hosts is modelled: the
-//! results of checks, disk tests and fence tests.
+//! Eligibility, placement and the assessment are the production code. The assessment is part of the `hotspare` command,
+//! so `state/tests/simulation.rs` there passes it in. What the daemons observe on their hosts is modelled: the results
+//! of checks, disk tests and fence tests, the round trips, and the delivery of reports.
 //!
 //! The check destroys the cluster, so it has runs of its own, with faults that never heal.
+
+mod placement;
 
 use crate::Profile;
 use crate::cluster::{SimEvent, World, id, index};
 use crate::node::{ms, span};
-use hotspare_core::GroupId;
-use hotspare_core::eligibility::{Cause, Reason, is_eligible, lease_causes};
-use hotspare_core::lease::{Input, Status};
+use hotspare_core::NodeId;
+use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, is_eligible, lease_causes, restriction};
+use hotspare_core::lease::{Input, PhaseName, Status};
 use hotspare_core::message::{FromVoter, ToVoter};
-use hotspare_core::placement::PlacementRules;
-use hotspare_core::takeover::{
-    CandidateFacts, ClusterFacts, DISK_TEST_INTERVAL, Evidence, FenceEvidence, GroupFacts, Loss, Readiness,
-    VoteEvidence,
-};
+use hotspare_core::takeover::{DISK_TEST_INTERVAL, Evidence, FenceEvidence, VoteEvidence};
 use hotspare_wire::{FrameBody, decode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// What a candidate reports about one group.
+pub struct CandidateView {
+    pub status: Status,
+    pub condition: CandidateCondition,
+    pub reasons: Vec<Reason>,
+    pub evidence: Evidence,
+}
+
+/// The reports that reach one node, by group and candidate.
+pub struct NodeView {
+    pub node: usize,
+    pub groups: Vec<Vec<Option<CandidateView>>>,
+}
 
 /// What was predicted for the death of the primary, and what happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,41 +46,70 @@ struct LatentFaults {
     world: World,
     read_only: Vec<usize>,
     dead: Vec<usize>,
+    /// A node whose packets to other nodes are late, and by how much.
+    distant: Option<(usize, Duration)>,
+    /// The times at which such packets arrive.
+    delayed: BTreeSet<u64>,
     failed_check: Vec<usize>,
     fence_is_broken: bool,
     /// When the disk and fence tests notice their faults.
     tested_at: u64,
+    rooms: BTreeMap<NodeId, usize>,
+    /// Each node and group that lacks room, and since when the group has been down for that reason.
+    full: BTreeMap<(usize, usize), u64>,
 }
 
-/// Injects latent faults, observes the assessment and kills the primary. Returns `None` if no primary is left to kill.
-#[must_use]
-pub fn trial(profile: &Profile, seed: u64) -> Option<Trial> {
+/// Injects latent faults, asks `is_ok` about every node's view and kills the primary of the first group. Returns a
+/// trial for each group that ran there. All candidates but the first have this `room`.
+pub fn trial(
+    profile: &Profile,
+    room: Option<usize>,
+    seed: u64,
+    is_ok: &mut dyn FnMut(&NodeView) -> Vec<bool>,
+) -> Vec<Trial> {
     let mut world = World::new(profile.clone(), seed, false);
     world.faults_on = false;
     let mut cluster = LatentFaults {
         world,
         read_only: Vec::new(),
         dead: Vec::new(),
+        distant: None,
+        delayed: BTreeSet::new(),
         failed_check: Vec::new(),
         fence_is_broken: false,
         tested_at: 0,
+        rooms: (1..profile.candidates).filter_map(|node| Some((id(node), room?))).collect(),
+        full: BTreeMap::new(),
     };
     let lease = span(profile.lease);
     cluster.play(ms(20_000));
     (0..=seed % 3).for_each(|_| cluster.inject());
     let detected = cluster.world.now + span(DISK_TEST_INTERVAL) + 2 * lease;
-    let mut was_ok = true;
+    let mut was_ok = vec![vec![true; profile.groups]; profile.voters];
     while cluster.world.now < detected {
         cluster.play(lease / 4);
-        was_ok &= cluster.is_ok();
+        for (node, groups) in was_ok.iter_mut().enumerate().filter(|(_, groups)| groups.contains(&true)) {
+            groups.iter_mut().zip(is_ok(&cluster.view(node))).for_each(|(so_far, now)| *so_far &= now);
+        }
     }
-    cluster.kill(cluster.primary()?);
+    let Some(primary) = cluster.primary(0) else { return Vec::new() };
+    let groups: Vec<usize> = (0..profile.groups).filter(|group| cluster.primary(*group) == Some(primary)).collect();
+    cluster.kill(primary);
     // The model's fence agent takes up to seven leases.
     let deadline = cluster.world.now + lease * if profile.fence_votes { 10 } else { 3 } + ms(10_000);
-    while cluster.primary().is_none() && cluster.world.now < deadline {
+    while groups.iter().any(|group| cluster.primary(*group).is_none()) && cluster.world.now < deadline {
         cluster.play(lease / 4);
     }
-    Some(Trial { was_ok, took_over: cluster.primary().is_some() })
+    // The successor must also keep its lease.
+    let term =
+        |cluster: &LatentFaults, group: usize| Some((cluster.primary(group)?, cluster.world.acquired[group].len()));
+    let terms: Vec<_> = (0..profile.groups).map(|group| term(&cluster, group)).collect();
+    cluster.play(lease * 3);
+    let trial = |group: usize| Trial {
+        was_ok: was_ok.iter().any(|groups| groups[group]),
+        took_over: terms[group].is_some() && terms[group] == term(&cluster, group),
+    };
+    groups.into_iter().map(trial).collect()
 }
 
 impl LatentFaults {
@@ -73,7 +117,7 @@ impl LatentFaults {
         let world = &mut self.world;
         let [one, other] = [(); 2].map(|()| world.rng.below(world.nodes.len() as u64) as usize);
         self.tested_at = world.now + world.rng.below(span(DISK_TEST_INTERVAL));
-        match world.rng.below(14) {
+        match world.rng.below(18) {
             0..=3 => world.cut[one][other] = true,
             4 | 5 => (world.cut[one][other], world.cut[other][one]) = (true, true),
             6..=8 => self.read_only.push(one),
@@ -82,9 +126,12 @@ impl LatentFaults {
             11 => world.lease(one, 0, Input::Uplink(false)),
             12 => {
                 self.failed_check.push(one);
-                world.lease(one, 0, Input::Restriction(Some(Reason::new(Cause::CheckFailed, "").effect)));
+                self.restrict(one, 0);
             }
-            _ => self.kill(one),
+            13 | 14 => self.distant = Some((one, world.profile.lease / [24, 8, 8][other % 3])),
+            15 => self.kill(one),
+            // A candidate keeps its quorum, but only with the vote of the first node.
+            _ => (world.profile.candidates..world.nodes.len()).for_each(|voter| world.cut[one][voter] = true),
         }
     }
 
@@ -93,56 +140,84 @@ impl LatentFaults {
         self.world.power_off(node);
     }
 
-    fn primary(&self) -> Option<usize> {
-        (0..self.world.profile.candidates).find(|node| self.world.nodes[*node].serves(0, &self.world.units))
+    fn primary(&self, group: usize) -> Option<usize> {
+        (0..self.world.profile.candidates).find(|node| self.world.nodes[*node].serves(group, &self.world.units))
     }
 
-    fn is_ok(&self) -> bool {
-        let World { nodes, profile, .. } = &self.world;
-        let Some(primary) = self.primary() else { return false };
-        let standbys = (0..profile.candidates).filter(|node| *node != primary).filter_map(|node| {
-            let status = nodes[node].parts[0].lease.as_ref()?.status();
-            let causes = lease_causes(&status).chain(self.failed_check.contains(&node).then_some(Cause::CheckFailed));
-            let reasons: Vec<Reason> = causes.map(|cause| Reason::new(cause, "")).collect();
-            let readiness = Readiness::of(is_eligible(&status, &reasons), &reasons);
-            Some(CandidateFacts { node: id(node), readiness, evidence: self.evidence(&status) })
-        });
-        let group = GroupFacts {
-            id: GroupId(0),
-            rules: PlacementRules {
-                candidates: (0..profile.candidates).map(id).collect(),
-                ..PlacementRules::default()
-            },
-            outage_budget: profile.lease * 11 / 10,
-            holder: Some(id(primary)),
-            candidates: standbys.collect(),
-        };
-        let facts = ClusterFacts {
-            voters: nodes[primary].voters.clone(),
-            fence_pair: profile.fence_votes,
-            groups: vec![group],
-            ..ClusterFacts::default()
-        };
-        !facts.forecast(&Loss::of(id(primary)))[&GroupId(0)].successors.is_empty()
+    /// Returns the reasons that do not follow from the lease.
+    fn observed_reasons(&self, node: usize, group: usize) -> Vec<Reason> {
+        let failed = (group == 0 && self.failed_check.contains(&node)).then_some(Cause::CheckFailed);
+        let full = self.full.contains_key(&(node, group)).then_some(Cause::Full);
+        failed.into_iter().chain(full).map(|cause| Reason::new(cause, "")).collect()
     }
 
-    fn evidence(&self, status: &Status) -> Evidence {
+    fn restrict(&mut self, node: usize, group: usize) {
+        self.world.lease(node, group, Input::Restriction(restriction(&self.observed_reasons(node, group))));
+    }
+
+    fn candidate(&self, node: usize, group: usize) -> Option<CandidateView> {
+        let status = self.world.nodes[node].parts[group].lease.as_ref()?.status();
+        let mut reasons = self.observed_reasons(node, group);
+        reasons.extend(lease_causes(&status).map(|cause| Reason::new(cause, "")));
+        let condition = match status.phase {
+            PhaseName::Held if status.role_up => CandidateCondition::Primary,
+            PhaseName::Held | PhaseName::Confirming => CandidateCondition::Starting,
+            PhaseName::Watching | PhaseName::Bidding if is_eligible(&status, &reasons) => CandidateCondition::Ready,
+            PhaseName::Watching | PhaseName::Bidding => CandidateCondition::Unready,
+            _ => CandidateCondition::Stopping,
+        };
+        Some(CandidateView { evidence: self.evidence(node, &status), status, condition, reasons })
+    }
+
+    fn view(&self, node: usize) -> NodeView {
+        let World { profile, cut, .. } = &self.world;
+        let arrives = |from: usize| !self.dead.contains(&node) && (from == node || !cut[from][node]);
+        let reports =
+            |group| (0..profile.candidates).map(|from| self.candidate(from, group).filter(|_| arrives(from))).collect();
+        NodeView { node, groups: (0..profile.groups).map(reports).collect() }
+    }
+
+    fn delay(&self, from: usize, to: usize) -> Duration {
+        self.distant.filter(|(node, _)| *node == from && from != to).map_or(Duration::ZERO, |(_, delay)| delay)
+    }
+
+    fn evidence(&self, node: usize, status: &Status) -> Evidence {
         let is_tested = self.world.now >= self.tested_at;
         let disk = |voter| match is_tested && self.read_only.contains(&index(voter)) {
             true => VoteEvidence::WriteFailed { errno: 30 },
             false => VoteEvidence::Written { ms: 1 },
         };
-        let votes = status.voters.iter().map(|voter| (voter.node, VoteEvidence::of(voter, Some(disk(voter.node)))));
+        let vote = |voter| {
+            let round_trip = self.delay(node, index(voter)) + self.delay(index(voter), node);
+            disk(voter).with_round_trip(round_trip, self.world.timetable(node))
+        };
+        let votes = status.voters.iter().map(|voter| (voter.node, VoteEvidence::of(voter, Some(vote(voter.node)))));
         let fence = if is_tested && self.fence_is_broken { FenceEvidence::Failed } else { FenceEvidence::Passed };
         Evidence { votes: votes.collect(), fence: Some(fence) }
     }
 
     fn play(&mut self, duration: u64) {
         let end = self.world.now + duration;
+        while !self.rooms.is_empty() && self.world.now < end {
+            (0..self.world.profile.candidates).for_each(|node| self.update_placement(node));
+            self.play_until(end.min(self.world.now + ms(50)));
+        }
+        self.play_until(end);
+    }
+
+    fn play_until(&mut self, end: u64) {
         while let Some(mut event) = self.world.advance(end) {
             match &mut event {
                 SimEvent::PowerOn(node) if self.dead.contains(node) => continue,
                 SimEvent::Deliver { from, to, packet, .. } if self.needs_read_only_disk(*from, *to, packet) => continue,
+                SimEvent::Deliver { from, to, .. }
+                    if !self.delay(*from, *to).is_zero() && !self.delayed.contains(&self.world.now) =>
+                {
+                    let arrival = self.world.now + span(self.delay(*from, *to));
+                    self.delayed.insert(arrival);
+                    self.world.at(arrival, event);
+                    continue;
+                }
                 SimEvent::FenceAction { outcome, .. } => *outcome = if self.fence_is_broken { 0 } else { 2 },
                 _ => {}
             }

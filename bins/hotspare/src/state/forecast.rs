@@ -60,9 +60,9 @@ fn caveats(config: &Config, state: &GroupState, event: &WhatIf, outlook: &Outloo
         |name: &String| event.lost_nodes().contains(name) || matches!(event, WhatIf::Stalled { node } if node == name);
     let others = || state.copies.iter().filter(|name| **name != node.name);
     let obstacle = outlook.obstacles.get(&NodeId::from_name(&node.name)).and_then(|obstacle| {
-        let reasons = takeover::explain(config, state, node, obstacle).reasons.join("; ");
+        let reasons = takeover::explain(config, state, node, obstacle, outlook.writers).reasons.join("; ");
         match obstacle {
-            Obstacle::NoRoom => Some(format!("it takes longer, because {} must first make room", node.name)),
+            Obstacle::NoRoom => Some(format!("it can be delayed or fail, because {} may have to make room", node.name)),
             Obstacle::Fencing | Obstacle::SlowVoters(_) => Some(reasons),
             Obstacle::Voters(_) | Obstacle::TooFewVoters => others()
                 .any(is_lost)
@@ -148,7 +148,7 @@ fn describe_restrictions(config: &Config, facts: &GroupState, lost_nodes: &[Stri
         let (effect, text) = match (node.readiness(), outlook.obstacles.get(&NodeId::from_name(&node.name))) {
             (Readiness::Ineligible, _) => ("not eligible", own),
             (_, Some(obstacle @ Obstacle::Voters(_))) => {
-                ("not eligible", takeover::explain(config, facts, node, obstacle).reasons.join("; "))
+                ("not eligible", takeover::explain(config, facts, node, obstacle, outlook.writers).reasons.join("; "))
             }
             _ => ("only a last resort", own),
         };

@@ -8,7 +8,7 @@ use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
 use hotspare_core::takeover::{CandidateFacts, ClusterFacts, Evidence, GroupFacts, Readiness};
 use hotspare_local::reachability::Reachability;
 use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
-use hotspare_local::{GroupStatus, ResyncSummary, Role};
+use hotspare_local::{CandidateSummary, GroupStatus, ResyncSummary, Role};
 
 /// Age at which a report is stale. Candidates report every second.
 const REPORT_EXPIRY_MS: u64 = 3500;
@@ -202,6 +202,11 @@ fn is_current(report: &ReportedCandidate, all: &[ReportedCandidate]) -> bool {
     report.heard_ms < REPORT_EXPIRY_MS && !is_superseded
 }
 
+/// Returns whether a node holds the lease, although its last message is so old that it must have renewed it since.
+pub fn is_unheard_holder(node: &CandidateSummary, here: &GroupStatus) -> bool {
+    node.holder && node.silent_ms.is_none_or(|ms| ms > here.lease_ms * 3 / 2)
+}
+
 fn voters_of(here: &GroupStatus) -> Vec<String> {
     here.voters.iter().filter(|voter| voter.answering && !voter.refuses).map(|voter| voter.name.clone()).collect()
 }
@@ -235,6 +240,7 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
         Some(line) if line.holder && line.serving == Some(false) => {
             Some(if here.stopping.is_some() { CandidateCondition::Stopping } else { CandidateCondition::Starting })
         }
+        Some(line) if name != me && line.serving.is_none() && is_unheard_holder(line, here) => None,
         Some(line) if line.holder => Some(CandidateCondition::Primary),
         Some(line) if line.ready => Some(CandidateCondition::Ready),
         Some(line) if name != me && silent(line.silent_ms) => None,

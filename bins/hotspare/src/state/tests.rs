@@ -2,6 +2,7 @@
 
 mod failover;
 mod recovery;
+mod simulation;
 
 use super::assessment::assess;
 use super::forecast::predict;
@@ -105,6 +106,17 @@ fn local_group(s: &mut Snapshot) -> &mut GroupStatus {
     &mut groups[0]
 }
 
+fn alpha_holds_lease(s: &mut Snapshot, silent_ms: u64) {
+    let alpha = CandidateSummary {
+        name: "alpha".into(),
+        holder: true,
+        silent_ms: Some(silent_ms),
+        ..CandidateSummary::default()
+    };
+    local_group(s).candidates = vec![alpha];
+    local_group(s).lease_ms = 5000;
+}
+
 fn observe(s: &mut Snapshot, primary: &str, results: [Option<bool>; 2]) {
     let address = |reachable| AddressReachability {
         address: [192, 0, 2, 10].into(),
@@ -199,12 +211,27 @@ const CASES: &[Case] = &[
         s.config.groups[0].replica.as_mut().unwrap().strict = true;
     }),
     (Problem::NotServing, 2, "reason: read-only", |s| reason(s, 0, Cause::NotServing, "read-only")),
+    (Problem::ServiceFailed, 2, "network of beta\n  action: if beta is gone for good", |s| {
+        fail(s, "a.service (signal)");
+        report(s, 1).heard_ms = 9000;
+    }),
+    (Problem::NoPrimary, 2, "network of alpha\n  action: if alpha is gone for good", |s| {
+        report(s, 0).heard_ms = 4000;
+        alpha_holds_lease(s, 4000);
+    }),
+    (Problem::PrimaryUnreachable, 1, "does not report to beta", |s| {
+        report(s, 0).heard_ms = 9000;
+        alpha_holds_lease(s, 9000);
+    }),
+    (Problem::PrimaryUnreachable, 1, "does not report to beta", |s| {
+        group(s).reports.remove(0);
+        alpha_holds_lease(s, 9000);
+    }),
     (Problem::PartlyUnreachable, 1, "not all of its", |s| observe(s, "alpha", [Some(true), Some(false)])),
     (Problem::Paused, 1, "action: hotspare resume", |s| report(s, 0).paused = true),
     (Problem::Paused, 1, "action: hotspare resume", |s| {
         group(s).reports.clear();
-        let alpha = CandidateSummary { name: "alpha".into(), holder: true, ..CandidateSummary::default() };
-        local_group(s).candidates = vec![alpha];
+        alpha_holds_lease(s, 500);
         local_group(s).paused = true;
     }),
     (Problem::AddressConflict, 1, "power this node off", |s| reason(s, 0, Cause::Address, "address conflict")),
@@ -225,6 +252,7 @@ const CASES: &[Case] = &[
         report(s, 1).reasons = None;
         report(s, 1).state = "stands by; not well: full".into();
     }),
+    (Problem::StandbyUnhealthy, 1, "systemctl list-jobs", |s| reason(s, 1, Cause::StartBlocked, "no response")),
     (Problem::QuorumAtRisk, 1, "network of witness", |s| report(s, 0).voters.truncate(2)),
     (Problem::TooFewVoters, 1, "no majority without it", |s| s.config.voters = vec!["alpha".into()]),
     (Problem::NoMajority, 1, "beta cannot reach the voter witness", |s| witness_vote(s, VoteEvidence::Unreachable)),
@@ -232,6 +260,7 @@ const CASES: &[Case] = &[
     (Problem::NoMajority, 1, "has not confirmed", |s| witness_vote(s, VoteEvidence::Untested)),
     (Problem::NoMajority, 1, "does not respond", |s| witness_vote(s, VoteEvidence::Stalled)),
     (Problem::NoMajority, 1, "witness would not vote for beta", |s| witness_vote(s, VoteEvidence::Refuses)),
+    (Problem::NoMajority, 1, "outage-budget \"4s\"", |s| witness_vote(s, VoteEvidence::Distant { ms: 200 })),
     (Problem::NoRoom, 1, "beta has room=1", |s| *s = failover::two_groups(1, "priority 5;")),
     (Problem::FenceDevice, 1, "on beta has failed", |s| fence_test(s, 1, FenceEvidence::Failed)),
     (Problem::FenceDevice, 1, "on alpha has not run", |s| fence_test(s, 0, FenceEvidence::Untested)),

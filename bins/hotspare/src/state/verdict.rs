@@ -49,7 +49,8 @@ macro_rules! problems {
 // The first cause in this order provides the headline.
 problems! {
     Down: CutOff, Starting, NoCurrentData, ServiceFailed, NoPrimary, Incomplete, Unreachable, WritesBlocked, NotServing;
-    Unprotected: PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
+    Unprotected: PrimaryUnreachable,
+        PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
         QuorumAtRisk, TooFewVoters, NoMajority, NoRoom, FenceDevice, SlowVoter, OneReplica, DaemonMissing, DuplicateNode,
         StateUnknown;
     Protected: Pending, WritesWaiting, LinksUnknown, Override, Warning;

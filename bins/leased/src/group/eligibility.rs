@@ -7,6 +7,7 @@ use crate::control::Caller;
 use crate::evidence::EvidenceCollector;
 use crate::messages;
 use crate::near_miss::LeaseMargins;
+use crate::start_path::StartEvidence;
 use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe, is_eligible, lease_causes, restriction};
@@ -38,6 +39,8 @@ pub struct Eligibility {
     pub bad_links: Vec<Reason>,
     /// The health monitor is stopped or hung.
     pub health_monitor: Option<Reason>,
+    /// `None` until systemd has answered, which a standby also needs for its prerequisites.
+    start: Option<StartEvidence>,
     pub margins: LeaseMargins,
     pub evidence: EvidenceCollector,
     /// Reasons that other local programs report.
@@ -151,6 +154,11 @@ impl GroupDriver {
         is_eligible(status, &self.reasons(status, me))
     }
 
+    pub fn set_start_evidence(&mut self, evidence: StartEvidence) -> Input {
+        self.eligibility.start = Some(evidence);
+        Input::Tick
+    }
+
     /// Re-evaluates the observations, and returns an input for the state machine if they changed.
     pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Timestamp) -> Option<Input> {
         let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
@@ -167,6 +175,7 @@ impl GroupDriver {
         observed.extend(difference.map(|text| Reason::new(Cause::OtherMachine, text)));
         if is_standby(self.lease.phase()) {
             observed.extend(self.eligibility.incomplete_stops.iter().cloned());
+            observed.extend(self.eligibility.start.as_ref().and_then(|start| start.reason(now)));
         }
         observed.extend(self.differences_from_primary(config, now));
         observed.extend_from_slice(&self.eligibility.bad_links);

@@ -1,8 +1,9 @@
 //! Answers the question of what happens to all groups if some nodes die now.
 //!
-//! Groups compete for `room`, so the answer for one group depends on the others. The verdict, `what-if`, the lease
-//! client's status and the simulator's invariant all call [`ClusterFacts::forecast`].
+//! Groups compete for `room`, so the answer for one group depends on the others. The verdict, `what-if` and the lease
+//! client's status all call [`ClusterFacts::forecast`].
 
+use super::room::{Contender, Contention};
 use super::{Evidence, Obstacle, Quorum, VoteEvidence};
 use crate::eligibility::{Cause, EligibilityImpact, Reason, restriction};
 use crate::id::{GroupId, NodeId};
@@ -55,6 +56,8 @@ pub struct GroupFacts {
     pub id: GroupId,
     pub rules: PlacementRules,
     pub outage_budget: Duration,
+    /// The voters record which of its replicas are in sync.
+    pub has_data: bool,
     /// The node that runs or starts the group.
     pub holder: Option<NodeId>,
     pub candidates: Vec<CandidateFacts>,
@@ -101,6 +104,8 @@ pub struct Outlook {
     pub successors: Vec<NodeId>,
     /// What would delay or prevent each remaining candidate's takeover, or the holder's next write to the voters.
     pub obstacles: BTreeMap<NodeId, Obstacle>,
+    /// The number of groups that would write to the voters at the same time.
+    pub writers: u32,
 }
 
 impl ClusterFacts {
@@ -109,8 +114,9 @@ impl ClusterFacts {
     pub fn forecast(&self, loss: &Loss) -> BTreeMap<GroupId, Outlook> {
         let mut outlooks = BTreeMap::new();
         let mut observed = Vec::new();
+        let writers = self.writers(loss);
         for group in &self.groups {
-            let (outlook, ready) = self.assess_votes(group, loss);
+            let (outlook, ready) = self.assess_votes(group, loss, writers);
             let primary_node = group.holder.filter(|_| outlook.keeps_lease);
             let seen = ObservedGroup { primary_node, ready, up: primary_node.is_some() };
             observed.push((group.id, group.rules.clone(), seen));
@@ -120,11 +126,14 @@ impl ClusterFacts {
         let plan = PlacementPlan::new(&observed, &rooms);
         let settled = plan.settled();
         let full = plan.without_room();
+        let contention = self.contention(loss, rooms.clone(), &outlooks, &settled);
+        let at_risk: BTreeMap<_, _> = contention.at_risk().map(|it| (it.group.id, &it.able)).collect();
         for group in &self.groups {
             let outlook = outlooks.get_mut(&group.id).expect("every group has one");
             outlook.primary = settled.get(&group.id).copied();
             let Some(full) = full.get(&group.id) else { continue };
-            outlook.obstacles.extend(full.iter().map(|node| (*node, Obstacle::NoRoom)));
+            let contended = at_risk.get(&group.id).copied().into_iter().flatten();
+            outlook.obstacles.extend(full.iter().chain(contended).map(|node| (*node, Obstacle::NoRoom)));
             let eligible = remaining(group, loss).filter(|standby| standby.readiness.is_unrestricted());
             let (delayed, prompt): (Vec<_>, Vec<_>) =
                 eligible.map(|standby| standby.node).partition(|node| outlook.obstacles.contains_key(node));
@@ -136,9 +145,47 @@ impl ClusterFacts {
         outlooks
     }
 
+    /// Counts the groups for which the voters would record a new primary or a lost replica.
+    fn writers(&self, loss: &Loss) -> u32 {
+        let is_affected = |nodes: &[NodeId]| nodes.iter().any(|node| loss.nodes.contains(node));
+        let known = self.groups.iter().filter(|group| {
+            is_affected(if group.has_data { &group.rules.candidates } else { group.holder.as_slice() })
+                || loss.released.contains(&group.id)
+        });
+        let unknown = self.unknown.iter().filter(|candidates| is_affected(candidates));
+        u32::try_from(known.count() + unknown.count()).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// Collects the groups that lose their primary or are displaced, and the part of `rooms` that is free for them.
+    fn contention(
+        &self,
+        loss: &Loss,
+        mut rooms: BTreeMap<NodeId, usize>,
+        outlooks: &BTreeMap<GroupId, Outlook>,
+        settled: &BTreeMap<GroupId, NodeId>,
+    ) -> Contention<'_> {
+        let mut contenders = Vec::new();
+        for group in &self.groups {
+            let outlook = &outlooks[&group.id];
+            let holder = group.holder.filter(|_| outlook.keeps_lease);
+            if let Some(room) = holder.and_then(|node| rooms.get_mut(&node)) {
+                *room = room.saturating_sub(1);
+            }
+            if holder.is_none() || settled.get(&group.id) != holder.as_ref() {
+                let standbys = || remaining(group, loss).filter(|it| it.readiness != Readiness::Ineligible);
+                let able = standbys().filter(|it| it.readiness.is_unrestricted()).map(|it| it.node);
+                let able = able.filter(|node| !outlook.obstacles.contains_key(node)).collect();
+                contenders.push(Contender { group, standbys: standbys().map(|it| it.node).collect(), able });
+            }
+        }
+        let spreads = self.groups.iter().any(|group| group.rules.apart.is_some());
+        Contention { contenders, free: rooms, spreads }
+    }
+
     /// Applies the quorum rules to one group, and returns the standbys that could acquire its lease.
-    fn assess_votes(&self, group: &GroupFacts, loss: &Loss) -> (Outlook, Vec<NodeId>) {
-        let quorum = Quorum { voters: &self.voters, fence_pair: self.fence_pair, outage_budget: group.outage_budget };
+    fn assess_votes(&self, group: &GroupFacts, loss: &Loss, writers: u32) -> (Outlook, Vec<NodeId>) {
+        let quorum =
+            Quorum { voters: &self.voters, fence_pair: self.fence_pair, outage_budget: group.outage_budget, writers };
         let assess = |evidence: &Evidence| quorum.assess_takeover(&loss.nodes, evidence).err();
         let lacks_majority = |obstacle: &Obstacle| matches!(obstacle, Obstacle::TooFewVoters | Obstacle::Voters(_));
         let obstacle = |it: &CandidateFacts| {
@@ -148,9 +195,12 @@ impl ClusterFacts {
             remaining(group, loss).filter_map(|it| Some((it.node, obstacle(it)?))).collect();
         let holder = remaining(group, loss).find(|it| Some(it.node) == group.holder);
         let keeps_lease = holder.is_some_and(|holder| {
-            // A renewal needs an answer, but no disk.
+            // A renewal needs a prompt answer, but no disk.
             let mut evidence = holder.evidence.clone();
-            let answering = evidence.votes.values_mut().filter(|vote| **vote != VoteEvidence::Unreachable);
+            let answering = evidence
+                .votes
+                .values_mut()
+                .filter(|vote| !matches!(vote, VoteEvidence::Unreachable | VoteEvidence::Distant { .. }));
             answering.for_each(|vote| *vote = VoteEvidence::Written { ms: 0 });
             !loss.released.contains(&group.id) && !assess(&evidence).as_ref().is_some_and(lacks_majority)
         });
@@ -162,7 +212,7 @@ impl ClusterFacts {
         if ready.is_empty() && !loss.is_switchover {
             ready = bidders(&[Readiness::LastResort]);
         }
-        (Outlook { keeps_lease, obstacles, ..Outlook::default() }, ready)
+        (Outlook { keeps_lease, obstacles, writers, ..Outlook::default() }, ready)
     }
 
     /// Returns the capacity that the known groups can rely on. Any unknown group may take a place on each candidate.

@@ -1,7 +1,7 @@
 //! Explains why a group has no primary, and how to recover both with and without the missing machines.
 
 use super::{advice, are, span};
-use crate::state::group::{CandidateState, GroupState, QuorumLoss};
+use crate::state::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
 use crate::state::legacy;
 use crate::state::snapshot::Snapshot;
 use crate::state::verdict::{Finding, Problem};
@@ -66,7 +66,48 @@ fn local_voter_waits(snapshot: &Snapshot, group: &Group) -> Option<String> {
     })
 }
 
+/// Assesses a group for which no node reports that it is primary.
 pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
+    let missing = missing_candidates(state);
+    if let Some(finding) = unreachable_primary(snapshot, state, &missing) {
+        return finding;
+    }
+    let finding = explain_outage(snapshot, state);
+    // The other outages have their own advice on missing nodes, because those hold data that is needed.
+    if finding.cause == Problem::Starting
+        || missing.len() == state.candidates.len()
+        || !recover_data(snapshot, state).is_empty()
+    {
+        return finding;
+    }
+    let replace = |name: &String| {
+        format!(
+            "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`; data that exists only there is lost"
+        )
+    };
+    finding
+        .because(missing.iter().filter_map(|name| state.candidate(name)).map(CandidateState::problem))
+        .advise((!missing.is_empty()).then(|| advice::check_power(&missing)))
+        .advise(missing.iter().map(replace))
+}
+
+/// Reports a `missing` node that keeps renewing its lease with other voters.
+fn unreachable_primary(snapshot: &Snapshot, state: &GroupState, missing: &[String]) -> Option<Finding> {
+    let me = &snapshot.me;
+    let here = snapshot.local_group(&state.group.name)?;
+    let name = &here.candidates.iter().find(|node| node.name != *me && is_unheard_holder(node, here))?.name;
+    missing.contains(name).then(|| {
+        Finding::new(
+            Problem::PrimaryUnreachable,
+            format!("{name} holds the lease of {}, but does not report to {me}", here.name),
+        )
+        .on(name)
+        .because([format!("{name} is unreachable, so the state of the service is unknown")])
+        .advise([format!("check the network between {name} and {me}, and run `hotspare status` on {name}")])
+    })
+}
+
+fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
     let name = &state.group.name;
     let switchover =
         if name == "default" { "hotspare switchover".into() } else { format!("hotspare switchover {name}") };
@@ -125,11 +166,8 @@ pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
             advice::repair(&snapshot.config, state.group, in_sync.unwrap_or(reachable)).into_iter().next()
         }
     };
-    let missing = missing_candidates(state);
-    Finding::new(Problem::NoPrimary, text)
-        .because(problems)
-        .advise(action)
-        .advise((!missing.is_empty()).then(|| advice::check_power(&missing)))
+    let reporting = state.candidates.iter().filter(|node| node.condition.is_some());
+    Finding::new(Problem::NoPrimary, text).because(reporting.map(CandidateState::problem)).advise(action)
 }
 
 fn missing_candidates(state: &GroupState) -> Vec<String> {

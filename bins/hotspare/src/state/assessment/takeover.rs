@@ -22,11 +22,11 @@ pub fn assess(
     let successors: Vec<String> = outlook.successors.iter().map(|node| config.node_name(*node).to_owned()).collect();
     let obstacles = state.with(CandidateCondition::Ready).filter_map(|standby| {
         let obstacle = outlook.obstacles.get(&NodeId::from_name(&standby.name))?;
-        Some(explain(config, state, standby, obstacle).on(&standby.name))
+        Some(explain(config, state, standby, obstacle, outlook.writers).on(&standby.name))
     });
     let mut findings: Vec<Finding> = obstacles.collect();
     if !successors.is_empty() {
-        findings = spare_votes(config, state);
+        findings = spare_votes(config, state, outlook.writers);
     } else if findings.is_empty() {
         findings.push(no_standby(config, state, primary));
     }
@@ -49,8 +49,14 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
     Finding::new(Problem::NoStandby, text).because(others().map(CandidateState::problem)).advise(actions)
 }
 
-/// Describes what keeps `standby` from taking over.
-pub fn explain(config: &Config, state: &GroupState, standby: &CandidateState, obstacle: &Obstacle) -> Finding {
+/// Describes what keeps `standby` from taking over while so many groups are `writers` to the voters.
+pub fn explain(
+    config: &Config,
+    state: &GroupState,
+    standby: &CandidateState,
+    obstacle: &Obstacle,
+    writers: u32,
+) -> Finding {
     let runs = state.runs_on();
     let name = &standby.name;
     match obstacle {
@@ -71,8 +77,10 @@ pub fn explain(config: &Config, state: &GroupState, standby: &CandidateState, ob
             .because([standby.problem()]),
         Obstacle::Fencing => fence_problem(state, standby),
         Obstacle::Voters(voters) | Obstacle::SlowVoters(voters) => {
-            let (reasons, actions): (Vec<_>, Vec<_>) =
-                voters.iter().map(|voter| vote_problem(state, standby, &config.node_name(*voter).to_owned())).unzip();
+            let (reasons, actions): (Vec<_>, Vec<_>) = voters
+                .iter()
+                .map(|voter| vote_problem(state, standby, &config.node_name(*voter).to_owned(), writers))
+                .unzip();
             let finding = match obstacle {
                 Obstacle::Voters(_) => Finding::new(
                     Problem::NoMajority,
@@ -112,7 +120,7 @@ fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
 }
 
 /// Returns why `standby` cannot rely on `voter`, and the action.
-fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String) -> (String, String) {
+fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String, writers: u32) -> (String, String) {
     let name = &standby.name;
     let check_disk = format!("check the disk that holds /var/lib/hotspare-arbiter on {voter}");
     match standby.evidence().vote(voter) {
@@ -123,6 +131,17 @@ fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String) ->
             format!("{name} cannot reach the voter {voter}"),
             format!("check the network and firewalls between {name} and {voter}"),
         ),
+        VoteEvidence::Distant { ms } => {
+            let limit = state.group.timetable.step().as_millis();
+            // A renewal allows about a thirteenth of the budget. A twentieth leaves room for jitter.
+            let budget = ms.div_ceil(1000 / 20);
+            (
+                format!(
+                    "the round trip from {name} to the voter {voter} takes {ms} ms, and a renewal allows {limit} ms"
+                ),
+                format!("check the load and the network of {name} and {voter}, or set outage-budget \"{budget}s\""),
+            )
+        }
         VoteEvidence::Refuses => (
             format!("{voter} would not vote for {name}, because their configurations differ"),
             "on any node, run `hotspare config sync`".into(),
@@ -131,8 +150,16 @@ fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String) ->
             let error = std::io::Error::from_raw_os_error(errno.try_into().unwrap_or_default());
             (format!("{voter} cannot write its votes: {error}"), check_disk)
         }
+        VoteEvidence::Written { ms } if writers > 1 => {
+            let limit = write_limit(state.group.outage_budget, writers).as_millis();
+            let reason = format!(
+                "a synced write takes {ms} ms on {voter}, and the outage budget allows {limit} ms for each of the \
+                 {writers} groups that would need it at once"
+            );
+            (reason, format!("{check_disk}, or raise outage-budget"))
+        }
         VoteEvidence::Written { ms } => {
-            let limit = span(write_limit(state.group.outage_budget).as_millis() as u64);
+            let limit = span(write_limit(state.group.outage_budget, 1).as_millis() as u64);
             let reason =
                 format!("a synced write takes {} on {voter}, and the outage budget allows {limit}", span(ms.into()));
             (reason, format!("{check_disk}, or raise outage-budget"))
@@ -145,15 +172,15 @@ fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String) ->
 }
 
 /// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
-fn spare_votes(config: &Config, state: &GroupState) -> Vec<Finding> {
+fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding> {
     let pairs =
         state.with(CandidateCondition::Ready).flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
     let warnings = pairs.filter_map(|(standby, voter)| match standby.evidence().vote(voter) {
         VoteEvidence::OlderRelease => Some(
             "a node runs an older release, so disks, fence devices and paths to the voters are not all verified".into(),
         ),
-        vote if vote.counts(write_limit(state.group.outage_budget)) => None,
-        _ => Some(vote_problem(state, standby, voter).0),
+        vote if vote.counts(write_limit(state.group.outage_budget, writers)) => None,
+        _ => Some(vote_problem(state, standby, voter, writers).0),
     });
     crate::state::verdict::unique(warnings).into_iter().map(|text| Finding::new(Problem::Warning, text)).collect()
 }

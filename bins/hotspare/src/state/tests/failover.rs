@@ -41,6 +41,52 @@ fn only_the_groups_that_fit_on_the_standby_are_ok() {
     }
 }
 
+/// Like [`two_groups`], but the witness is a second standby of both groups.
+fn two_standbys() -> Snapshot {
+    let mut snapshot = two_groups(1, "");
+    snapshot.config.nodes[2].room = Some(1);
+    snapshot.config.groups.iter_mut().for_each(|group| group.candidates.push("witness".into()));
+    for group in groups(&mut snapshot) {
+        group.reports.push(ReportedCandidate { node: "witness".into(), ..group.reports[1].clone() });
+    }
+    snapshot
+}
+
+#[test]
+fn room_on_a_standby_without_a_majority_does_not_count() {
+    let mut snapshot = two_standbys();
+    assert_eq!(words(&snapshot), ["OK", "OK"]);
+    for group in groups(&mut snapshot) {
+        group.reports[1].evidence.as_mut().unwrap().votes.remove("witness");
+    }
+    // The witness would leave the first group to beta, and fill its only place with the second.
+    assert_eq!(words(&snapshot), ["DEGRADED", "DEGRADED"]);
+}
+
+#[test]
+fn a_group_that_is_sure_to_go_elsewhere_needs_no_room() {
+    let mut snapshot = two_standbys();
+    snapshot.config.groups.last_mut().unwrap().candidates.remove(1);
+    assert_eq!(words(&snapshot), ["OK", "OK"]);
+}
+
+#[test]
+fn a_group_with_a_shorter_lease_takes_the_room_first() {
+    assert_eq!(words(&two_groups(1, "outage-budget \"1s\";")), ["DEGRADED", "DEGRADED"]);
+}
+
+#[test]
+fn groups_that_fail_over_together_share_the_disk_of_a_voter() {
+    for (ms, second_primary, expected) in [(200, 0, "OK"), (201, 0, "DEGRADED"), (400, 1, "OK")] {
+        let mut snapshot = two_groups(2, "");
+        witness_vote(&mut snapshot, VoteEvidence::Written { ms });
+        groups(&mut snapshot)[1].reports[second_primary].condition = Condition::Primary;
+        groups(&mut snapshot)[1].reports[1 - second_primary].condition = Condition::Ready;
+        assert_eq!(words(&snapshot)[0], expected, "{ms} ms");
+        assert_eq!(render(&snapshot).contains("allows 200 ms for each of the 2 groups"), expected != "OK");
+    }
+}
+
 #[test]
 fn a_group_that_is_starting_uses_room() {
     let mut snapshot = two_groups(1, "");

@@ -156,6 +156,7 @@ fn describe_outlook(config: &Config, group: &Group, me: &str, status: &GroupStat
         None if config.fence_votes() => format!("{name} would take over once {me} is fenced"),
         None => format!("{name} would take over within {budget}"),
         Some(Obstacle::Fencing) => format!("{name} would take over once {me} is fenced, but may be unable to fence it"),
+        Some(Obstacle::NoRoom) => format!("{name} would take over, unless other groups use up its room"),
         Some(Obstacle::Faulty) => format!("{name} would try to take over"),
         Some(_) => format!("{name} would take over, but not within {budget}"),
     };

@@ -1,0 +1,262 @@
+//! Polls for evidence that a standby could start its role: it can write a trigger, systemd responds, and no unit would
+//! fail or block the start.
+//!
+//! The findings are reported, but never restrict the node. A takeover needs no D-Bus, and an attempt can still succeed.
+
+use crate::bus::{GroupEvent, WatchedGroup};
+use futures_util::StreamExt;
+use hotspare_bus::systemd::{ManagerProxy, UnitProxy};
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::{GroupId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::Sender;
+use zbus::proxy::CacheProperties;
+
+/// How late an answer may be. It allows for a reload of a busy systemd, and for a restart of the bus.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A job that has been queued for this long blocks the units that are ordered after it.
+const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+const START_CHECK_TIMER: &str = "hotspare-doctor.timer";
+const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
+
+/// The result of one poll.
+pub struct StartEvidence {
+    problem: Option<String>,
+    expires: Timestamp,
+}
+
+impl StartEvidence {
+    pub fn reason(&self, now: Timestamp) -> Option<Reason> {
+        let silent = "systemd does not respond over D-Bus (systemctl status dbus; journalctl -b _PID=1)";
+        let text = if now.any_past(self.expires) { silent } else { self.problem.as_deref()? };
+        Some(Reason::new(Cause::StartBlocked, text))
+    }
+}
+
+/// The dependencies of a unit, which change only with a reload.
+#[derive(Default)]
+struct Dependencies {
+    required: Vec<String>,
+    after: Vec<String>,
+    /// The unit belongs to a primary role, so its state is left over from an earlier lease term.
+    is_member: bool,
+}
+
+struct UnitState {
+    load: String,
+    active: String,
+    /// The ID of its job, and when that was first seen.
+    job: Option<(u32, Instant)>,
+}
+
+/// The units that a start of the primary target involves.
+#[derive(Default)]
+struct StartGraph {
+    dependencies: BTreeMap<String, Dependencies>,
+    states: BTreeMap<String, UnitState>,
+}
+
+impl StartGraph {
+    fn is_active(&self, unit: &str) -> bool {
+        self.states.get(unit).is_some_and(|state| state.active == "active")
+    }
+
+    /// Returns `target` and everything that it requires. An active unit needs nothing more.
+    fn required<'a>(&'a self, target: &'a str) -> BTreeSet<&'a str> {
+        let mut found = BTreeSet::new();
+        let mut pending = vec![target];
+        while let Some(unit) = pending.pop() {
+            if found.insert(unit) && !self.is_active(unit) {
+                pending.extend(self.dependencies.get(unit).iter().flat_map(|it| &it.required).map(String::as_str));
+            }
+        }
+        found
+    }
+
+    /// Returns the other units for whose jobs the `required` ones would wait.
+    fn awaited(&self, required: &BTreeSet<&str>) -> BTreeSet<&str> {
+        let starting = required.iter().filter(|unit| !self.is_active(unit));
+        let after = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.after);
+        after.map(String::as_str).filter(|unit| !self.is_member(unit)).collect()
+    }
+
+    fn is_member(&self, unit: &str) -> bool {
+        self.dependencies.get(unit).is_some_and(|it| it.is_member)
+    }
+
+    /// Updates all states. Once the dependencies are known, this takes one call.
+    async fn refresh(&mut self, manager: &ManagerProxy<'_>, target: &str) -> zbus::Result<()> {
+        let mut queried = BTreeSet::new();
+        loop {
+            let required = self.required(target);
+            let all =
+                self.awaited(&required).into_iter().chain(required).chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
+            let names: Vec<&str> = all.filter(|unit| queried.insert((*unit).to_owned())).collect();
+            if !names.is_empty() {
+                for (name, _, load, active, _, _, _, job, ..) in manager.list_units_by_names(&names).await? {
+                    let known = self.states.get(&name).and_then(|state| state.job).filter(|(id, _)| *id == job);
+                    let job = known.or((job != 0).then(|| (job, Instant::now())));
+                    self.states.insert(name, UnitState { load, active, job });
+                }
+                continue;
+            }
+            let is_new = |unit: &&str| !self.is_active(unit) && !self.dependencies.contains_key(*unit);
+            let new: Vec<String> = self.required(target).into_iter().filter(is_new).map(str::to_owned).collect();
+            if new.is_empty() {
+                return Ok(());
+            }
+            for unit in new {
+                let dependencies = query_dependencies(manager, &unit, target).await?;
+                self.dependencies.insert(unit, dependencies);
+            }
+        }
+    }
+
+    /// Describes the first obstacle. [`crate::standby`] reports the `listed` units.
+    fn problem(&self, target: &str, listed: &[String], now: Instant) -> Option<String> {
+        let required = self.required(target);
+        let broken = required.iter().filter(|unit| !listed.iter().any(|it| it == *unit)).find_map(|unit| {
+            let state = self.states.get(*unit)?;
+            let cause = match (state.load.as_str(), state.active.as_str()) {
+                ("loaded", "failed") if !self.is_member(unit) => "has failed",
+                ("loaded", _) => return None,
+                ("masked", _) => "is masked",
+                _ => "is not installed or invalid",
+            };
+            Some(format!("the group requires {unit}, which {cause} (systemctl status {unit})"))
+        });
+        let job = |unit: &str| self.states.get(unit)?.job;
+        let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
+        let stuck = self.awaited(&required).into_iter().find(is_stuck);
+        let stuck = stuck.map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
+        let is_scheduled = self.is_active(START_CHECK_TIMER) || job(START_CHECK_TIMER).is_some();
+        let completes =
+            self.states.get(START_CHECK_SERVICE).is_some_and(|it| it.load == "loaded" && it.active != "failed");
+        let unchecked = (!is_scheduled || !completes).then(|| {
+            format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
+        });
+        broken.or(stuck).or(unchecked)
+    }
+}
+
+async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, target: &str) -> zbus::Result<Dependencies> {
+    let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(name).await?);
+    let unit = unit.cache_properties(CacheProperties::No).build().await?;
+    let mut required = unit.binds_to().await?;
+    if name == target {
+        // The target only wants the group's units, and none of them waits for it.
+        required.extend(unit.wants().await?);
+        return Ok(Dependencies { required, after: Vec::new(), is_member: true });
+    }
+    required.extend(unit.requires().await?);
+    required.extend(unit.requisite().await?);
+    if name.ends_with(".socket") {
+        required.extend(unit.triggers().await?);
+    }
+    let is_member = unit.part_of().await?.iter().any(|whole| whole.starts_with("cluster-primary"));
+    Ok(Dependencies { required, after: unit.after().await?, is_member })
+}
+
+/// Creates a file, as the trigger and the gate do. The health monitor cannot report a full /run, where its findings are.
+fn test_write(directory: &Path) -> Option<String> {
+    let path = directory.join(".write-test");
+    let written = std::fs::write(&path, "test").and(std::fs::remove_file(&path));
+    written.err().map(|error| format!("cannot write to {}: {error}", directory.display()))
+}
+
+/// Sends new evidence after each `interval`, and sooner after a reload or while there is a problem.
+///
+/// # Errors
+/// Fails if systemd cannot be queried.
+pub async fn follow(
+    manager: ManagerProxy<'static>,
+    item: WatchedGroup,
+    interval: Duration,
+    changes: Sender<(GroupId, GroupEvent)>,
+) -> zbus::Result<()> {
+    let mut reloads = manager.receive_reloading().await?;
+    let mut graph = StartGraph::default();
+    let mut problem = None; // systemd has just accepted the subscription
+    let mut next_poll = tokio::time::Instant::now();
+    loop {
+        let expires = hotspare_daemon::clock::now().plus(interval + RESPONSE_TIMEOUT);
+        if changes.send((item.group, GroupEvent::Start(StartEvidence { problem, expires }))).await.is_err() {
+            return Ok(());
+        }
+        while let Ok(reload) = tokio::time::timeout_at(next_poll, reloads.next()).await {
+            if reload.is_none() {
+                return Ok(());
+            }
+            graph.dependencies.clear();
+            next_poll = next_poll.min(tokio::time::Instant::now() + interval / 5);
+        }
+        graph.refresh(&manager, &item.target).await?;
+        problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
+            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
+        next_poll = tokio::time::Instant::now() + if problem.is_some() { interval / 5 } else { interval };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(unit: &str, load: &str, active: &str, job_age_s: Option<u64>) -> Option<String> {
+        let mut graph = StartGraph::default();
+        let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+        for (name, active, required, after, is_member) in [
+            ("role", "inactive", "gate app", "", true),
+            ("gate", "failed", "", "", true),
+            ("app", "inactive", "mount docker", "gate online", true),
+            ("mount", "inactive", "key", "", false),
+            ("docker", "active", "containerd", "containerd", false),
+            (START_CHECK_TIMER, "active", "", "", false),
+            (START_CHECK_SERVICE, "inactive", "", "", false),
+        ] {
+            graph
+                .dependencies
+                .insert(name.into(), Dependencies { required: words(required), after: words(after), is_member });
+            graph.states.insert(name.into(), UnitState { load: "loaded".into(), active: active.into(), job: None });
+        }
+        let start = Instant::now();
+        let job = job_age_s.map(|_| (1, start));
+        graph.states.insert(unit.into(), UnitState { load: load.into(), active: active.into(), job });
+        graph.problem("role", &["app".into()], start + Duration::from_secs(job_age_s.unwrap_or(0)))
+    }
+
+    #[test]
+    fn reports_only_what_would_fail_or_block_a_start() {
+        for (unit, load, active, job_age_s, is_reported) in [
+            ("role", "masked", "inactive", None, true),
+            ("gate", "masked", "inactive", None, true),
+            ("gate", "loaded", "activating", Some(60), false),
+            ("key", "not-found", "inactive", None, true),
+            ("mount", "loaded", "failed", None, true),
+            ("containerd", "loaded", "failed", Some(60), false),
+            ("online", "not-found", "inactive", None, false),
+            ("online", "loaded", "inactive", Some(14), false),
+            ("online", "loaded", "inactive", Some(15), true),
+            (START_CHECK_TIMER, "loaded", "inactive", Some(0), false),
+            (START_CHECK_TIMER, "loaded", "inactive", None, true),
+            (START_CHECK_SERVICE, "loaded", "failed", None, true),
+        ] {
+            let found = problem(unit, load, active, job_age_s);
+            assert_eq!(
+                found.as_ref().map(|text| text.contains(unit)),
+                is_reported.then_some(true),
+                "{unit}: {found:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn expired_evidence_is_a_fault_that_does_not_restrict_the_node() {
+        let start = Timestamp::default();
+        let evidence = StartEvidence { problem: None, expires: start.plus(RESPONSE_TIMEOUT) };
+        assert_eq!(evidence.reason(start), None);
+        let reason = evidence.reason(start.plus(RESPONSE_TIMEOUT * 2)).unwrap();
+        assert!(!reason.is_advisory() && !reason.restricts());
+    }
+}

@@ -1,0 +1,52 @@
+//! Provides the state of all groups to the control socket, D-Bus and systemd.
+
+use crate::Daemon;
+use crate::bus::BusRequest;
+use crate::group::{self, GroupDriver};
+use hotspare_core::GroupId;
+use hotspare_daemon::notify;
+use hotspare_local::NodeStatus;
+
+impl Daemon {
+    pub fn status(&self) -> NodeStatus {
+        // Groups are listed in configuration order.
+        let drivers = self.config.groups.iter().filter_map(|group| self.groups.get(&group.id));
+        let mut groups: Vec<_> = drivers.map(|run| run.status(&self.config, &self.me)).collect();
+        group::add_forecasts(&self.config, &self.me.name, &mut groups);
+        NodeStatus {
+            cluster: self.config.cluster.clone(),
+            node: self.me.name.clone(),
+            config: format!("{:016x}", self.config.digest),
+            paused: self.groups.values().any(GroupDriver::paused),
+            fences: self.fence_lines(),
+            groups,
+        }
+    }
+
+    /// Publishes changed state to systemd and D-Bus.
+    pub fn publish(&mut self) {
+        let mut changed = false;
+        for (id, run) in &self.groups {
+            let state = run.bus_state(&self.config, &self.me);
+            if self.published.get(id) != Some(&state)
+                && self.bus.try_send(BusRequest::Publish(run.config.name.clone(), state.clone())).is_ok()
+            {
+                self.published.insert(*id, state);
+                changed = true;
+            }
+        }
+        if changed {
+            let line = |(id, state): (&GroupId, &hotspare_bus::lease1::Lease1)| {
+                let name = &self.groups[id].config.name;
+                format!(
+                    "{name}: {} (epoch {}, {})",
+                    state.role,
+                    state.epoch,
+                    if state.quorum { "quorum" } else { "no quorum" }
+                )
+            };
+            let lines: Vec<_> = self.published.iter().map(line).collect();
+            notify::status_soon(lines.join("; "));
+        }
+    }
+}

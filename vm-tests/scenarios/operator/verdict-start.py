@@ -1,0 +1,81 @@
+# A standby that would win the vote, but could not keep the lease or start the group, makes the group DEGRADED.
+# lab-config: outage-budget "4s"
+# lab-slow: yes
+import os
+import signal
+
+UNITS = "/run/systemd/system"
+
+
+def expect_fault(reason: str) -> None:
+    alpha.wait_until_succeeds(f"(hotspare status || true) | grep 'reason: .*{reason}'", timeout=90)
+    t.assertEqual(alpha.execute("hotspare status --json | jq -c '[.grade, .answers[0].successors]'")[1].strip(), '["unprotected",[]]')
+
+
+def wait_until_ok() -> None:
+    alpha.wait_until_succeeds("hotspare status", timeout=90)
+
+
+def set_helper(dependency: str, program: str) -> None:
+    beta.succeed(
+        f"mkdir -p {UNITS}/nginx.service.d",
+        f"printf '[Unit]\\n{dependency}=helper.service\\n' > {UNITS}/nginx.service.d/helper.conf",
+        f"printf '[Service]\\nType=oneshot\\nExecStart={program}\\n[Install]\\nWantedBy=multi-user.target\\n' > {UNITS}/helper.service",
+        "systemctl enable helper.service",
+    )
+
+
+start_all()
+wait_until_ok()
+
+with subtest("the witness answers too late for a renewal"):
+    pid = witness.get_unit_property("hotspare-arbiter.service", "MainPID")
+    witness.succeed(f"systemd-run -q --unit=delay sh -c 'while kill -STOP {pid}; do sleep 1.2; kill -CONT {pid}; sleep 0.05; done'")
+    expect_fault("the round trip from beta to the voter witness takes")
+    witness.succeed("systemctl stop delay", f"kill -CONT {pid}")
+    wait_until_ok()
+
+with subtest("the gate is masked"):
+    beta.succeed("systemctl mask cluster-lease.service")
+    expect_fault("cluster-lease.service, which is masked")
+    beta.succeed("systemctl unmask cluster-lease.service")
+    wait_until_ok()
+
+with subtest("the service is ordered after a job that never finishes"):
+    set_helper("After", "sleep infinity")
+    beta.succeed("systemctl start --no-block helper.service")
+    expect_fault("would wait for the job of helper.service")
+    beta.succeed("systemctl kill -s KILL helper.service")
+    wait_until_ok()
+
+with subtest("the service requires a unit that has failed, or whose program is missing"):
+    set_helper("Requires", "/usr/local/bin/helper")
+    expect_fault("helper.service, which has failed")
+    beta.succeed("systemctl reset-failed helper.service", "systemctl start hotspare-doctor.service")
+    expect_fault("/usr/local/bin/helper: No such file")
+    beta.succeed("cp /usr/bin/true /usr/local/bin/helper", "hotspare doctor --start")
+    wait_until_ok()
+
+with subtest("IPv6 is disabled"):
+    beta.succeed("sysctl net.ipv6.conf.eth1.disable_ipv6=1", "systemctl start hotspare-doctor.service")
+    expect_fault("IPv6 is disabled on eth1")
+    beta.succeed("sysctl net.ipv6.conf.eth1.disable_ipv6=0", "hotspare doctor --start")
+    wait_until_ok()
+
+with subtest("/run is full"):
+    beta.succeed("systemctl stop hotspare-health", "mount -o remount,size=$(($(df --output=used -k /run | tail -n 1) + 512))k /run")
+    beta.fail("cat /dev/zero > /run/full")
+    expect_fault("cannot write to /run/hotspare: No space")
+    beta.succeed("rm /run/full", "mount -o remount,size=256m /run")
+    wait_until_ok()
+
+with subtest("systemd hangs"):
+    os.kill(beta.leader, signal.SIGSTOP)
+    try:
+        expect_fault("systemd does not respond")
+    finally:
+        os.kill(beta.leader, signal.SIGCONT)
+    wait_until_ok()
+
+alpha.crash()
+beta.wait_for_unit("cluster-up.service", timeout=60)
