@@ -193,7 +193,7 @@ pub trait Adapter {
     /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
     /// Returns what a consumer of the primary's log would lose if this standby were promoted now.
-    fn missing_for_consumers(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result<Option<String>> {
+    fn missing_for_consumers(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result<Option<Reason>> {
         Ok(None)
     }
     fn can_rewind(&self) -> bool {

@@ -19,6 +19,7 @@ mod primary;
 mod process;
 mod select;
 mod session;
+mod settings;
 mod standby;
 mod unit;
 mod valkey;

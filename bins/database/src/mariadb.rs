@@ -8,6 +8,7 @@ mod channel;
 mod client;
 mod clone;
 mod donor;
+mod follow;
 mod gtid;
 mod inspect;
 mod instance;
@@ -17,13 +18,14 @@ mod pipe;
 mod saved;
 mod stamps;
 mod standby_state;
+mod variables;
 
 use crate::adapter::{Adapter, Observation, Replication, Role, Settings, Stamp, Wait, finding, last_resort};
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::is_full;
 use crate::watcher::Watcher;
-use crate::{Result, error};
-use client::{CREATE_STAMP_TABLE, Client, LOCAL_TIMEOUT, REMOTE_TIMEOUT, SELECT_STAMP, Values};
+use crate::{Result, error, settings};
+use client::{CREATE_STAMP_TABLE, Client, LOCAL_TIMEOUT, SELECT_STAMP, Values};
 use gtid::Position;
 use hotspare_core::eligibility::Reason;
 use hotspare_daemon::Exit;
@@ -31,14 +33,10 @@ use hotspare_local::replica::Inspection;
 use instance::{Instance, password};
 use origin::{FILTERED, ORIGIN, Origin};
 use stamps::Stamps;
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// How long the replication threads get to connect before they are started again.
-const CONNECT_INTERVAL: Duration = Duration::from_secs(2);
-/// The primary's log does not contain the standby's position.
-const ER_MASTER_FATAL_ERROR_READING_BINLOG: u64 = 1236;
+const WRITTEN_TO: &str = "it was written to before it had applied its log";
 
 /// The state that exists only while this process manages the primary.
 struct Serving {
@@ -114,10 +112,11 @@ impl Mariadb {
         client.query_patiently(sql, &mut waits_for_lock).inspect_err(|_| (self.client, self.serving) = (None, None))
     }
 
+    /// `logged` is read first, so that a transaction in it is never newer than what has been received.
     fn state(&mut self) -> Result<Values> {
         self.query(
-            "SHOW SLAVE STATUS; \
-             SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@gtid_binlog_pos AS logged, \
+            "SELECT @@gtid_binlog_pos AS logged, @@gtid_binlog_state AS by_server, @@server_id AS id; SHOW SLAVE STATUS; \
+             SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@gtid_slave_pos AS replicated, \
              @@read_only AS read_only, @@max_allowed_packet AS packet, @@slave_parallel_threads AS workers;",
         )
     }
@@ -147,6 +146,24 @@ impl Mariadb {
             self.query("STOP SLAVE IO_THREAD;")?;
         }
         Ok(origin)
+    }
+
+    /// Returns why the server cannot apply everything that it has acknowledged.
+    fn damage(&self, state: &Values, origin: Origin) -> Result<Option<String>> {
+        Ok(match origin {
+            Origin::Incomplete => Some("it has replicated with a filter and needs a clone".into()),
+            Origin::Standby if state.number("Last_SQL_Errno") != 0 => {
+                Some(format!("it cannot apply its log (MariaDB error {})", state.text("Last_SQL_Errno")))
+            }
+            Origin::Standby if self.may_skip_backlog(state)? => Some(WRITTEN_TO.into()),
+            _ => None,
+        })
+    }
+
+    /// A local write takes the next GTID, so the received transaction with that number would count as applied.
+    fn may_skip_backlog(&self, state: &Values) -> Result<bool> {
+        let is_behind = !Position::parse(state.text("replicated")).covers(&Position::parse(state.text("Gtid_IO_Pos")));
+        Ok(follow::has_own_write(state) && (is_behind || !saved::list(&self.instance)?.is_empty()))
     }
 
     fn serving(&mut self) -> Result<&mut Serving> {
@@ -187,15 +204,13 @@ impl Mariadb {
 
     /// Applies the received transactions that the SQL thread will not. Returns false if it still has work to do.
     fn apply_received(&mut self) -> Result<bool> {
-        // Both of the adapter's services can get here.
-        let lock =
-            std::fs::File::open(&self.instance.data).map_err(Exit::IoErr.context("cannot open the data directory"))?;
-        match lock.try_lock() {
-            Err(std::fs::TryLockError::WouldBlock) => return Ok(false),
-            locked => locked.map_err(Exit::IoErr.context("cannot lock the data directory"))?,
-        }
+        let Some(_lock) = saved::try_lock(&self.instance)? else { return Ok(false) };
         let state = self.state()?;
-        if self.origin()? == Origin::Standby && has_relay_backlog(&state) {
+        let follows = self.origin()? == Origin::Standby;
+        if follows && self.may_skip_backlog(&state)? {
+            return Err(error(format!("cannot use the data of {}: {WRITTEN_TO}", self.instance.unit.0)));
+        }
+        if follows && has_relay_backlog(&state) {
             if state.is_on("Slave_SQL_Running") {
                 return Ok(false);
             }
@@ -208,22 +223,6 @@ impl Mariadb {
             replayed.and_then(|()| saved::discard(&self.instance))?;
         }
         Ok(true)
-    }
-
-    /// Returns a link on which `primary` is writable and has recorded itself alone. Its latest stamp shows that, because
-    /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
-    fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
-        let (credentials, mut failure) = (self.instance.credentials(cluster, primary)?, error("it has no link"));
-        for link in &primary.links {
-            let mut client = Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
-            match client.query(&format!("SELECT @@read_only AS read_only; {SELECT_STAMP}")) {
-                Ok(state) if state.is_on("read_only") => return Err(error("it is not writable yet")),
-                Ok(state) if state.text("replicated") == "0" => return Ok(*link),
-                Ok(_) => return Err(error("it has not removed this node from the in-sync set yet")),
-                Err(refused) => failure = refused,
-            }
-        }
-        Err(failure)
     }
 }
 
@@ -269,8 +268,14 @@ impl Adapter for Mariadb {
         let (path, instance) = (Instance::option_file()?, &self.instance);
         crate::process::Owner::of_parent(&path)?.remove(&path)?;
         let files = [ORIGIN, "master.info", "relay-log.info", "hotspare-bin.index", "hotspare-bin.state"];
-        let files = files.map(|name| instance.data.join(name));
-        files.iter().chain(&instance.logs(instance::BINARY_LOG)?).try_for_each(|file| instance.owner.remove(file))
+        files.iter().try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
+        // The user's backups need the binary log.
+        for log in instance.logs(instance::BINARY_LOG)? {
+            let kept = instance.data.join("released-bin").with_extension(log.extension().unwrap_or_default());
+            instance.owner.access(&log, |log| std::fs::rename(log, kept))?;
+        }
+        eprintln!("keeping the binary log as {}/released-bin.*", instance.data.display());
+        Ok(())
     }
 
     fn inspect(&mut self) -> Result<Inspection> {
@@ -301,7 +306,8 @@ impl Adapter for Mariadb {
     fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
         let state = self.query(
             "SHOW GLOBAL STATUS LIKE 'Threads_connected'; SELECT @@max_connections AS connections, \
-             @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) AS durable;",
+             @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) AS durable, \
+             @@GLOBAL.binlog_format AS format;",
         )?;
         let mut found = Vec::new();
         // A promotion needs several sessions, and only one connection is reserved.
@@ -311,6 +317,9 @@ impl Adapter for Mariadb {
         if !state.is_on("durable") {
             found.push(finding("commits are not durable (set sync_binlog and innodb_flush_log_at_trx_commit to 1)"));
         }
+        if state.text("format") != "ROW" {
+            found.push(finding("a standby can compute other values than its primary (set binlog_format to ROW)"));
+        }
         let running = self.query(options::SELECT_MISCONFIGURED)?;
         let names = running.text("misconfigured");
         if !names.is_empty() {
@@ -319,15 +328,15 @@ impl Adapter for Mariadb {
         Ok(found)
     }
 
-    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, _: &Settings) -> Result<Settings> {
+    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
         let credentials = self.instance.credentials(cluster, primary)?;
         let read =
-            |link| inspect::settings(&mut Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?);
-        let mut settings = Err(error("it has no link"));
+            |link| Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?.query(variables::SELECT);
+        let mut found = Err(error("it has no link"));
         for link in &primary.links {
-            settings = settings.or_else(|_| read(*link));
+            found = found.or_else(|_| read(*link));
         }
-        settings
+        Ok(settings::common(own, &variables::settings(&found?)))
     }
 
     fn observe(&mut self) -> Result<Observation> {
@@ -341,11 +350,15 @@ impl Adapter for Mariadb {
         let state = state.with_workers(|sql| self.query(sql))?;
         let origin = self.stop_if_filtered(&state)?;
         let follows = origin == Origin::Standby;
-        let damage = (follows && state.number("Last_SQL_Errno") != 0)
-            .then(|| format!("it cannot apply its log (MariaDB error {})", state.text("Last_SQL_Errno")))
-            .or_else(|| {
-                (origin == Origin::Incomplete).then(|| "it has replicated with a filter and needs a clone".into())
-            });
+        // `STOP SLAVE; START SLAVE` would delete a backlog that a failed primary cannot send again.
+        if follows
+            && !state.is_on("Slave_IO_Running")
+            && has_relay_backlog(&state)
+            && let Some(_lock) = saved::try_lock(&self.instance)?
+        {
+            saved::save_relay_logs(&self.instance)?;
+        }
+        let damage = self.damage(&state, origin)?;
         let streams = follows && state.is_on("Slave_IO_Running") && damage.is_none();
         Ok(Observation {
             instance: self.sessions.to_string(),
@@ -535,47 +548,12 @@ impl Adapter for Mariadb {
     }
 
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
-        let origin = self.origin()?;
-        let is_recent = self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL);
-        if self.client.is_none() || matches!(origin, Origin::Standalone | Origin::Incomplete) || is_recent {
-            return Ok(());
-        }
-        let state = self.state()?;
-        let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
-        let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
-        if (streams && state.is_on("Slave_SQL_Running")) || diverged || state.number("Last_SQL_Errno") != 0 {
-            return Ok(());
-        }
-        let Ok(link) = self.find_link(cluster, primary) else {
-            self.connected_at = Instant::now().checked_sub(CONNECT_INTERVAL * 3 / 4);
-            return Ok(());
-        };
-        self.query("STOP SLAVE; RESET SLAVE ALL;")?;
-        saved::discard(&self.instance)?;
-        self.set_origin(Origin::Standby)?;
-        let state = self.state()?;
-        let position = applied(&state);
-        // Without a binary log, this makes the server refuse replicas that need earlier transactions.
-        if state.text("logged").is_empty() && position.count() > 0 {
-            self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
-        }
-        self.connected_at = Some(Instant::now());
-        let tls = if self.instance.option("require-secure-transport") == "TRUE" { ", master_ssl = 1" } else { "" };
-        self.query(&format!(
-            "SET GLOBAL gtid_slave_pos = '{position}'; \
-             CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
-             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0{tls}; \
-             START SLAVE;",
-            self.instance.option("port"),
-            primary.account,
-            password(primary)
-        ))
-        .map(drop)
+        self.replicate_from(cluster, primary)
     }
 
     fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
         self.client = None;
-        let link = self.find_link(cluster, primary)?;
+        let (link, _) = self.find_link(cluster, primary)?;
         let cloned = clone::clone(&self.instance, cluster, primary, link, progress);
         // A partial clone could fill the disk.
         cloned.and(self.instance.directory().clone_path().map(drop))

@@ -2,10 +2,11 @@
 //!
 //! It has a thread and an adapter of its own, so a slow check never delays replication or a promotion.
 
-use crate::adapter::{Adapter, LOGIN_TIMEOUT, Role, Settings, finding, is_same_problem, last_resort};
+use crate::adapter::{Adapter, LOGIN_TIMEOUT, Role, finding, is_same_problem, last_resort};
 use crate::cluster::{Cluster, LeaseClient, Reporter};
 use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
+use crate::settings::differences;
 use crate::{Result, listeners, select};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_local::replica::{Inspection, ReplicaAction};
@@ -27,6 +28,8 @@ struct Monitor<'a> {
     leased: LeaseClient,
     inspection: Inspection,
     inspect_at: Instant,
+    /// The earliest time for the next inspection, which applies while there are findings.
+    reinspect_at: Instant,
     unusable_rounds: u32,
     disk: DiskProbe,
 }
@@ -85,17 +88,6 @@ fn not_serving(role: Role, text: String) -> Reason {
     if matches!(role, Role::Primary) { Reason::new(Cause::NotServing, text) } else { last_resort(role, text) }
 }
 
-fn differences(own: &Settings, primary: &Settings, name: &str) -> Vec<Reason> {
-    let mut settings: Vec<&String> = own.keys().chain(primary.keys()).collect();
-    settings.sort();
-    settings.dedup();
-    let differs = |setting: &String| {
-        let [here, there] = [own, primary].map(|all| all.get(setting).map_or("not set", String::as_str));
-        (here != there).then(|| finding(format!("{setting} is {here} here, but {there} on {name} (make them equal)")))
-    };
-    settings.into_iter().filter_map(differs).collect()
-}
-
 impl Monitor<'_> {
     fn new(cluster: &Cluster) -> Result<Monitor<'_>> {
         Ok(Monitor {
@@ -104,6 +96,7 @@ impl Monitor<'_> {
             leased: LeaseClient::new(&cluster.group),
             inspection: Inspection::default(),
             inspect_at: Instant::now(),
+            reinspect_at: Instant::now(),
             unusable_rounds: 0,
             disk: DiskProbe::default(),
         })
@@ -166,41 +159,27 @@ impl Monitor<'_> {
             found.push(if unserved == cluster.addresses { not_serving(role, text) } else { finding(text) });
         }
         let began = Instant::now();
-        let is_due = began >= self.inspect_at;
-        if is_due {
+        if began >= self.inspect_at {
             let adapter = self.adapter.as_mut();
             self.inspection =
                 if cluster.addresses.is_empty() { adapter.inspect() } else { listeners::inspect(adapter) }?;
             self.adapter.publish(&self.inspection.settings)?;
+            self.reinspect_at = began + began.elapsed() * INSPECTION_PAUSE_FACTOR;
+            self.inspect_at = self.reinspect_at.max(began + INSPECTION_INTERVAL);
         }
-        let pause = began.elapsed() * INSPECTION_PAUSE_FACTOR;
         found.extend(self.inspection.problems.iter().map(finding));
         if let Role::InSync(primary) = role {
             let own = &self.inspection.settings;
             found.extend(match self.adapter.settings_of(cluster, primary, own) {
-                Ok(settings) => differences(own, &settings, &primary.name),
+                Ok(settings) => differences(own, &settings, &primary.name).into_iter().map(finding).collect(),
                 Err(failure) => {
                     vec![finding(format!("it could not reconnect to {}: {}", primary.name, failure.message))]
                 }
             });
         }
-        if is_due {
-            let is_clean = found.iter().all(|reason| reason.cause == Cause::Notice);
-            self.inspect_at = began + if is_clean { pause.max(INSPECTION_INTERVAL) } else { pause };
+        if found.iter().any(|reason| reason.cause != Cause::Notice) {
+            self.inspect_at = self.reinspect_at;
         }
         Ok(found)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_setting_differs_if_only_one_node_has_it() {
-        let settings = |pairs: &[(&str, &str)]| pairs.iter().map(|(a, b)| ((*a).into(), (*b).into())).collect();
-        let found = differences(&settings(&[("a", "1"), ("b", "2")]), &settings(&[("b", "2"), ("c", "3")]), "beta");
-        let texts: Vec<&str> = found.iter().filter_map(|it| it.text.split(" (").next()).collect();
-        assert_eq!(texts, ["a is 1 here, but not set on beta", "c is not set here, but 3 on beta"]);
     }
 }

@@ -182,7 +182,10 @@ impl Adapter for Postgresql {
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
-        Ok([self.instance.data.clone()].into_iter().chain(self.instance.wal_directory()).collect())
+        let links = self.instance.data.join("pg_tblspc");
+        let tablespaces = self.instance.owner.list(&links)?.into_iter();
+        let tablespaces = tablespaces.filter_map(|name| links.join(name).canonicalize().ok());
+        Ok([self.instance.data.clone()].into_iter().chain(self.instance.wal_directory()).chain(tablespaces).collect())
     }
 
     fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
@@ -279,14 +282,16 @@ impl Adapter for Postgresql {
         ))?)
     }
 
+    /// A standby does not count while another replica has its name, because either one can acknowledge a commit.
     fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
         let rows = self.query_prepared(
             "senders",
             "SELECT (pg_current_wal_flush_lsn() - '0/0') || '|' || current_setting('synchronous_standby_names') \
-             UNION ALL SELECT concat_ws('|', slot_name, (SELECT application_name FROM pg_stat_get_activity(sender.pid)), \
-             flush_lsn - '0/0', coalesce(replay_lsn - '0/0', 0)) \
-             FROM pg_replication_slots JOIN pg_stat_get_wal_senders() sender ON pid = active_pid \
-             WHERE state = 'streaming' AND flush_lsn IS NOT NULL \
+             UNION ALL SELECT concat_ws('|', slot_name, name, flush_lsn - '0/0', coalesce(replay_lsn - '0/0', 0)) \
+             FROM (SELECT *, count(*) OVER (PARTITION BY lower(name)) AS namesakes FROM pg_stat_get_wal_senders() own, \
+             LATERAL (SELECT application_name AS name FROM pg_stat_get_activity(own.pid)) activity \
+             WHERE flush_lsn IS NOT NULL) sender JOIN pg_replication_slots ON pid = active_pid \
+             WHERE state = 'streaming' AND namesakes = 1 \
              UNION ALL SELECT concat_ws('|', (SELECT application_name FROM pg_stat_get_activity(backup.pid)), '', 0, \
              coalesce(100 * backup_streamed / nullif(backup_total, 0), 0)) FROM pg_stat_progress_basebackup backup",
         )?;
@@ -358,7 +363,7 @@ impl Adapter for Postgresql {
         Ok(())
     }
 
-    fn missing_for_consumers(&mut self, cluster: &Cluster, primary: &Peer) -> Result<Option<String>> {
+    fn missing_for_consumers(&mut self, cluster: &Cluster, primary: &Peer) -> Result<Option<Reason>> {
         consumers::awaited_slot(self, cluster, primary)
     }
 

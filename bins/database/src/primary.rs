@@ -8,7 +8,7 @@
 mod handover;
 mod members;
 
-use crate::adapter::{Adapter, Replication, Stamp, Wait};
+use crate::adapter::{Adapter, Replication, Stamp, Wait, finding};
 use crate::cluster::{Cluster, LeaseClient, Reporter};
 use crate::disk_probe::DiskProbe;
 use crate::{Result, error, select};
@@ -41,7 +41,7 @@ struct Primary {
     ready: bool,
     /// The last time the database was seen working, or stopped by an operator.
     alive: Instant,
-    /// Keeps the status from being OK while a restarted database runs but is still read-only.
+    /// Keeps the status from being OK while a restarted database runs but is still read-only, or a stamp is overdue.
     outage: Reporter,
     standbys: handover::Standbys,
     disk: DiskProbe,
@@ -136,6 +136,11 @@ impl Primary {
             if reported.elapsed() >= REPORT_INTERVAL {
                 reported = Instant::now();
                 self.report(&replication);
+                let overdue = members.is_stamp_overdue(reported).then(|| members.awaited().join(" or "));
+                let text = overdue.map(|nodes| {
+                    format!("{nodes} has not confirmed the last stamp (check for locks, and that it applies its log)")
+                });
+                self.outage.send(text.map(finding).into_iter().collect());
                 self.reload()?;
             }
             self.share(replication);

@@ -21,7 +21,7 @@ const REWIND_AFTER: Duration = Duration::from_secs(3);
 const CLONE_AFTER: Duration = Duration::from_secs(10);
 /// The same while the server is starting and cannot report its progress. It starts again if the server is busy.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long an idle server may take to stop for a repair.
+/// How long an idle server may take to stop for a repair or a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const CLONE_AGAIN: &str = "to clone again, run: systemctl restart 'cluster-follow*'";
 /// The delay before a failed unit is started again. It doubles for failed clones.
@@ -69,6 +69,7 @@ struct Standby<'a> {
     /// Why replication does not work.
     obstacle: Option<String>,
     restarted_at: Option<Instant>,
+    stopping_since: Option<Instant>,
     /// The earliest time for another repair, and the delay after the next one.
     next_repair: (Instant, Duration),
     maintained_at: Option<Instant>,
@@ -89,6 +90,7 @@ pub fn run(cluster: Cluster) -> Result<()> {
         failed_clones: failed_clones::FailedClones::default(),
         obstacle: None,
         restarted_at: None,
+        stopping_since: None,
         next_repair: (Instant::now(), RETRY_INTERVAL),
         maintained_at: None,
     };
@@ -106,6 +108,7 @@ pub fn run(cluster: Cluster) -> Result<()> {
 
 impl Standby<'_> {
     fn step(&mut self) -> Result<()> {
+        let stopping_since = self.stopping_since.take();
         // The record is read first, so that its stamp is never newer than an up-to-date replica's.
         let record = self.leased.call(ReplicaAction::Read)?;
         let seen = record.running.then(|| self.adapter.observe());
@@ -144,6 +147,7 @@ impl Standby<'_> {
         if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
             match self.cluster.unit.state()?.as_str() {
                 _ if self.cluster.unit.has_failed()? => self.restart("has failed")?,
+                "deactivating" => return self.await_stop(stopping_since.unwrap_or_else(Instant::now)),
                 _ if record.running => {} // It is starting.
                 "active" => self.restart("was not started as a replica")?,
                 // An operator or a package upgrade has stopped it.
@@ -191,6 +195,18 @@ impl Standby<'_> {
         self.restarted_at = Some(Instant::now());
         eprintln!("restarting {}, which {why}", self.cluster.unit.0);
         self.cluster.unit.restart()
+    }
+
+    /// Ends a restart that hangs while it stops the server. An operator's stop is left alone, because a unit that is
+    /// killed has failed, and would be started again.
+    fn await_stop(&mut self, since: Instant) -> Result<()> {
+        self.stuck_since = None;
+        if since.elapsed() < STOP_TIMEOUT {
+            self.stopping_since = Some(since);
+        } else if !self.cluster.unit.has_stop_job()? {
+            self.cluster.unit.kill_unless_busy();
+        }
+        Ok(())
     }
 
     fn note(&mut self, obstacle: Option<String>) {

@@ -71,16 +71,26 @@ impl Unit {
         std::thread::scope(|scope| {
             scope.spawn(move || {
                 while wait.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
-                    if !self.is_busy() {
-                        eprintln!("killing {}, which does not stop", self.0);
-                        let _ = self.systemctl(&["kill", "--signal=KILL"]); // fails if it has just stopped
-                    }
+                    self.kill_unless_busy();
                 }
             });
             let result = self.stop();
             drop(stopped);
             result
         })
+    }
+
+    /// Kills the unit if it is stopping and does nothing.
+    pub fn kill_unless_busy(&self) {
+        if !self.is_busy() && self.state().is_ok_and(|state| state == "deactivating") {
+            eprintln!("killing {}, which does not stop", self.0);
+            let _ = self.systemctl(&["kill", "--signal=KILL"]); // fails if it has just stopped
+        }
+    }
+
+    /// Returns whether a job is stopping the unit and will not start it again.
+    pub fn has_stop_job(&self) -> Result<bool> {
+        Ok(self.systemctl(&["list-jobs", "--no-legend"])?.split_whitespace().nth(2) == Some("stop"))
     }
 
     /// Watches the unit for a moment, and returns whether it computes, or reads or writes more than a log would.

@@ -3,14 +3,17 @@
 //! Writes cannot wait for a standby. They are refused instead when it has been silent for [`LAG_MAX`] seconds, which
 //! bounds what a failover loses. The stamp is the name of a function, which `FLUSHALL` and eviction leave alone.
 
+mod audit;
 mod inspect;
 mod instance;
+mod parameters;
 mod resp;
 
-use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait, finding};
+use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait};
 use crate::cluster::{Cluster, Peer};
+use crate::data_directory::ensure_space;
 use crate::watcher::Watcher;
-use crate::{Result, error};
+use crate::{Result, error, settings};
 use hotspare_core::eligibility::Reason;
 use hotspare_local::replica::Inspection;
 use instance::Instance;
@@ -29,6 +32,7 @@ no-appendfsync-on-rewrite no
 repl-ping-replica-period 1
 repl-diskless-sync no
 repl-diskless-load disabled
+propagation-error-behavior panic-on-replicas
 ";
 const RELEASE_SETTINGS: &str = "replicaof no one\nmin-replicas-to-write 0\n";
 const LAG_MAX: &str = "2";
@@ -54,6 +58,7 @@ pub struct Valkey {
     /// The server was empty when it was last observed.
     is_empty: bool,
     connected_at: Option<Instant>,
+    counters: audit::Counters,
 }
 
 /// Reads the state. The stamp is read first, so that it is never newer than the rest, and is unknown during a load.
@@ -106,6 +111,7 @@ impl Valkey {
             standby: None,
             is_empty: false,
             connected_at: None,
+            counters: audit::Counters::default(),
         })
     }
 
@@ -173,30 +179,20 @@ impl Adapter for Valkey {
     }
 
     /// The server reserves no connection, so the login has shown that clients can connect.
-    fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
-        let Role::InSync(primary) = role else { return Ok(Vec::new()) };
-        // `settings_of` reports a primary that cannot be reached.
-        let Ok(link) = self.find_link(primary) else { return Ok(Vec::new()) };
-        let settings = self.instance.settings()?;
-        let login = ["AUTH", "default", settings.get("requirepass", "")];
-        let differs = connect(primary, link, settings.port())?.pipeline(&[&login])?.iter().any(|reply| reply.is_err());
-        let text = format!("requirepass is not the same as on {} (make them equal)", primary.name);
-        Ok(differs.then(|| finding(text)).into_iter().collect())
+    fn audit(&mut self, _: &Cluster, _: Role) -> Result<Vec<Reason>> {
+        audit::audit(self)
     }
 
-    /// The account must not read the configuration, which has passwords, so it tries to select a database.
+    /// The replication account must not read the configuration, so this continues as the default user.
     fn settings_of(&mut self, _: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
-        let mut connection = connect(primary, self.find_link(primary)?, self.instance.settings()?.port())?;
-        let mut settings = own.clone();
-        if let Some(count) = settings.get_mut("databases") {
-            let last = count.parse::<u64>().unwrap_or_default().saturating_sub(1).to_string();
-            match &connection.pipeline(&[&["SELECT", &last], &["SELECT", count]])?[..] {
-                [_, Ok(_)] => *count = "higher".into(),
-                [Err(message), _] if message.contains("out of range") => *count = "lower".into(),
-                _ => {}
-            }
-        }
-        Ok(settings)
+        let configured = self.instance.settings()?;
+        let mut connection = connect(primary, self.find_link(primary)?, configured.port())?;
+        let login = ["AUTH", "default", configured.get(parameters::PASSWORD, "")];
+        let found = match connection.pipeline(&[&login])?.remove(0) {
+            Ok(_) => parameters::read(&mut connection)?,
+            Err(_) => [(parameters::PASSWORD.into(), "another password".into())].into(),
+        };
+        Ok(settings::common(own, &found))
     }
 
     fn observe(&mut self) -> Result<Observation> {
@@ -318,6 +314,11 @@ impl Adapter for Valkey {
             return Ok(());
         }
         let Ok(link) = self.find_link(primary) else { return Ok(()) };
+        // A full synchronization stores a snapshot next to the old data.
+        let source = read_state(&mut connect(primary, link, self.instance.settings()?.port())?)?.info;
+        if source.text("master_replid") != info.text("master_replid") {
+            self.directories()?.iter().try_for_each(|path| ensure_space(&[(path, source.number("aof_base_size"))]))?;
+        }
         self.connected_at = Some(Instant::now());
         self.maintain(cluster)?;
         self.call(&["CONFIG", "SET", "masteruser", &primary.account, "masterauth", &primary.password])?;

@@ -17,6 +17,10 @@ pub const LOCAL_OPTIONS: &str = "--init-command=SET sql_log_off = 1, slow_query_
     max_statement_time = 0, wait_timeout = 31536000, \
     binlog_format = STATEMENT, tx_isolation = 'REPEATABLE-READ'";
 
+/// Makes the other sessions independent of the user's defaults.
+pub const SESSION_OPTIONS: &str = "--init-command=SET autocommit = 1, sql_mode = '', lock_wait_timeout = 31536000, \
+    sql_safe_updates = 0, max_statement_time = 0, wait_timeout = 31536000";
+
 /// A standby answers this before the primary has created the table.
 pub const CREATE_STAMP_TABLE: &str = "CREATE TABLE IF NOT EXISTS mysql.hotspare_stamp \
     (replicated BOOL PRIMARY KEY, generation VARCHAR(32) NOT NULL, number BIGINT UNSIGNED NOT NULL) ENGINE = InnoDB;";
@@ -49,6 +53,10 @@ impl Values {
     /// Returns a value; a missing one and NULL are empty.
     pub fn text(&self, name: &str) -> &str {
         self.0.get(name).map(String::as_str).filter(|value| *value != "NULL").unwrap_or_default()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     pub fn number(&self, name: &str) -> u64 {
@@ -87,7 +95,7 @@ pub struct Client(pub Session);
 
 impl Client {
     pub fn open(mut command: Command, timeout: Duration) -> Result<Client> {
-        command.args(["--batch", "--vertical", "--unbuffered", "--skip-reconnect"]);
+        command.args(["--batch", "--vertical", "--unbuffered", "--skip-reconnect", "--column-names"]);
         Ok(Client(Session::open(command, "SELECT '{}' AS marker;")?.with_timeout(timeout)))
     }
 

@@ -1,19 +1,19 @@
 //! Checks whether `hotspare setup` can manage a server.
 
-use super::client::{Client, Values};
 use super::instance::{BINARY_LOG, Instance, filter_problem};
-use super::{FILTERED, Mariadb, ORIGIN, options};
+use super::{FILTERED, Mariadb, ORIGIN, options, variables};
 use crate::Result;
-use crate::adapter::Settings;
 use crate::data_directory::ensure_space;
 use hotspare_local::replica::Inspection;
 use std::os::unix::fs::MetadataExt;
 
 const VERSION_MIN: [u32; 3] = [10, 11, 9];
+/// The options that are also compared while a server is stopped.
 const EQUAL: [&str; 3] = ["port", "lower-case-table-names", "innodb-page-size"];
 /// Options that must not be set, because they leave writes out of the log or keep files outside the data directory.
 const UNSUPPORTED: [&str; 5] =
     ["encrypt-binlog", "wsrep-on", "innodb-data-home-dir", "innodb-log-group-home-dir", "innodb-undo-directory"];
+/// `user_privileges` omits roles, which have no host. Bit 33 of their access mask is `READ_ONLY ADMIN`.
 const FACTS: &str = "SHOW SLAVE STATUS; \
     SELECT @@version AS version, @@read_only AS read_only, @@server_id AS id, @@event_scheduler AS events; \
     SELECT COUNT(*) AS user_schemas FROM information_schema.schemata \
@@ -24,29 +24,16 @@ const FACTS: &str = "SHOW SLAVE STATUS; \
     WHERE filename LIKE '/%' AND LOCATE(@@datadir, filename) <> 1; \
     SELECT GROUP_CONCAT(plugin_name) AS validators FROM information_schema.plugins \
     WHERE plugin_type = 'PASSWORD VALIDATION' AND plugin_status = 'ACTIVE' AND @@strict_password_validation; \
-    SELECT GROUP_CONCAT(grantee SEPARATOR ', ') AS admins FROM information_schema.user_privileges \
-    WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost''';";
-
-fn version(facts: &Values) -> Vec<u32> {
-    facts.text("version").split(['.', '-']).map_while(|part| part.parse().ok()).collect()
-}
-
-fn series(facts: &Values) -> (String, String) {
-    let parts: Vec<String> = version(facts).iter().take(2).map(u32::to_string).collect();
-    ("the major version".into(), parts.join("."))
-}
-
-/// Returns the settings of another candidate.
-pub fn settings(client: &mut Client) -> Result<Settings> {
-    let columns = EQUAL.map(|name| format!("@@{} AS `{name}`", name.replace('-', "_"))).join(", ");
-    let facts = client.query(&format!("SELECT @@version AS version, {columns};"))?;
-    Ok(EQUAL.into_iter().map(|name| (name.into(), facts.text(name).into())).chain([series(&facts)]).collect())
-}
+    SELECT GROUP_CONCAT(grantee SEPARATOR ', ') AS admins FROM (SELECT grantee FROM information_schema.user_privileges \
+    WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost''' \
+    UNION SELECT CONVERT(user USING utf8mb3) COLLATE utf8mb3_general_ci FROM mysql.global_priv \
+    WHERE host = '' AND CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) >> 33 & 1 \
+    AND (user = 'PUBLIC' OR user IN (SELECT role FROM mysql.roles_mapping WHERE host <> 'localhost'))) AS own;";
 
 pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     let mut found = Inspection::default();
     server.instance = Instance::locate(&server.instance.unit.0)?; // the option files may have changed
-    inspect_files(&server.instance, &mut found);
+    inspect_files(&server.instance, &mut found)?;
     let mut has_filter = false;
     match server.instance.check_options() {
         Ok(check) => {
@@ -68,11 +55,12 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
         return Ok(found);
     }
     let facts = server.query(FACTS)?;
-    if version(&facts).as_slice() < VERSION_MIN.as_slice() {
+    if variables::version(&facts).as_slice() < VERSION_MIN.as_slice() {
         found.problems.push("MariaDB 10.11.9 or later is required".into());
         return Ok(found);
     }
-    found.settings.extend([series(&facts)]);
+    let configured = std::mem::replace(&mut found.settings, variables::settings(&server.query(variables::SELECT)?));
+    found.settings.extend(configured);
     let is_replica = !facts.text("Master_Host").is_empty();
     found.writable = !is_replica && !facts.is_on("read_only");
     found.has_data = facts.number("user_schemas") > 0;
@@ -114,6 +102,13 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
         found.problems.push("this replica may lack writes, so it will be cloned once the filter is removed".into());
     }
     if !data.join(ORIGIN).exists() {
+        found.settings.remove(variables::PLUGINS); // a clone copies those from `INSTALL SONAME`
+        if !found.has_data && !is_replica {
+            found.settings.remove(variables::ACCOUNTS);
+        }
+        found.notes.push(
+            "The tables of an existing replica are not verified. Clone it again if it was made from a dump.".into(),
+        );
         inspect_binary_log(server, is_replica, &mut found)?;
     }
     found
@@ -149,8 +144,8 @@ fn inspect_binary_log(server: &mut Mariadb, is_replica: bool, found: &mut Inspec
     Ok(())
 }
 
-fn inspect_files(instance: &Instance, found: &mut Inspection) {
-    found.settings.extend(EQUAL.map(|name| (name.into(), instance.option(name).into())));
+fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
+    found.settings.extend(EQUAL.map(|name| (name.replace('-', "_"), instance.option(name).into())));
     if instance.option("skip-networking") == "TRUE" {
         found.problems.push("MariaDB does not listen on the network; remove skip-networking".into());
     }
@@ -159,4 +154,9 @@ fn inspect_files(instance: &Instance, found: &mut Inspection) {
         found.problems.push(format!("{name} is not supported; remove it, or use --data with a volume"));
     }
     found.problems.extend(instance.directory().clone_problem());
+    let entries = instance.owner.list(&instance.data)?.into_iter().map(|name| instance.data.join(name));
+    for link in entries.filter(|path| path.is_symlink() && path.is_dir()) {
+        found.problems.push(format!("a clone cannot keep the link {}; move the database there", link.display()));
+    }
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Locates a MariaDB server from its unit, and accesses its files and programs.
 
-use super::client::LOCAL_OPTIONS;
+use super::client::{LOCAL_OPTIONS, SESSION_OPTIONS};
 use super::options::{self, START_OPTIONS};
 use crate::adapter::LOGIN_TIMEOUT;
 use crate::cluster::{Cluster, Peer, RUNTIME};
@@ -98,7 +98,12 @@ impl Instance {
     /// Prepares a client that logs in as root through a Unix socket.
     pub fn local_client(&self) -> Command {
         let mut client = Command::new(self.path_of("mariadb"));
-        client.env_clear().env("HOME", "/root").args(["--user=root", "--protocol=socket", "--skip-ssl"]);
+        client.env_clear().env("HOME", "/root").args([
+            "--user=root",
+            "--protocol=socket",
+            "--skip-ssl",
+            "--skip-force",
+        ]);
         client.args(["--socket", self.option("socket"), &format!("--connect-timeout={}", LOGIN_TIMEOUT.as_secs())]);
         client
     }
@@ -125,6 +130,7 @@ impl Instance {
         let mut command = self.program("mariadb");
         command.arg(format!("--defaults-file={}", credentials.display()));
         command.args([
+            SESSION_OPTIONS,
             "--protocol=tcp",
             "--connect-timeout=2",
             "--host",

@@ -8,7 +8,7 @@ pub const START_OPTIONS: &str = include_str!("start.cnf");
 const TUNABLE: [&str; 3] = ["max_binlog_size", "slave_net_timeout", "rpl_semi_sync_slave_kill_conn_timeout"];
 
 /// The settings that make a standby skip writes, with their harmless values. Each is an option and a variable.
-const FILTERS: [(&str, &str); 9] = [
+const FILTERS: [(&str, &str); 10] = [
     ("replicate_do_db", ""),
     ("replicate_ignore_db", ""),
     ("replicate_do_table", ""),
@@ -16,6 +16,7 @@ const FILTERS: [(&str, &str); 9] = [
     ("replicate_wild_do_table", ""),
     ("replicate_wild_ignore_table", ""),
     ("replicate_rewrite_db", ""),
+    ("replicate_events_marked_for_skip", "REPLICATE"),
     ("slave_skip_errors", "OFF"),
     ("slave_exec_mode", "STRICT"),
 ];

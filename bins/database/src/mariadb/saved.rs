@@ -5,12 +5,15 @@
 //! were in doubt, but these can include acknowledged ones.
 
 use super::binlog::{self, Extractor};
+use super::client::SESSION_OPTIONS;
 use super::gtid::Position;
-use super::instance::{BINARY_LOG, Instance, RELAY_LOG};
+use super::instance::{BINARY_LOG, Instance, RELAY_LOG, log_number};
 use super::pipe;
 use crate::Result;
-use std::fs::File;
+use crate::process::unless_missing;
+use std::fs::{File, TryLockError};
 use std::io::{BufReader, BufWriter, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The prefix of saved files. They are not in a directory, because MariaDB would take that for a schema.
@@ -25,12 +28,31 @@ pub fn list(instance: &Instance) -> Result<Vec<PathBuf>> {
     Ok([instance.logs(&format!("{PREFIX}{BINARY_LOG}"))?, instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?].concat())
 }
 
-/// Saves the relay logs as hard links, because MariaDB only appends to them and deletes them.
+/// Saves the relay logs as hard links, because MariaDB only appends to them and deletes them. It reuses their names when
+/// replication restarts, so the links have numbers of their own.
 pub fn save_relay_logs(instance: &Instance) -> Result<()> {
-    for log in instance.logs(RELAY_LOG)?.iter().filter(|log| !saved_path(log).exists()) {
-        instance.owner.access(log, |log| std::fs::hard_link(log, saved_path(log)))?;
+    let inode = |log: &PathBuf| log.metadata().map(|found| found.ino()).ok();
+    let saved = instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?;
+    let known: Vec<_> = saved.iter().map(inode).collect();
+    let last = saved.last().and_then(|log| log_number(log.to_str()?)).unwrap_or(0);
+    for (log, number) in instance.logs(RELAY_LOG)?.iter().filter(|log| !known.contains(&inode(log))).zip(last + 1..) {
+        let link = saved_path(log).with_extension(format!("{number:06}"));
+        // The SQL thread deletes a log that it has applied.
+        instance.owner.access(log, |log| unless_missing(std::fs::hard_link(log, link)))?;
     }
     instance.owner.sync(&instance.data)
+}
+
+/// Keeps the adapter's other service away from the saved logs. Returns `None` if that service is using them.
+pub fn try_lock(instance: &Instance) -> Result<Option<File>> {
+    instance.owner.access(&instance.data, |data| {
+        let lock = File::open(data)?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Some(lock)),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(cause)) => Err(cause),
+        }
+    })
 }
 
 /// Copies the end of the binary log after a crash, and returns whether recovery may truncate it. It may not if an
@@ -66,7 +88,9 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
         eprintln!("replaying {} transactions from saved logs", extractor.position.count() - applied.count());
         let mut decoder = instance.program("mariadb-binlog");
         decoder.args(["--no-defaults", "--verify-binlog-checksum"]).arg(&path);
-        pipe::run(decoder, instance.local_client(), &mut || {
+        let mut client = instance.local_client();
+        client.arg(SESSION_OPTIONS);
+        pipe::run(decoder, client, &mut || {
             hotspare_daemon::notify::ping_watchdog();
             std::thread::sleep(std::time::Duration::from_millis(10));
         })?;

@@ -167,7 +167,7 @@ fn is_refused(server: &mut Postgresql, name: &str, timeline: &str, template: &st
 pub fn failure(server: &mut Postgresql) -> Result<Option<Reason>> {
     Ok(failing_file(server)?.map(|name| {
         finding(format!(
-            "WAL archiving fails (see PostgreSQL's log; if the archive has {name}, rename its .ready file to .done)"
+            "WAL archiving fails for {name} (see PostgreSQL's log, and the guide if the archive has that file)"
         ))
     }))
 }
@@ -180,8 +180,8 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
     )?;
     let [mode, current, started, template] = fields(&row)?;
     let mark = read_mark(server)?;
-    // With `always`, every standby archives what it receives.
-    if mode != "on" {
+    // With `always`, a standby archives what it receives, but a clone has not received the older files.
+    if mode == "off" {
         mark.map(|_| server.query("DELETE FROM hotspare.archive;")).transpose()?;
         return Ok(None);
     }
@@ -223,7 +223,8 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
 
 /// Marks the files that a successor has archived, so that this server does not archive them again.
 pub fn on_standby(server: &mut Postgresql) -> Result<()> {
-    let Some(mark) = read_mark(server)? else { return Ok(()) };
+    let archives = server.holds("current_setting('archive_mode') = 'always'")?;
+    let Some(mark) = read_mark(server)?.filter(|_| !archives) else { return Ok(()) };
     let waiting = with_status(server, "ready")?;
     waiting.iter().filter(|name| **name < mark.file).try_for_each(|name| change_status(server, name, "ready", "done"))
 }
@@ -232,7 +233,7 @@ pub fn on_standby(server: &mut Postgresql) -> Result<()> {
 pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
     let mut waiting = with_status(server, "ready")?;
     waiting.retain(|name| is_segment(name));
-    if waiting.is_empty() || !server.holds("current_setting('archive_mode') = 'on'")? {
+    if waiting.is_empty() || !server.holds("current_setting('archive_mode') <> 'off'")? {
         return Ok(None);
     }
     let is_kept = server.holds(&format!(

@@ -1,6 +1,6 @@
 //! The checks and chores of a managed server that `hotspare setup` does not need.
 
-use super::{Postgresql, archive, consumers, inspect};
+use super::{Postgresql, archive, array, consumers, inspect};
 use crate::Result;
 use crate::adapter::{Role, finding};
 use crate::cluster::Cluster;
@@ -42,6 +42,7 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
     found.extend(inspect::capacity_problems(server, cluster.peers.len())?.into_iter().map(finding));
     match role {
         Role::Primary if server.holds("NOT pg_is_in_recovery() AND to_regclass('hotspare.stamp') IS NOT NULL")? => {
+            found.extend(namesakes(server, cluster)?);
             found.extend(consumers::on_primary(server)?);
             found.extend(inspect::unprotected_commits(server)?.map(|text| Reason::new(Cause::Notice, text)));
             found.extend(archive::on_primary(server)?);
@@ -57,4 +58,17 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
     }
     found.extend(archive::failure(server)?);
     Ok(found)
+}
+
+/// Reports the user's replicas and subscribers that PostgreSQL would take for a candidate.
+fn namesakes(server: &mut Postgresql, cluster: &Cluster) -> Result<Vec<Reason>> {
+    let candidates = cluster.peers.iter().map(|peer| &peer.name).chain([&cluster.me]);
+    let names = server.query(&format!(
+        "SELECT DISTINCT application_name FROM pg_stat_replication \
+         WHERE lower(application_name) = ANY ({}) AND usename <> ALL ({});",
+        array(candidates.map(|name| name.to_lowercase())),
+        array(cluster.accounts.clone())
+    ))?;
+    let describe = |name| finding(format!("another replica has the name of {name} (change its application_name)"));
+    Ok(names.lines().map(describe).collect())
 }

@@ -1,6 +1,5 @@
 //! Edits the text of PostgreSQL's configuration files.
 
-use hotspare_core::id::fnv1a;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -35,21 +34,6 @@ pub fn with_replication_rules(text: &str, links: impl Iterator<Item = IpAddr>) -
     links.map(rule).chain(others).collect()
 }
 
-/// Identifies a text without showing it.
-pub fn digest(text: &str) -> String {
-    format!("digest {:08x}", fnv1a(text.as_bytes()) >> 32)
-}
-
-/// Returns the rules of pg_hba.conf or pg_ident.conf that concern clients, without comments and layout.
-pub fn client_rules(text: &str) -> Vec<String> {
-    let rules = text.lines().filter(|line| !line.ends_with(MARK)).filter_map(|line| line.split('#').next());
-    let rules = rules.map(|line| line.split_whitespace().collect::<Vec<_>>());
-    rules
-        .filter(|words| words.get(1).is_some_and(|database| *database != "replication"))
-        .map(|words| words.join(" "))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,6 +54,5 @@ mod tests {
         let once = with_replication_rules(own, links(&["192.0.2.2", "2001:db8::2"]));
         assert!(once.starts_with("host replication,postgres +hotspare 192.0.2.2/32 ") && once.contains("::2/128"));
         assert_eq!(with_replication_rules(&once, links(&[])), own);
-        assert_eq!(client_rules(&once), ["host all all all reject"]);
     }
 }

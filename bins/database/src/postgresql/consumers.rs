@@ -3,16 +3,17 @@
 //! A standby mirrors the primary's physical slots, and PostgreSQL 17 synchronizes logical ones. A file lists the slots
 //! that belong to the primary's role, so that those which a user has created on a standby are left alone.
 
-use super::{Postgresql, fields};
+use super::{Postgresql, fields, number};
 use crate::Result;
-use crate::adapter::finding;
+use crate::adapter::{Role, finding, last_resort};
 use crate::cluster::{Cluster, Peer};
 use hotspare_core::eligibility::{Cause, Reason};
 
 const FILE: &str = "hotspare.slots";
 /// The columns `failover`, `synced` and `invalidation_reason` exist since PostgreSQL 17.
 const SELECT: &str = "SELECT slot_name, slot_type = 'logical', active, restart_lsn, \
-    (to_jsonb(slot) ->> 'failover')::bool, (to_jsonb(slot) ->> 'synced')::bool, to_jsonb(slot) ->> 'invalidation_reason' IS NOT NULL \
+    (to_jsonb(slot) ->> 'failover')::bool, (to_jsonb(slot) ->> 'synced')::bool, to_jsonb(slot) ->> 'invalidation_reason' IS NOT NULL, \
+    div(restart_lsn - '0/0', pg_size_bytes(current_setting('wal_segment_size'))) \
     FROM pg_replication_slots slot WHERE NOT temporary AND slot_name !~ '^hotspare_[0-9a-f]{16}$' ORDER BY 1;";
 const SYNCS: &str = "current_setting('sync_replication_slots', true) = 'on'";
 /// A slot stays marked as synchronized when the worker has stopped.
@@ -28,14 +29,17 @@ struct Slot {
     failover: bool,
     synced: bool,
     invalid: bool,
+    /// The number of the oldest WAL segment that it retains.
+    segment: Option<u64>,
 }
 
 fn parse(rows: &str) -> Result<Vec<Slot>> {
     let slot = |row| {
-        let [name, logical, active, position, failover, synced, invalid] = fields(row)?;
+        let [name, logical, active, position, failover, synced, invalid, segment] = fields(row)?;
+        let segment = (!segment.is_empty()).then(|| number(segment)).transpose()?;
         let [logical, active, failover, synced, invalid] =
             [logical, active, failover, synced, invalid].map(|flag| flag == "t");
-        Ok(Slot { name: name.into(), logical, active, position: position.into(), failover, synced, invalid })
+        Ok(Slot { name: name.into(), logical, active, position: position.into(), failover, synced, invalid, segment })
     };
     rows.lines().map(slot).collect()
 }
@@ -60,8 +64,25 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Vec<Reason>> {
     Ok(notes(server)?.into_iter().map(|text| Reason::new(Cause::Notice, text)).collect())
 }
 
-fn is_synchronized(own: &[Slot], name: &str) -> bool {
-    own.iter().any(|slot| slot.name == name && slot.synced && !slot.invalid && !slot.position.is_empty())
+/// Returns whether the consumer of `slot` could continue with one of `copies`. A new copy starts at the standby's last
+/// restart point, which can be later than what the consumer needs.
+fn has_usable_copy(slot: &Slot, copies: &[Slot]) -> bool {
+    copies.iter().filter(|copy| copy.name == slot.name && copy.logical == slot.logical).any(|copy| {
+        let oldest = copy.segment.filter(|_| !copy.invalid);
+        match slot.logical {
+            true => copy.synced && oldest.is_some(),
+            false => slot.segment.is_none_or(|needed| oldest.is_some_and(|oldest| oldest <= needed)),
+        }
+    })
+}
+
+/// Describes the physical slots of the primary that this standby could not continue.
+fn incomplete(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<Reason>> {
+    let own = parse(&server.query(SELECT)?)?;
+    let describe = |Slot { name, .. }: &Slot| {
+        finding(format!("it lacks WAL that the slot {name} needs (let its consumer catch up, or drop the slot)"))
+    };
+    Ok(wanted.iter().filter(|slot| !slot.logical && !has_usable_copy(slot, &own)).map(describe).collect())
 }
 
 /// Describes the failover slots of the primary that this standby could not continue.
@@ -73,7 +94,7 @@ fn unsynchronized(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<String
              a running subscriber)"
         )
     };
-    Ok(wanted.iter().filter(|slot| slot.failover && !is_synchronized(&own, &slot.name)).map(describe).collect())
+    Ok(wanted.iter().filter(|slot| slot.failover && !has_usable_copy(slot, &own)).map(describe).collect())
 }
 
 fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result<()> {
@@ -84,8 +105,9 @@ fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result<()> {
 }
 
 /// Mirrors the physical slots on a standby that is joining, and describes a slot that it still lacks.
-pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) -> Result<Option<String>> {
-    let pending = || Some(format!("it has not copied the replication slots of {} yet", primary.name));
+pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) -> Result<Option<Reason>> {
+    let awaited = |text| last_resort(Role::Detached, text);
+    let pending = || Some(awaited(format!("it has not copied the replication slots of {} yet", primary.name)));
     let Ok(rows) = server.instance.ask(cluster, primary, SELECT) else {
         // `handover_obstacle` protects the physical slots in a switchover.
         return Ok(if server.holds(SYNCS)? { pending() } else { None });
@@ -98,7 +120,13 @@ pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) 
         }
         mirror(server, &wanted)?;
     }
-    Ok(if server.holds(SYNCS)? { unsynchronized(server, &wanted)?.into_iter().next() } else { None })
+    if server.holds(SYNCS)?
+        && let Some(text) = unsynchronized(server, &wanted)?.into_iter().next()
+    {
+        return Ok(Some(awaited(text)));
+    }
+    // The consumer may never catch up, so this must not keep the standby from replacing a primary that hangs.
+    Ok(incomplete(server, &wanted)?.into_iter().next())
 }
 
 /// Keeps the copies of slots on a standby that is catching up from retaining its WAL.
@@ -120,7 +148,7 @@ pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// Describes a slot that was created so recently that `standby` does not have it yet.
+/// Describes a slot whose consumer could not continue on `standby`.
 pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
     let syncs = server.holds(SYNCS)?;
     let mut wanted = parse(&server.query(SELECT)?)?;
@@ -129,10 +157,11 @@ pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &P
         return Ok(None);
     }
     let copies = parse(&server.instance.ask_standby(cluster, standby, SELECT)?)?;
-    let missing = wanted.iter().find(|slot| !copies.iter().any(|copy| copy.name == slot.name));
+    let missing = wanted.iter().find(|slot| !has_usable_copy(slot, &copies));
     Ok(missing.map(|Slot { name, .. }| {
         format!(
-            "{} does not have the replication slot {name} yet\nTry again, upgrade hotspare there, or drop the slot.",
+            "{} lacks the replication slot {name} or its WAL\nLet its consumer catch up, upgrade hotspare there, or \
+             drop the slot.",
             standby.name
         )
     }))
@@ -174,6 +203,7 @@ pub fn on_standby(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) ->
     let busy = own.iter().filter(is_stranded).filter(|slot| slot.active);
     remember(server, wanted.iter().filter(|slot| !slot.logical).chain(busy))?;
     mirror(server, &wanted)?;
+    found.extend(incomplete(server, &wanted)?);
     found.extend(unsynchronized(server, &wanted)?.into_iter().map(finding));
     Ok(found)
 }
@@ -185,14 +215,19 @@ mod tests {
     #[test]
     fn a_slot_that_nothing_advances_is_reported() {
         let is_reported = |own, primary| misplaced(&parse(own).unwrap()[0], &parse(primary).unwrap()).is_some();
-        let [idle, used] = ["own|f|f|0/1|||", "own|f|t|0/1|||"];
+        let [idle, used] = ["own|f|f|0/1||||0", "own|f|t|0/1||||0"];
         assert!(is_reported(idle, "") && is_reported(used, idle));
-        assert!(!is_reported(idle, used) && !is_reported(used, "") && !is_reported("own|f|f||||", ""));
+        assert!(!is_reported(idle, used) && !is_reported(used, "") && !is_reported("own|f|f|||||", ""));
     }
 
     #[test]
-    fn an_invalidated_copy_is_not_synchronized() {
-        assert!(is_synchronized(&parse("sub|t|f|0/1|t|t|f").unwrap(), "sub"));
-        assert!(!is_synchronized(&parse("sub|t|f|0/1|t|t|t").unwrap(), "sub"));
+    fn a_copy_counts_only_with_the_wal_that_the_consumer_needs() {
+        let is_usable = |slot, copy| has_usable_copy(&parse(slot).unwrap()[0], &parse(copy).unwrap());
+        let logical = "sub|t|t|0/1|t|f|f|0";
+        assert!(is_usable(logical, "sub|t|f|0/1|t|t|f|0") && !is_usable(logical, "sub|t|f|0/1|t|t|t|0"));
+        assert!(!is_usable(logical, logical), "a former primary's own slot");
+        let [physical, unreserved] = ["own|f|f|0/3000000||||3", "own|f|f|||||"];
+        assert!(is_usable(physical, "own|f|f|0/3000028||||3") && !is_usable(physical, "own|f|f|0/4000000||||4"));
+        assert!(is_usable(unreserved, unreserved) && !is_usable(physical, unreserved) && !is_usable(unreserved, ""));
     }
 }

@@ -1,10 +1,11 @@
 //! Checks whether `hotspare setup` can manage an instance.
 
 use super::instance::{Instance, PRIVATE};
-use super::{ORIGIN, Postgresql, conf, consumers, fields, number, parameters};
+use super::{ORIGIN, Postgresql, consumers, fields, number, parameters};
 use crate::Result;
 use crate::adapter::Settings;
 use crate::cluster::{Cluster, Peer};
+use crate::settings::hidden;
 use hotspare_daemon::Exit;
 use hotspare_local::replica::Inspection;
 use std::path::Path;
@@ -12,6 +13,11 @@ use std::path::Path;
 pub const WAL_DIRECTORY: &str = "the WAL directory";
 /// The file from which standbys read the primary's settings.
 const PUBLISHED: &str = "hotspare.settings";
+
+/// The libraries include the output plugins of logical slots.
+const EXTENSIONS: &str = "SELECT name::text COLLATE \"C\" FROM pg_available_extensions UNION SELECT file FROM \
+    (SELECT pg_ls_dir(setting, true, false) FROM pg_config WHERE name = 'PKGLIBDIR') AS libraries (file) \
+    WHERE file LIKE '%.so' ORDER BY 1;";
 
 pub fn publish(instance: &Instance, settings: &Settings) -> Result<()> {
     instance.write_private(PUBLISHED, &serde_json::to_string(settings).expect("serialization cannot fail"))
@@ -57,7 +63,7 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     let is_active = server.instance.unit.state()? == "active";
     let is_managed = server.instance.data.join(ORIGIN).exists();
     let mut found = parameters::inspect(&server.instance, &mut server.parameters, is_active, is_managed)?;
-    inspect_files(&server.instance, &mut found)?;
+    inspect_files(&server.instance, &mut found);
     let unit = server.instance.unit.0.clone();
     if !is_active {
         if server.instance.data.join("PG_VERSION").exists() {
@@ -78,9 +84,16 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
             "the publication {publication} includes hotspare's tables, which stops its subscribers; use FOR TABLES IN SCHEMA"
         ));
     }
+    inspect_rules(server, &mut found)?;
+    found.settings.insert("the list of installed extensions".into(), hidden(&server.query(EXTENSIONS)?));
     // The audit repeats this with the number of standbys.
     if !is_managed {
         found.problems.extend(capacity_problems(server, 1)?);
+        if server.holds("current_setting('synchronous_standby_names') <> ''")? {
+            found
+                .notes
+                .push("hotspare replaces synchronous_standby_names, so commits wait only for candidates.".into());
+        }
     }
     let tablespaces = server.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace;")?;
     let instance = &server.instance;
@@ -98,15 +111,27 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     Ok(found)
 }
 
-fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
-    for (name, parameter) in [("pg_hba.conf", "hba_file"), ("pg_ident.conf", "ident_file")] {
-        let rules = conf::client_rules(&instance.owner.read(Path::new(&instance.setting(parameter)?))?);
-        found.settings.insert(name.into(), format!("{} rules with {}", rules.len(), conf::digest(&rules.join("\n"))));
+/// Lists the login rules as the server parses them, with included files. Only the adapter's own rules may differ.
+fn inspect_rules(server: &mut Postgresql, found: &mut Inspection) -> Result<()> {
+    let hba = "pg_hba_file_rules rule WHERE user_name IS DISTINCT FROM '{+hotspare}'";
+    let ident = "pg_ident_file_mappings rule WHERE true";
+    for (file, source, key) in [("pg_hba.conf", hba, "type"), ("pg_ident.conf", ident, "map_name")] {
+        let rules = server.query(&format!(
+            "SELECT to_jsonb(rule) - '{{rule_number,map_number,file_name,line_number,error}}'::text[] FROM {source};"
+        ))?;
+        found.settings.insert(file.into(), hidden(&rules));
+        let line = server.query(&format!("SELECT line_number FROM {source} AND {key} IS NULL LIMIT 1;"))?;
+        if !line.is_empty() {
+            found.problems.push(format!("{file} or a file that it includes is invalid; correct line {line}"));
+        }
     }
+    Ok(())
+}
+
+fn inspect_files(instance: &Instance, found: &mut Inspection) {
     if instance.directory().has_database() {
         let path = instance.wal_directory().unwrap_or_else(|| "pg_wal".into());
         found.settings.insert(WAL_DIRECTORY.into(), path.display().to_string());
     }
     found.problems.extend(instance.directory().clone_problem());
-    Ok(())
 }

@@ -6,6 +6,7 @@
 use super::instance::{AUTO_CONF, Instance};
 use super::limits::LIMITS;
 use super::{START_SETTINGS, conf, overrides};
+use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any};
 use crate::{Result, process};
 use hotspare_daemon::Exit;
 use hotspare_local::replica::Inspection;
@@ -57,8 +58,10 @@ const RECOVERY_TARGETS: [&str; 5] =
 
 /// A parameter of the running server.
 struct Parameter {
-    /// In the format of `postgres -C`.
-    value: String,
+    /// In the format of `postgres -C`. The server does not list every parameter.
+    value: Option<String>,
+    /// The text in the configuration files.
+    text: String,
     unit: String,
     /// The files may have another value, or only another spelling of it.
     may_differ: bool,
@@ -69,22 +72,15 @@ struct Parameter {
 pub struct Cache(Option<(String, Inspection)>);
 
 fn is_compared(name: &str) -> bool {
-    let matches = |pattern: &str| match pattern.split_once('*') {
-        Some((prefix, suffix)) => name.starts_with(prefix) && name.ends_with(suffix),
-        None => name == pattern,
-    };
     let own = START_SETTINGS.map(|(name, _)| name).into_iter().chain(overrides::RECOVERY_COMMANDS);
-    !own.chain(LOCAL).chain(VARIABLE).any(matches)
+    !matches_any(name, own.chain(LOCAL).chain(VARIABLE))
 }
 
 /// Every user can read the status, and a command or an extension's parameter can contain a password.
 fn display(name: &str, value: &str, unit: &str) -> String {
-    let is_simple = value.parse::<f64>().is_ok() || matches!(value, "on" | "off");
     match unit {
         _ if value.is_empty() => "empty".into(),
-        _ if !is_simple && (name.contains('.') || name.ends_with("_command")) => {
-            format!("a value with {}", conf::digest(value))
-        }
+        "" if name.contains('.') || name.ends_with("_command") => hidden_unless_simple(value),
         "" => value.into(),
         _ if unit.starts_with(|it: char| it.is_ascii_digit()) => format!("{value} x {unit}"),
         _ => format!("{value} {unit}"),
@@ -106,32 +102,49 @@ pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_manag
     let mut found = inspect_configured(instance)?;
     // A clone copies the values from `ALTER SYSTEM`, so `setup` need not find them on the other nodes.
     let cloned = conf::settings(&instance.owner.read(&instance.data.join(AUTO_CONF))?);
-    for (name, Parameter { value, unit, may_differ }) in parse(&answer)? {
+    let mut custom = Vec::new();
+    for (name, Parameter { value, text, unit, may_differ }) in parse(&answer)? {
         if !is_compared(&name) || (!is_managed && cloned.contains_key(&name.to_lowercase())) {
             continue;
+        }
+        let Some(value) = value else {
+            found.settings.insert(format!("the configured {name}"), hidden(&text));
+            custom.extend(name.contains('.').then_some(name));
+            continue;
+        };
+        // `inspect_configured` has checked the files.
+        if UNSUITABLE.iter().any(|(known, bad, _)| *known == name && bad.contains(&value.as_str()))
+            && instance.setting(&name)? != value
+        {
+            if !may_differ {
+                found.problems.push(format!("{name} is '{value}'; remove it from the server's command line"));
+            } else if is_managed {
+                found.problems.push(format!("{name} is still '{value}'; run: systemctl reload {}", instance.unit.0));
+            }
         }
         // `postgres -C` loads no extension, so it knows neither the default nor the spelling of their parameters.
         let configured = if may_differ && !name.contains('.') { instance.setting(&name)? } else { value.clone() };
         let mut shown = display(&name, &configured, &unit);
         // `setup` restarts the servers.
         if is_managed && value.trim() != configured.trim() {
-            if UNSUITABLE.iter().any(|(known, bad, _)| *known == name && bad.contains(&value.as_str())) {
-                found.problems.push(format!("{name} is still '{value}'; run: systemctl reload {}", instance.unit.0));
-            }
             shown = format!("{} ({shown} after a reload or restart)", display(&name, &value, &unit));
         }
         found.settings.insert(name, shown);
+    }
+    // `setup` compares only the settings that all nodes list.
+    if !is_managed {
+        found.settings.insert("the list of custom parameters".into(), format!("[{}]", custom.join(", ")));
     }
     Ok(cache.0.insert((key, found)).1.clone())
 }
 
 fn parse(answer: &str) -> Result<BTreeMap<String, Parameter>> {
-    type Row = (String, String, bool, Option<String>);
+    type Row = (Option<String>, String, bool, String);
     let rows: BTreeMap<String, Row> =
         serde_json::from_str(answer).map_err(Exit::Protocol.context("PostgreSQL returned invalid parameters"))?;
     Ok(rows
         .into_iter()
-        .map(|(name, (value, unit, may_differ, _))| (name, Parameter { value, unit, may_differ }))
+        .map(|(name, (value, unit, may_differ, text))| (name, Parameter { value, text, unit, may_differ }))
         .collect())
 }
 
@@ -143,7 +156,7 @@ fn inspect_configured(instance: &Instance) -> Result<Inspection> {
     if version / 10_000 < VERSION_MIN {
         found.problems.push(format!("PostgreSQL {VERSION_MIN} or later is required"));
     }
-    found.settings.insert("the major version".into(), (version / 10_000).to_string());
+    found.settings.insert(MAJOR_VERSION.into(), (version / 10_000).to_string());
     for name in EQUAL.into_iter().chain(LIMITS.map(|(name, _)| name)) {
         found.settings.insert(name.into(), instance.setting(name)?);
     }

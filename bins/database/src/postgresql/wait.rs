@@ -33,12 +33,9 @@ impl Postgresql {
         if self.holds(&is_set)? && overrides::stored_names(&self.instance)?.as_ref() == Some(&names) {
             return Ok(());
         }
-        let slots = match wait {
-            Wait::All(nodes) if self.holds("current_setting('server_version_num')::int >= 170000")? => {
-                Some(nodes.iter().map(|node| slot(NodeId::from_name(node).0)).collect::<Vec<_>>().join(","))
-            }
-            _ => None,
-        };
+        let nodes = if let Wait::All(nodes) = wait { nodes.as_slice() } else { &[] };
+        let slots = nodes.iter().map(|node| slot(NodeId::from_name(node).0)).collect::<Vec<_>>().join(",");
+        let slots = self.holds("current_setting('server_version_num')::int >= 170000")?.then_some(slots);
         overrides::store(&self.instance, &[(overrides::NAMES, Some(&names)), (overrides::SLOTS, slots.as_deref())])?;
         self.query("SELECT pg_reload_conf();")?;
         self.poll(|this| this.holds(&is_set))

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 /// A restore from a snapshot that is older than this is detected.
 const STAMP_INTERVAL: Duration = Duration::from_secs(3);
+/// No further stamp is written while one is pending, so one that takes longer than this is reported.
+const STAMP_DELAY_MAX: Duration = Duration::from_secs(10);
 /// A standby joins when it has applied the log up to a position that is at most this old.
 const JOIN_LAG: Duration = Duration::from_secs(1);
 
@@ -54,6 +56,10 @@ impl Members {
 
     pub fn stamped(&mut self, stamp: u64, position: u64, now: Instant) {
         (self.pending, self.stamped_at) = (Some((stamp, position)), now);
+    }
+
+    pub fn is_stamp_overdue(&self, now: Instant) -> bool {
+        self.pending.is_some() && now.duration_since(self.stamped_at) > STAMP_DELAY_MAX
     }
 
     /// Returns the next step, and assumes that the caller completes it.
@@ -157,6 +163,7 @@ mod tests {
         members.stamped(6, 20, now);
         replication.connections[0].stamp = Some(5);
         assert_eq!(members.next(&replication, now), None);
+        assert!(!members.is_stamp_overdue(now) && members.is_stamp_overdue(now + STAMP_DELAY_MAX * 2));
         replication.connections[0].stamp = Some(6);
         assert_eq!(members.next(&replication, now), Some(Step::Record { stamp: 6 }));
     }

@@ -2,13 +2,14 @@
 //!
 //! The monitor would report that only after several seconds, in which the status would be OK.
 
-use crate::adapter::{Adapter, Observation, finding};
+use crate::adapter::{Adapter, Observation, Role, finding, last_resort};
 use crate::cluster::{Cluster, Reporter};
-use hotspare_core::eligibility::{EligibilityImpact, Reason};
 use hotspare_local::replica::ReplicaRecord;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// A subscriber can be down for good, and a primary that hangs fails over only to a standby without restrictions.
+const RESTRICTION_MAX: Duration = Duration::from_secs(120);
 
 pub struct ConsumerCheck {
     reporter: Reporter,
@@ -18,11 +19,19 @@ pub struct ConsumerCheck {
     retry_at: Option<Instant>,
     /// The replication connection at that check.
     stream: Option<String>,
+    /// When the standby was last outside the in-sync set, or had another primary.
+    joined_at: Instant,
 }
 
 impl ConsumerCheck {
     pub fn new(group: &str) -> ConsumerCheck {
-        ConsumerCheck { reporter: Reporter::new(group), checked: None, retry_at: None, stream: None }
+        ConsumerCheck {
+            reporter: Reporter::new(group),
+            checked: None,
+            retry_at: None,
+            stream: None,
+            joined_at: Instant::now(),
+        }
     }
 
     pub fn update(&mut self, adapter: &mut dyn Adapter, cluster: &Cluster, record: &ReplicaRecord, seen: &Observation) {
@@ -31,15 +40,20 @@ impl ConsumerCheck {
             return self.reporter.send(Vec::new());
         };
         let subject = Some((seen.instance.clone(), primary.name.clone()));
+        if self.checked != subject || !record.in_sync.contains(&cluster.me) {
+            self.joined_at = Instant::now();
+        }
         let has_connected = seen.stream.is_some() && seen.stream != self.stream;
         if self.checked == subject && self.retry_at.is_none_or(|at| Instant::now() < at && !has_connected) {
             return;
         }
-        let missing = adapter.missing_for_consumers(cluster, primary).unwrap_or_else(|failure| Some(failure.message));
+        let missing = adapter
+            .missing_for_consumers(cluster, primary)
+            .unwrap_or_else(|failure| Some(last_resort(Role::Detached, failure.message)));
         self.checked = subject;
         self.stream.clone_from(&seen.stream);
         self.retry_at = missing.is_some().then(|| Instant::now() + INTERVAL);
-        let reason = missing.map(|text| Reason { effect: EligibilityImpact::LastResort, ..finding(text) });
-        self.reporter.send(reason.into_iter().collect());
+        let missing = missing.map(|it| if self.joined_at.elapsed() < RESTRICTION_MAX { it } else { finding(it.text) });
+        self.reporter.send(missing.into_iter().collect());
     }
 }

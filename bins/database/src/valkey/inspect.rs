@@ -1,16 +1,25 @@
 //! Checks whether `hotspare setup` can manage a server.
 
 use super::Valkey;
-use super::instance::WILDCARD_INCLUDE;
+use super::instance::{DEFAULT_USER, WILDCARD_INCLUDE};
+use super::parameters::{self, PASSWORD};
 use super::resp::Fields;
 use crate::Result;
 use crate::adapter::Adapter;
-use hotspare_core::id::fnv1a;
+use crate::settings::hidden;
 use hotspare_local::replica::Inspection;
 
 /// The first version with `WAITAOF`. Valkey reports it too.
 const VERSION_MIN: [u32; 2] = [7, 2];
 const COMMANDS: [&str; 8] = ["ACL", "CONFIG", "FUNCTION", "INFO", "PING", "PSYNC", "REPLCONF", "REPLICAOF"];
+
+/// Returns whether a user's stored rules have the password of the running server, which lists its hash or `nopass`.
+fn keeps_password(rules: &str, password: &str, running: &[String]) -> bool {
+    rules.split_whitespace().any(|rule| match rule.strip_prefix('#').or((rule == "nopass").then_some(rule)) {
+        Some(listed) => running.iter().any(|word| word == listed),
+        None => rule.strip_prefix('>') == Some(password),
+    })
+}
 
 pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let mut found = Inspection::default();
@@ -18,9 +27,7 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let file = server.instance.config.display().to_string();
     found.settings.insert("port".into(), settings.port().to_string());
     found.settings.insert("databases".into(), settings.get("databases", "16").into());
-    // Only `setup` compares and shows this value. The monitor tries the password on the primary instead.
-    let digest = fnv1a(settings.get("requirepass", "").as_bytes()) % 0xf_fffd;
-    found.settings.insert("requirepass".into(), format!("a password with the digest {digest:05x}"));
+    found.settings.insert(PASSWORD.into(), hidden(settings.get(PASSWORD, "")));
     let is_open = settings.get("protected-mode", "yes") == "no" || !settings.get("requirepass", "").is_empty();
     let conditions = [
         (
@@ -66,6 +73,18 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let version: Vec<u32> = info.text("redis_version").split('.').map_while(|part| part.parse().ok()).collect();
     if version.as_slice() < VERSION_MIN.as_slice() {
         found.problems.push("Valkey, or Redis 7.2 or later, is required".into());
+    }
+    match server.with(parameters::read) {
+        Ok(running) => found.settings.extend(running),
+        Err(failure) => found.problems.push(format!("cannot read the parameters: {}", failure.message)),
+    }
+    let rules = settings.get(DEFAULT_USER, "");
+    if !rules.is_empty()
+        && !keeps_password(rules, settings.get(PASSWORD, ""), &server.call(&["ACL", "GETUSER", "default"])?)
+    {
+        found
+            .problems
+            .push(format!("a restart would change the password; update `user default` in {file} or its aclfile"));
     }
     // A restart would load the missing or incomplete append-only file instead of the snapshot.
     // A managed server had a complete file when it started, so only a routine rewrite or a synchronization can be running.

@@ -16,6 +16,9 @@ const INCLUDE_DEPTH_MAX: usize = 8;
 /// The entry of [`Settings`] for an `include` with a wildcard, whose files are not read.
 pub const WILDCARD_INCLUDE: &str = "include";
 
+/// The entry of [`Settings`] for the rules of the default user, which override `requirepass` at a start.
+pub const DEFAULT_USER: &str = "user default";
+
 pub struct Instance {
     pub unit: Unit,
     owner: Owner,
@@ -44,7 +47,9 @@ impl Settings {
             if name == "rename-command" {
                 let command = value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
                 self.0.insert(format!("{name} {}", command.to_uppercase()), "yes".into());
-            } else if name != "include" {
+            } else if name == "user" && value.split_whitespace().next() == Some("default") {
+                self.0.insert(DEFAULT_USER.into(), value);
+            } else if name != "include" && name != "aclfile" {
                 self.0.insert(name, value);
             } else if value.contains(['*', '?', '[']) {
                 self.0.insert(WILDCARD_INCLUDE.into(), value);

@@ -1,0 +1,120 @@
+//! Connects a standby to the primary, provided that it has no transaction which the primary lacks.
+//!
+//! MariaDB notices such a transaction only in a replication domain that the primary writes to. A standby that stays
+//! disconnected leaves the in-sync set and is cloned.
+
+use super::client::{Client, REMOTE_TIMEOUT, SELECT_STAMP, Values};
+use super::gtid::Position;
+use super::instance::password;
+use super::{Mariadb, Origin, applied, saved};
+use crate::cluster::{Cluster, Peer};
+use crate::{Result, error};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+/// How long the replication threads get to connect before they are started again.
+const CONNECT_INTERVAL: Duration = Duration::from_secs(2);
+/// The primary's log does not contain the standby's position.
+const ER_MASTER_FATAL_ERROR_READING_BINLOG: u64 = 1236;
+
+/// Returns whether a standby has logged a transaction of its own since it began to replicate.
+pub fn has_own_write(state: &Values) -> bool {
+    let replicated = Position::parse(state.text("replicated"));
+    let mut own = state.text("by_server").split(',').filter(|gtid| gtid.split('-').nth(1) == Some(state.text("id")));
+    own.any(|gtid| !replicated.covers(&Position::parse(gtid)))
+}
+
+/// Returns whether a connected standby has logged a transaction that it has not received, under any server's ID.
+fn has_foreign_write(state: &Values) -> bool {
+    let received = Position::parse(&[state.text("replicated"), state.text("Gtid_IO_Pos")].join(","));
+    !received.covers(&Position::parse(state.text("logged")))
+}
+
+impl Mariadb {
+    /// Returns a link on which `primary` is writable and has recorded itself alone. Its latest stamp shows that, because
+    /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
+    /// Also returns the primary's position.
+    pub(super) fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<(IpAddr, Position)> {
+        let (credentials, mut failure) = (self.instance.credentials(cluster, primary)?, error("it has no link"));
+        for link in &primary.links {
+            let mut client = Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
+            match client.query(&format!(
+                "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
+                 {SELECT_STAMP}"
+            )) {
+                Ok(state) if state.is_on("read_only") => return Err(error("it is not writable yet")),
+                Ok(state) if state.text("replicated") == "0" => return Ok((*link, applied(&state))),
+                Ok(_) => return Err(error("it has not removed this node from the in-sync set yet")),
+                Err(refused) => failure = refused,
+            }
+        }
+        Err(failure)
+    }
+
+    pub(super) fn replicate_from(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        let origin = self.origin()?;
+        let is_recent = self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL);
+        if self.client.is_none() || matches!(origin, Origin::Standalone | Origin::Incomplete) || is_recent {
+            return Ok(());
+        }
+        let state = self.state()?;
+        let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
+        if streams && (has_own_write(&state) || has_foreign_write(&state)) {
+            eprintln!("this standby has been written to, so it needs a clone");
+            return self.query("STOP SLAVE IO_THREAD;").map(drop);
+        }
+        let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
+        if (streams && state.is_on("Slave_SQL_Running")) || diverged || state.number("Last_SQL_Errno") != 0 {
+            return Ok(());
+        }
+        let Ok((link, on_primary)) = self.find_link(cluster, primary) else {
+            self.connected_at = Instant::now().checked_sub(CONNECT_INTERVAL * 3 / 4);
+            return Ok(());
+        };
+        self.connected_at = Some(Instant::now());
+        if !on_primary.covers(&applied(&state)) {
+            return Ok(());
+        }
+        self.query("STOP SLAVE; RESET SLAVE ALL;")?;
+        saved::discard(&self.instance)?;
+        self.set_origin(Origin::Standby)?;
+        let state = self.state()?;
+        let position = applied(&state);
+        // Without a binary log, this makes the server refuse replicas that need earlier transactions.
+        if state.text("logged").is_empty() && position.count() > 0 {
+            self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
+        }
+        let tls = if self.instance.option("require-secure-transport") == "TRUE" { ", master_ssl = 1" } else { "" };
+        self.query(&format!(
+            "SET GLOBAL gtid_slave_pos = '{position}'; \
+             CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
+             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0{tls}; \
+             START SLAVE;",
+            self.instance.option("port"),
+            primary.account,
+            password(primary)
+        ))
+        .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_found_although_a_received_transaction_has_its_number() {
+        let state = |logged| format!("id: 8\nby_server: {logged}\nreplicated: 0-7-12\nGtid_IO_Pos: 0-7-14");
+        assert!(has_own_write(&Values::parse(&state("0-7-12,0-8-13"))));
+        assert!(!has_own_write(&Values::parse(&state("0-8-3,0-7-14"))), "an earlier term, and a replayed log");
+    }
+
+    #[test]
+    fn a_write_on_a_standby_is_found_in_any_domain() {
+        let has_written = |logged| {
+            has_foreign_write(&Values::parse(&format!("logged: {logged}\nreplicated: 1-7-4,2-8-3\nGtid_IO_Pos: 1-7-5")))
+        };
+        assert!(!has_written("") && !has_written("1-7-5,2-8-3"));
+        assert!(has_written("1-7-5,2-8-4") && has_written("1-7-5,3-8-1"));
+    }
+}

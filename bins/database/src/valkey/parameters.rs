@@ -1,0 +1,53 @@
+//! Lists the parameters, users and modules of a running server for the comparison between the nodes.
+
+use super::START_SETTINGS;
+use super::resp::Connection;
+use crate::Result;
+use crate::adapter::Settings;
+use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any};
+
+pub const PASSWORD: &str = "requirepass";
+/// The parameters that may differ, by line: paths, names, logging, hardware, and those that the adapter sets.
+const LOCAL: &str = "dir *-dir *file *filename *dirname *-file-pass unixsocket \
+    bind* *-announce-ip *-announce-port *-priority availability-zone \
+    log* syslog-* \
+    io-threads* *cpulist \
+    slave* masteruser masterauth primaryuser primaryauth min-replicas-* min-slaves-* repl-ping-*";
+
+fn is_compared(name: &str) -> bool {
+    let own = START_SETTINGS.lines().filter_map(|line| line.split(' ').next());
+    !matches_any(name, LOCAL.split(' ').chain(own))
+}
+
+/// Reads the settings through a connection of the default user.
+pub fn read(connection: &mut Connection) -> Result<Settings> {
+    let mut settings = Settings::new();
+    for pair in connection.call(&["CONFIG", "GET", "*"])?.chunks_exact(2).filter(|pair| is_compared(&pair[0])) {
+        let show = if pair[0] == PASSWORD { hidden } else { hidden_unless_simple };
+        settings.insert(pair[0].clone(), show(&pair[1]));
+    }
+    let mut users = connection.call(&["ACL", "LIST"])?;
+    users.retain(|user| !user.starts_with("user hotspare_"));
+    // Whether this default flag is listed depends on how the user was created.
+    settings.insert("the list of ACL users".into(), hidden(&users.join("\n").replace(" sanitize-payload", "")));
+    let info = connection.call(&["INFO", "server", "modules"])?.concat();
+    let version = |label| info.lines().find_map(|line| line.strip_prefix(label)?.rsplit_once('.'));
+    let (series, _) = version("valkey_version:").or_else(|| version("redis_version:")).unwrap_or_default();
+    settings.insert(MAJOR_VERSION.into(), series.into());
+    let mut modules: Vec<_> = info.lines().filter_map(|line| line.strip_prefix("module:")?.split(',').next()).collect();
+    modules.sort_unstable();
+    settings.insert("the list of modules".into(), hidden(&modules.join(" ")));
+    Ok(settings)
+}
+
+/// Returns the start settings that `CONFIG SET` has changed, each with the value that it needs.
+pub fn changed(connection: &mut Connection) -> Result<Vec<&'static str>> {
+    let mut changed = Vec::new();
+    for line in START_SETTINGS.lines().filter(|line| !matches_any(line, ["#*", "replicaof *"])) {
+        let name = line.split(' ').next().unwrap_or(line);
+        if connection.call(&["CONFIG", "GET", name])?.join(" ") != line {
+            changed.push(line);
+        }
+    }
+    Ok(changed)
+}
