@@ -26,6 +26,7 @@ host_apt() {
         -o Dir::Etc::TrustedParts="$root/etc/apt/trusted.gpg.d" -o Dir::State="$root/var/lib/apt" -o Dir::State::Lists="$lists" \\
         -o Dir::State::status="$root/var/lib/dpkg/status" -o Dir::Cache="$root/var/cache/apt" -o Acquire::Languages=none "$@"
 }
+case $* in */bookworm*) older=yes; sed -i '1{p;s/trixie/bookworm/}' root/etc/apt/sources.list ;; *) older= ;; esac
 host_apt update
 host_apt install --download-only --reinstall --no-install-recommends "$@"
 mount -t proc proc root/proc
@@ -33,6 +34,10 @@ printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
 env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot root \\
     sh -c 'apt-get install -qq --no-install-recommends -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-unsafe-io /var/cache/apt/archives/*.deb' >&2
+if [ "$older" ]; then
+    rm root/var/cache/apt/archives/*.deb
+    host_apt install --download-only --no-install-recommends $(echo "$@" | sed s,/bookworm,,g)
+fi
 rm -f root/usr/sbin/policy-rc.d root/var/cache/apt/*.bin
 """
 
@@ -51,7 +56,9 @@ def cached_layer(log: Log, key: str, description: str, build: Callable[[str], ob
 
 
 def with_packages(log: Log, base: Path, packages: Sequence[str]) -> str:
-    """Returns overlay lower directories for `base` with Debian's `packages` installed. Their .deb files stay in `ARCHIVES`."""
+    """Returns overlay lower directories for `base` with Debian's `packages` installed. Their .deb files stay in `ARCHIVES`.
+
+    `NAME/bookworm` installs Debian 12's version. `ARCHIVES` then has only the files that upgrade it."""
 
     def install(scratch: str) -> None:
         isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", f"--wd={scratch}"]

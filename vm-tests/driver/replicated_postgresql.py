@@ -52,7 +52,8 @@ class Postgresql(Database):
         return set(map(int, sql(node, "SELECT id FROM orders").split()))
 
     def make_replica(self, node: Nspawn, primary: Nspawn) -> None:
-        primary.succeed(f"echo 'host replication postgres 192.0.2.{node.number}/32 trust' >> {SETTINGS}/pg_hba.conf; systemctl reload {self.UNIT}")
+        for candidate in self.candidates:
+            candidate.succeed(f"echo 'host replication postgres 192.0.2.{node.number}/32 trust' >> {SETTINGS}/pg_hba.conf; systemctl reload {self.UNIT}")
         backup = f"runuser -u postgres -- pg_basebackup -h {primary.name} -R -c fast -D {self.DATA}"
         node.succeed(f"systemctl stop {self.UNIT}; rm -r {self.DATA}; cd /; {backup}; systemctl start {self.UNIT}")
 

@@ -30,6 +30,17 @@ def start(db: Database) -> None:
             beta.succeed(f"test -e {db.ORIGINAL}")
 
 
+def upgrade(db: Database, debs: str) -> None:
+    """Ends with beta as the primary."""
+    alpha, beta = db.candidates
+    with db.step("the packages are upgraded as the manual describes"):
+        names = {"apt install mariadb-server mariadb-backup": f"DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall --no-install-recommends -o Dpkg::Options::=--force-confold {debs}"}
+        for step, primary in zip(db.procedure("Upgrade MariaDB or Valkey", names), (alpha, beta, beta), strict=True):
+            step()
+            db.expect_protected(primary)
+        beta.wait_until_succeeds("hotspare status", timeout=TIMEOUT)
+
+
 def lose_both(primary: Nspawn, standby: Nspawn) -> None:
     """Cuts the power of both nodes, so that both remain recorded."""
     primary.block()

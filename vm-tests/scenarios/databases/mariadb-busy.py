@@ -14,6 +14,7 @@ situations.start(db)
 with subtest("exhausted connections are reported and cause no failover"):
     sql(alpha, "SET GLOBAL max_connections = 12")
     situations.exhaust_connections(db, "mariadb --skip-ssl -h 127.0.0.1 -u shop shop", 10)
+    sql(alpha, "SET GLOBAL max_connections = DEFAULT")
 
 with subtest("a changed password is reported until it is stored"):
     change, store = db.procedure("Change MariaDB's administrator password")

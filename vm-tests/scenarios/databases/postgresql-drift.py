@@ -47,7 +47,7 @@ with subtest("later changes are reported on every node, and the replication rule
     sql(alpha, "ALTER SYSTEM SET gin_pending_list_limit = '77MB'")
     sql(alpha, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
     alpha.succeed(f"sed -i /hotspare/d {SETTINGS}/pg_hba.conf; systemctl reload {db.UNIT}")
-    for text in ("does not listen on 192.0.2.100", "needs the locale de_DE.utf8", "archive_command is a value with", "gin_pending_list_limit is 4096 kB here, but 78848 kB", "lose commits of kunden", "drops the logical slot cdc"):
+    for text in ("does not listen on 192.0.2.100", "needs the locale de_DE.utf8", "archive_command is not the same", "gin_pending_list_limit is 4096 kB here, but 78848 kB", "lose commits of kunden", "drops the logical slot cdc"):
         await_status(witness, text)
     alpha.succeed(f"grep +hotspare {SETTINGS}/pg_hba.conf")
     alpha.fail(f"grep synchronous_standby_names {db.DATA}/postgresql.auto.conf")
@@ -109,6 +109,7 @@ with subtest("a server that does not start is cloned only once"):
     db.expect_protected(beta)
     t.assertEqual(logged(alpha, "cloning"), 1)
     t.assertEqual(sql(alpha, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'own'"), "1")
+    sql(beta, "SELECT pg_drop_replication_slot('own')")  # it has no consumer, and the clone lacks its WAL
 
 with subtest("a primary that answers but does not complete its writes keeps its standby, which takes over"):
     lock = psql("BEGIN; SELECT FROM hotspare.stamp FOR UPDATE; SELECT pg_sleep(600)", "postgres")

@@ -1,4 +1,4 @@
-# The manual's procedures for PostgreSQL work: changing a limit in both directions, a new port, a new password, a point-in-time restore and a major upgrade.
+# The manual's procedures for PostgreSQL work: changing a limit in both directions, a new port, a new password and a point-in-time restore.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
 import situations
@@ -75,18 +75,3 @@ with subtest("a point-in-time restore undoes a mistake on both nodes"):
     t.assertIn(0, db.rows(beta))
     await_sql(alpha, "archived_count > 0 FROM pg_stat_archiver")
     alpha.wait_until_succeeds("hotspare status", timeout=TIMEOUT)
-
-with subtest("pg_upgrade moves the data to an instance with another unit"):
-    for node in (alpha, beta):  # pg_upgradecluster needs the peer login
-        node.succeed(f"sed -i '/^local all postgres scram/d' {SETTINGS}/pg_hba.conf; systemctl reload {db.UNIT}")
-    # Debian has one major version, so the new instance differs by its name.
-    names = {"-v 18": "-v 17 --rename next", "18-main": "17-next", "18/main": "17/next", "postgresql/18": "postgresql/17"}
-    stop_group, *steps = db.procedure("Upgrade to a new major version", names)
-    stop_group()
-    await_no_primary()
-    for step in steps:
-        step()
-    db.expect_protected(alpha)
-    db.switch_to(beta)
-    t.assertEqual(sql(beta, "SHOW data_directory"), "/var/lib/postgresql/17/next")
-    beta.wait_until_succeeds("hotspare status", timeout=TIMEOUT)

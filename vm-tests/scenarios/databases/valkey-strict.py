@@ -25,7 +25,7 @@ with subtest("setup refuses an include with a wildcard, and different passwords"
     append(beta, SETTINGS, "include /etc/valkey/conf.d/*.conf\n")
     t.assertIn("`include` with a wildcard", alpha.fail(f"{db.setup} --witness witness"))
     beta.succeed(f"sed -i '$d' {SETTINGS}; echo 'requirepass other' >> {SETTINGS}; systemctl restart {db.UNIT}")
-    t.assertIn("a password with the digest", alpha.fail(f"{db.setup} --witness witness"))
+    t.assertIn("requirepass differs", alpha.fail(f"{db.setup} --witness witness"))
     beta.succeed(f"sed -i '$d' {SETTINGS}; systemctl restart {db.UNIT}")
 
 situations.adopt_in_strict_mode(db)

@@ -1,0 +1,13 @@
+# The manual's procedure upgrades a cluster from MariaDB 10.11 to 11.8 while a client commits.
+# lab-packages: mariadb-server/bookworm mariadb-server-core/bookworm mariadb-client/bookworm mariadb-client-core/bookworm mariadb-backup/bookworm openssh-server
+# lab-slow: yes
+import situations
+from layers import ARCHIVES
+from replicated_mariadb import Mariadb, sql
+
+db = Mariadb([alpha, beta, witness], client)
+situations.start(db)
+t.assertEqual([sql(node, "SELECT LEFT(@@version, 5)") for node in (alpha, beta)], ["10.11", "10.11"])
+situations.upgrade(db, f"{ARCHIVES}/*.deb")
+t.assertEqual([sql(node, "SELECT LEFT(@@version, 4)") for node in (alpha, beta)], ["11.8", "11.8"])
+db.switch_to(alpha)
