@@ -11,7 +11,7 @@ use crate::storage::service::DEPTH_MAX;
 use crate::ui::diff::difference;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::{Group, PATH};
-use hotspare_daemon::{Exit, Failure, print, shell_quote, yes_or_no};
+use hotspare_daemon::{Exit, Failure, exit::yes_or_no, print, shell_quote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -8,7 +8,7 @@ use crate::local::node;
 use crate::remote::footprint::{Activity, FootprintAction};
 use crate::remote::{NodeRequest, login};
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, yes_or_no};
+use hotspare_daemon::{Exit, Failure, exit::yes_or_no};
 use hotspare_local::Role;
 use std::path::Path;
 use std::time::Duration;
