@@ -251,12 +251,10 @@ in
         ++ linked
         ++ durable granted
         ++ concatMap referredBy (members.units ++ members.templates);
-      # A command line yields only the first word of a path with spaces.
-      isFragment = path: lib.any (lib.hasPrefix "${path} ") (referred ++ directories);
       # Excluding a tree such as /var/lib decides nothing about the paths in it.
       undecided =
         paths:
-        filter (path: !elem path excluded && !isFragment path) (
+        filter (path: !elem path excluded) (
           outside (directories ++ filter (path: !isShared path) excluded) paths
         );
       uncertain = undecided (without [ ] referred ++ originals);

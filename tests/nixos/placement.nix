@@ -94,6 +94,12 @@ in
         path = "/srv/certificates";
         extra = "store /srv/passwords";
       });
+  "a path that is the first word of another is reported" =
+    contains "/srv/Photos, /srv/Photos Archive,"
+      (withSettings {
+        path = "/srv/Photos";
+        root = "/srv/Photos Archive";
+      });
   "URLs and the host's own trees are not reported" = expect "" (withSettings {
     base_url = "/notes";
     upstream = "https://example.org/api";
