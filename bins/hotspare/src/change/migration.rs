@@ -121,7 +121,14 @@ impl Migration {
                  the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
             );
         }
+        let config = super::edit::parse(&self.volume.text)?;
         for (node, ids) in &self.new_ids {
+            // Nothing shows which ids the files of such a group have.
+            for other in
+                config.groups_of(node).filter(|it| !it.storage_units().is_empty() && !it.candidates.contains(source))
+            {
+                problems.push(format!("{node}: cannot change ids, because it shares the storage of group {} with other nodes than {source}", other.name));
+            }
             let check = VolumeAction::AlignIds { ids: ids.clone(), dry_run: true };
             match self.volume.query::<Vec<String>>(cluster, node, check) {
                 Ok(lines) => summary.extend(lines.iter().map(|line| format!("{node}: {line}.\n"))),
@@ -189,8 +196,7 @@ impl Migration {
                     }
                     Some(found) => format!("{found} on {node}; add --align-ids to change it there, with its files"),
                     None => format!(
-                        "does not exist on {node}; run on {node}: {kind}add --{label} {id} {}",
-                        hotspare_daemon::shell_quote(name)
+                        "does not exist on {node}; create it there with that {label}, or with any and add --align-ids"
                     ),
                 };
                 problems.push(format!("{kind} {name} has {label} {id} on {source} but {difference}"));

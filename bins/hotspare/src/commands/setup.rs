@@ -156,7 +156,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     options.nodes.iter().filter(|_| !dry_run).try_for_each(|name| cluster.open(name))?;
     let mut plan = plan(options, &all)?;
     if let Some(text) = group::cluster_to_extend(options, &all) {
-        return group::add(&cluster, options, &plan, &all, text, Confirmation { dry_run, yes });
+        return group::add(&cluster, options, plan, &all, text, Confirmation { dry_run, yes });
     }
     // An earlier run may have configured some or all of these nodes.
     let mut existing: Vec<String> = all
@@ -284,15 +284,23 @@ pub fn plan_migration(
              Also stop hotspare on the other nodes, and remove {PATH} and its `last-good` copies there."
         )]));
     }
-    for (name, facts) in all.iter().filter(|_| !states[&source].configured) {
-        if let Some(unit) = facts.active.iter().find(|unit| !all[&source].active.contains(unit)) {
+    if !states[&source].configured {
+        ensure_source_runs_all(&source, all)?;
+    }
+    Migration::check(cluster, volume, &source, options)
+}
+
+/// Refuses to take the data from a node on which a part of the service is stopped while it runs elsewhere.
+fn ensure_source_runs_all(source: &str, all: &FactsByNode) -> Result<(), Failure> {
+    for (name, facts) in all {
+        if let Some(unit) = facts.active.iter().find(|unit| !all[source].active.contains(unit)) {
             return Err(preflight_error(&[format!(
                 "the data would come from {source}, but {unit} runs only elsewhere, on {name}; list the node with the \
                  data first, and stop the unit on the others"
             )]));
         }
     }
-    Migration::check(cluster, volume, &source, options)
+    Ok(())
 }
 
 /// Gathers the facts of every node, and replaces the ssh destinations in `options` with node names.

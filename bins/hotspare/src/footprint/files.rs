@@ -150,7 +150,7 @@ mod tests {
         for (target, link) in [("../archive/1", "cert"), ("../volume/1", "data"), ("loop", "loop"), (".", "self")] {
             symlink(target, root.join("live").join(link)).unwrap();
         }
-        let scope = LocalScope { excluded: vec![root.join("volume")], ..LocalScope::default() };
+        let scope = LocalScope { excluded: vec![root.join("volume")] };
         let roots = Roots::from([(format!("{}/live", root.display()), 6)]);
         let scan = || scan_matching(&roots, &scope, &|path| path.starts_with(root) && path != root).unwrap();
         let before = scan();

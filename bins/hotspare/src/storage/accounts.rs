@@ -11,13 +11,18 @@ use crate::local::{process, units};
 use crate::remote::volume::Account;
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure};
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 /// The ids for an account that has to make room. Distributions allocate from both ends of the system range.
 const SPARE_IDS: std::ops::Range<u32> = 500..900;
 /// Below /var/lib, these hold the files of containers, whose ids have another meaning.
 const CONTAINER_STORES: [&str; 7] = ["docker", "containerd", "containers", "machines", "lxc", "lxd", "incus"];
+/// Login accounts and root are never changed.
+const SYSTEM_IDS: std::ops::Range<u32> = 1..1000;
+/// Where an id can only mean a local account. Elsewhere, a file may belong to a container or to another host's backup.
+const SYSTEM_DIRECTORIES: [&str; 10] =
+    ["/etc", "/usr", "/run", "/dev", "/tmp", "/var/tmp", "/var/log", "/var/cache", "/var/spool", "/var/mail"];
 
 type Ids = BTreeMap<String, u32>;
 
@@ -51,23 +56,61 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
             steps.push((database, name, change));
         }
     }
-    if !dry_run {
-        service::stop_units(group)?;
-        let mut scope = LocalScope::read()?;
-        scope.excluded.extend(scope.read_only.iter().filter(|path| path.parent().is_some()).cloned());
-        scope.excluded.extend(CONTAINER_STORES.map(|name| Path::new("/var/lib").join(name)));
-        steps.iter().try_for_each(|(database, name, change)| database.ensure_unused(name, change.from, &[]))?;
-        for (Database { noun, label, .. }, name, change) in &steps {
-            say!("changing the {label} of {name} and its files to {}", change.to);
-            change.apply(Path::new("/"), &scope)?;
-            nix::unistd::sync();
-            process::run(&format!("{noun}mod"), &[&format!("--{label}"), &change.to.to_string(), "--", name])?;
+    let root = Path::new("/");
+    let data: Vec<&Path> = group.mounts().map(|mount| Path::new(&mount.mount_point)).collect();
+    let mut scope = LocalScope::read()?;
+    let stores = CONTAINER_STORES.map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new()));
+    scope.excluded.extend(stores.into_iter().flatten());
+    let mut lines = Vec::new();
+    for (Database { noun, label, .. }, name, change) in &steps {
+        let refuse = |path: &Path, cause| {
+            refusal(format!(
+                "the {label} of {noun} {name} has to change, but {} {cause}; change the id manually",
+                path.display()
+            ))
+        };
+        // usermod changes the files in the home directory, wherever that is.
+        if let Some(user) = nix::unistd::User::from_name(name).ok().flatten().filter(|_| change.kind == IdKind::User)
+            && scope.resolve(&user.dir, &mut Vec::new()).is_none()
+            && !data.iter().any(|directory| user.dir.starts_with(directory))
+        {
+            return Err(refuse(&user.dir, "is its home and is not local"));
         }
+        let paths = change.find(root, &scope)?;
+        if let Some(path) = paths.iter().find(|path| !belongs_to_account(path, name, &data)) {
+            return Err(refuse(path, "has that id and may belong to a container or a backup"));
+        }
+        let places: BTreeSet<String> =
+            paths.iter().map(|path| format!(" {}", path.iter().take(4).collect::<PathBuf>().display())).collect();
+        let files =
+            if places.is_empty() { String::new() } else { format!(", with its files in{}", String::from_iter(places)) };
+        lines.push(format!("{noun} {name} will change from {label} {} to {}{files}", change.from, change.to));
     }
-    let lines = steps.iter().map(|(Database { noun, label, .. }, name, IdChange { from, to, .. })| {
-        format!("{noun} {name} and its files will change from {label} {from} to {to}")
-    });
-    Ok(lines.collect())
+    if dry_run {
+        return Ok(lines);
+    }
+    service::stop_units(group)?;
+    steps.iter().try_for_each(|(database, name, change)| database.ensure_unused(name, change.from, &[]))?;
+    for (database @ Database { noun, label, .. }, name, change) in &steps {
+        say!("changing the {label} of {name} and its files to {}", change.to);
+        let result = change.apply(root, &scope).and_then(|()| {
+            nix::unistd::sync();
+            process::run(&format!("{noun}mod"), &[&format!("--{label}"), &change.to.to_string(), "--", name])
+        });
+        if result.is_err() && database.read()?.get(name) == Some(&change.from) {
+            IdChange { from: change.to, to: change.from, ..*change }.apply(root, &scope)?;
+        }
+        result?;
+    }
+    Ok(lines)
+}
+
+/// Checks whether the outermost `path` with the id of account `name` is in a place that packages or the group use.
+fn belongs_to_account(path: &Path, name: &str, data: &[&Path]) -> bool {
+    let state = Path::new("/var/lib");
+    SYSTEM_DIRECTORIES.map(Path::new).iter().chain(data).any(|directory| path.starts_with(directory))
+        || path.parent() == Some(state)
+        || path.starts_with(state.join(name))
 }
 
 impl Database {
@@ -98,8 +141,8 @@ impl Database {
             if from == to {
                 continue;
             }
-            if [from, to].iter().any(|id| *id == 0 || has(&current, *id) > 1) || has(wanted, to) > 1 {
-                return Err(refuse("root or several accounts have one of the two ids"));
+            if [from, to].iter().any(|id| !SYSTEM_IDS.contains(id) || has(&current, *id) > 1) || has(wanted, to) > 1 {
+                return Err(refuse("one of the two ids is shared by several accounts or is not between 1 and 999"));
             }
             if has(&local, to) == 0 && is_known(to) {
                 return Err(refuse("an account that is not local has that id"));
@@ -160,10 +203,17 @@ mod tests {
     }
 
     #[test]
+    fn files_that_may_belong_to_a_container_are_not_changed() {
+        let belongs = |path| belongs_to_account(Path::new(path), "db", &[Path::new("/srv/db")]);
+        assert!(["/etc/db/key", "/var/lib/database", "/var/lib/db/main", "/srv/db"].into_iter().all(belongs));
+        assert!(!["/srv/docker/volumes/a", "/var/lib/kubelet/pods/a", "/home/anna/compose"].into_iter().any(belongs));
+    }
+
+    #[test]
     fn root_shared_and_remote_ids_are_refused() {
         let local = ids(&[("root", 0), ("db", 101), ("one", 102), ("alias", 102)]);
-        for wanted in [("db", 0), ("root", 5), ("db", 102), ("one", 103), ("remote", 104), ("db", 5000)] {
-            assert!(DATABASES[0].plan(local.clone(), &ids(&[wanted]), |id| id == 5000).is_err(), "{wanted:?}");
+        for wanted in [("db", 0), ("root", 5), ("db", 102), ("one", 103), ("remote", 104), ("db", 1000), ("db", 950)] {
+            assert!(DATABASES[0].plan(local.clone(), &ids(&[wanted]), |id| id == 950).is_err(), "{wanted:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::scope::LocalScope;
 use hotspare_daemon::{Exit, Failure};
-use rustix::fs::{Mode, OFlags, XattrFlags, getxattr, setxattr};
+use rustix::fs::{Access, Mode, OFlags, XattrFlags, access, getxattr, setxattr};
 use rustix::io::Errno;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -30,11 +30,30 @@ pub struct IdChange {
 impl IdChange {
     /// Changes `root` and everything below it. Repeating this finishes an interrupted run.
     pub fn apply(self, root: &Path, scope: &LocalScope) -> Result<(), Failure> {
-        self.visit(root, root, scope)
+        self.visit(root, root, scope, &mut |handle, _, metadata| self.change(handle, metadata))
     }
 
-    /// `handle` reaches `path` through an open directory, so that a concurrent rename cannot redirect the change.
-    fn visit(self, handle: &Path, path: &Path, scope: &LocalScope) -> Result<(), Failure> {
+    /// Returns the outermost paths that [`IdChange::apply`] would change. Fails if it could not change a file.
+    pub fn find(self, root: &Path, scope: &LocalScope) -> Result<Vec<PathBuf>, Failure> {
+        let mut found: Vec<PathBuf> = Vec::new();
+        self.visit(root, root, scope, &mut |_, path, _| {
+            if !found.last().is_some_and(|outer| path.starts_with(outer)) {
+                found.push(path.into());
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Calls `action` for each file that has the id. `handle` reaches `path` through an open directory, so that a
+    /// concurrent rename cannot redirect the change.
+    fn visit(
+        self,
+        handle: &Path,
+        path: &Path,
+        scope: &LocalScope,
+        action: &mut impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
+    ) -> Result<(), Failure> {
         if !scope.contains(path) {
             return Ok(());
         }
@@ -52,20 +71,29 @@ impl IdChange {
         if metadata.is_dir() && path != Path::new("/") && is_other_system() {
             return Ok(());
         }
-        self.change(&handle, &metadata).map_err(failed)?;
+        let writable = access(&handle, Access::WRITE_OK);
+        if writable == Err(Errno::ROFS) && path != Path::new("/") {
+            return Ok(());
+        }
+        if self.is_owner(&metadata) || !self.changed_acls(&handle).map_err(failed)?.is_empty() {
+            writable.map_err(io::Error::from).and_then(|()| action(&handle, path, &metadata)).map_err(failed)?;
+        }
         if metadata.is_dir() {
             for entry in fs::read_dir(&handle).map_err(failed)? {
                 let entry = entry.map_err(failed)?;
-                self.visit(&entry.path(), &path.join(entry.file_name()), scope)?;
+                self.visit(&entry.path(), &path.join(entry.file_name()), scope, action)?;
             }
         }
         Ok(())
     }
 
+    fn is_owner(self, metadata: &Metadata) -> bool {
+        self.from == if self.kind == IdKind::User { metadata.uid() } else { metadata.gid() }
+    }
+
     fn change(self, file: &Path, metadata: &Metadata) -> io::Result<()> {
-        let uid = (self.kind == IdKind::User && metadata.uid() == self.from).then_some(self.to);
-        let gid = (self.kind == IdKind::Group && metadata.gid() == self.from).then_some(self.to);
-        if uid.or(gid).is_some() {
+        if self.is_owner(metadata) {
+            let [uid, gid] = [IdKind::User, IdKind::Group].map(|kind| (kind == self.kind).then_some(self.to));
             // chown clears capabilities and the set-user-ID and set-group-ID bits.
             let capabilities = attribute(file, CAPABILITIES)?;
             chown(file, uid, gid)?;
@@ -74,6 +102,15 @@ impl IdChange {
             }
             capabilities.iter().try_for_each(|value| setxattr(file, CAPABILITIES, value, XattrFlags::empty()))?;
         }
+        Ok(self
+            .changed_acls(file)?
+            .iter()
+            .try_for_each(|(name, acl)| setxattr(file, *name, acl, XattrFlags::empty()))?)
+    }
+
+    /// Returns the new value of each ACL that has the id.
+    fn changed_acls(self, file: &Path) -> io::Result<Vec<(&'static str, Vec<u8>)>> {
+        let mut changed = Vec::new();
         for name in ACLS {
             let Some(before) = attribute(file, name)? else { continue };
             let mut acl = before.clone();
@@ -84,10 +121,10 @@ impl IdChange {
                 entry[4..].copy_from_slice(&self.to.to_le_bytes());
             }
             if acl != before {
-                setxattr(file, name, &acl, XattrFlags::empty())?;
+                changed.push((name, acl));
             }
         }
-        Ok(())
+        Ok(changed)
     }
 }
 
@@ -123,8 +160,10 @@ mod tests {
             [2, 0, 0, 0].into_iter().chain(entries).collect::<Vec<u8>>()
         };
         setxattr(&shared, ACLS[0], &acl(70), XattrFlags::empty()).unwrap();
-        let scope = LocalScope { excluded: vec![volume.clone()], ..LocalScope::default() };
-        IdChange { kind: IdKind::Group, from: 70, to: 71 }.apply(root.path(), &scope).unwrap();
+        let scope = LocalScope { excluded: vec![volume.clone()] };
+        let change = IdChange { kind: IdKind::Group, from: 70, to: 71 };
+        assert_eq!(change.find(root.path(), &scope).unwrap().len(), 3);
+        change.apply(root.path(), &scope).unwrap();
         let ids =
             [&program, &volume, &link].map(|path| path.symlink_metadata().map(|it| (it.uid(), it.gid())).unwrap());
         assert_eq!(ids, [(70, 71), (70, 70), (70, 71)]);

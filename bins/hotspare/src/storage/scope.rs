@@ -3,9 +3,11 @@
 use super::writers::{self, MountEntry};
 use crate::local::node;
 use hotspare_daemon::Failure;
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-const LOCAL_TYPES: [&str; 9] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs"];
+const LOCAL_TYPES: [&str; 10] =
+    ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "devtmpfs"];
 const VOLUME_DEVICES: [&str; 3] = ["/dev/hotspare/", "/dev/nbd", "/dev/ublk"];
 /// The kernel's limit on symbolic links in one path.
 const LINKS_MAX: usize = 40;
@@ -14,7 +16,6 @@ const LINKS_MAX: usize = 40;
 #[derive(Default)]
 pub struct LocalScope {
     pub excluded: Vec<PathBuf>,
-    pub read_only: Vec<PathBuf>,
 }
 
 impl LocalScope {
@@ -22,7 +23,9 @@ impl LocalScope {
         let groups = node::config().map(|config| config.groups).unwrap_or_default();
         let points = groups.iter().flat_map(|group| group.mounts()).map(|mount| PathBuf::from(&mount.mount_point));
         let mut excluded: Vec<PathBuf> = points.collect();
-        let mounts = writers::mounts(Path::new("/proc/self"))?;
+        // A later mount hides an earlier one in the same place, such as an automount point.
+        let mounts = writers::mounts(Path::new("/proc/self"))?.into_iter().map(|mount| (mount.target.clone(), mount));
+        let mounts: Vec<MountEntry> = mounts.collect::<BTreeMap<_, _>>().into_values().collect();
         let volumes: Vec<&String> =
             mounts.iter().filter(|it| excluded.contains(&it.target)).map(|it| &it.device).collect();
         let is_foreign = |mount: &&MountEntry| {
@@ -33,8 +36,7 @@ impl LocalScope {
             !is_local && !["/", "/etc"].map(Path::new).contains(&mount.target.as_path())
         };
         excluded.extend(mounts.iter().filter(is_foreign).map(|mount| mount.target.clone()));
-        let read_only = mounts.iter().filter(|mount| !mount.writable).map(|mount| mount.target.clone()).collect();
-        Ok(LocalScope { excluded, read_only })
+        Ok(LocalScope { excluded })
     }
 
     /// Resolves the symbolic links in `path`, and adds them to `links`. It gives up before it would leave the scope,

@@ -21,7 +21,7 @@ pub struct MountEntry {
     /// The mounted directory, relative to its file system.
     root: PathBuf,
     pub target: PathBuf,
-    pub writable: bool,
+    writable: bool,
     /// The directory that an overlay writes to.
     upper: Option<PathBuf>,
 }

@@ -11,6 +11,7 @@ use crate::change::procedure::cluster::Cluster;
 use crate::change::procedure::wait::service_failure;
 use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::{volume_add, volume_config};
+use crate::remote::volume::VolumeAction;
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure};
 
@@ -25,7 +26,7 @@ pub(super) fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode
 pub(super) fn add(
     cluster: &dyn Cluster,
     options: &SetupOptions,
-    plan: &Plan,
+    mut plan: Plan,
     all: &FactsByNode,
     text: &str,
     confirmation: Confirmation,
@@ -46,21 +47,26 @@ pub(super) fn add(
         volume_add::plan(cluster, &configs, base, name, name, &options.data)?.execute(cluster, confirmation)?;
         return Ok(Exit::Done);
     }
+    // An interrupted run has already chosen the source.
+    plan.candidates.sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
+    let plan = &plan;
     let complete = with_group(base, name, &render_group(options, plan, all))?;
     let source = &plan.candidates[0];
     let mut summary = render_plan(options, plan, all, false);
     let mut first = complete.clone();
+    let mut stops = Vec::new();
     if has_data {
+        super::ensure_source_runs_all(source, all)?;
         let draft = volume_config::add(&complete, name, name, &options.data)?;
         first = volume_config::remove(&complete, name, name, Some(source))?;
         if existing.is_some() && existing != parse(&first)?.group(name) {
             return Err(preflight_error(&[format!(
-                "group {name} already exists with other candidates or settings; list its primary first, or use \
-                 `hotspare volume add --group {name}`"
+                "group {name} already exists with other candidates or settings; use `hotspare volume add --group {name}`"
             )]));
         }
-        summary +=
-            &Migration::check(cluster, ClusterVolume::read(cluster, &draft, name)?, source, &options.data)?.summary;
+        let volume = ClusterVolume::read(cluster, &draft, name)?;
+        stops.extend(plan.candidates[1..].iter().map(|node| (node, volume.request(node, VolumeAction::StopUnits))));
+        summary += &Migration::check(cluster, volume, source, &options.data)?.summary;
         summary += "The service restarts a second time when its data moves to the volume.\n";
     } else if existing.is_some() {
         first.clone_from(base);
@@ -70,6 +76,8 @@ pub(super) fn add(
     if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
     }
+    // No gate stops the service on the nodes that are not candidates yet.
+    stops.iter().try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
     cluster.distribute(base, &first)?;
     let candidates = parse(&first)?.group(name).expect("it was added").candidates.clone();
     if let Some(mut failure) = service_failure(cluster, &candidates, Some(name))? {
