@@ -16,13 +16,26 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
 }
 
 fn obstacle(unit: &Properties) -> Option<&'static str> {
-    let families = unit.get("RestrictAddressFamilies");
+    let denies = |key, item| {
+        let list = unit.get(key);
+        !list.is_empty() && list.starts_with('~') == list.split(['~', ' ', ':']).any(|it| it == item)
+    };
+    let hidden = unit.list(&["TemporaryFileSystem", "InaccessiblePaths", "NoExecPaths"]);
+    let mut hidden = hidden.iter().filter_map(|path| path.trim_start_matches(['-', '+']).split(':').next());
+    let mut programs =
+        unit.commands().flat_map(|line| line.split([' ', ';'])).filter_map(|word| word.rsplit('/').next());
     if unit.get("FragmentPath").starts_with("/run/systemd/generator") {
         Some("another generator writes its unit file")
     } else if !unit.get("RootImage").is_empty() || !matches!(unit.get("RootDirectory"), "" | "/") {
         Some("it has its own root directory")
-    } else if !families.is_empty() && families.starts_with('~') == families.contains("AF_UNIX") {
-        Some("its RestrictAddressFamilies= excludes AF_UNIX")
+    } else if denies("RestrictAddressFamilies", "AF_UNIX") || denies("SystemCallFilter", "connect") {
+        Some("it cannot use Unix sockets")
+    } else if hidden.any(|path| ["/", "/run", "/usr", "/usr/bin"].contains(&path)) {
+        Some("its sandbox hides /run or hotspare")
+    } else if !unit.get("ExecSearchPath").is_empty() {
+        Some("it has ExecSearchPath=")
+    } else if programs.any(|name| name == "mount") {
+        Some("other units would not see what it mounts")
     } else {
         None
     }
@@ -37,6 +50,10 @@ mod tests {
         for (shown, is_refused) in [
             ("FragmentPath=/run/systemd/generator.late/a.service", true),
             ("RootDirectory=/srv/tree", true),
+            ("TemporaryFileSystem=/:ro", true),
+            ("SystemCallFilter=read write", true),
+            ("SystemCallFilter=~mount", false),
+            ("ExecStart=argv[]=/bin/mount --bind /a /b", true),
             ("RestrictAddressFamilies=AF_INET", true),
             ("RestrictAddressFamilies=~AF_UNIX", true),
             ("RestrictAddressFamilies=AF_INET AF_UNIX", false),

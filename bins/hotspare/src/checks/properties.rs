@@ -13,7 +13,8 @@ const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,T
     ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,PartOf,Triggers,RequiredBy,RequisiteOf,WantedBy,\
     BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
     LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths,\
-    RootDirectory,RootImage,RestrictAddressFamilies";
+    RootDirectory,RootImage,RestrictAddressFamilies,SystemCallFilter,TemporaryFileSystem,InaccessiblePaths,NoExecPaths,\
+    ExecSearchPath";
 /// Units per query, which keeps the command line within its limit.
 const BATCH: usize = 256;
 

@@ -80,7 +80,10 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
     if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
         report.bad("unit", format!("{unit} is a oneshot service that does not stay active: set RemainAfterExit=yes"));
     }
-    if get("ExecStart").contains("path=/bin/true") || get("ExecStart").contains("path=/usr/bin/true") {
+    if ["path=/bin/true", "path=/usr/bin/true", "-- /bin/true", "-- /usr/bin/true"]
+        .iter()
+        .any(|it| get("ExecStart").contains(it))
+    {
         report.bad(
             "unit",
             format!(
@@ -88,7 +91,8 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             ),
         );
     }
-    for (n, ip) in group.addresses.iter().map(|address| address.net.ip()).enumerate() {
+    for (n, ip) in group.addresses.iter().map(|address| address.net.ip()).enumerate().filter(|_| !group.addresses_first)
+    {
         if properties
             .commands()
             .flat_map(|command| command.split([' ', ';']))

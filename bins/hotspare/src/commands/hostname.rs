@@ -18,6 +18,9 @@ use std::path::{Path, PathBuf};
 /// The helper's reply when it has set the name. Any reply other than these two is an error message.
 const DONE: &str = "done";
 const SHARED: &str = "the process is in the machine's UTS namespace";
+/// The last directory is the only one that systemd searches on NixOS.
+const SEARCH_PATH: [&str; 7] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/run/current-system/systemd/bin"];
 
 pub fn run(command: HostnameCommand) -> Result<Exit, Failure> {
     match command {
@@ -26,7 +29,7 @@ pub fn run(command: HostnameCommand) -> Result<Exit, Failure> {
         }
         HostnameCommand::Exec { group, argv0, sigpipe, command } => {
             acquire(&group).map_err(Exit::OsErr.context(format!("cannot take the host name of group {group}")))?;
-            let error = exec(&command[0], &command[usize::from(argv0)..], sigpipe);
+            let error = exec(&locate(&command[0]), &command[usize::from(argv0)..], sigpipe);
             Err(Failure::new(Exit::OsErr, format!("cannot run {}: {error}", command[0].display())))
         }
     }
@@ -71,6 +74,10 @@ fn name_client(client: &UnixStream, group: &str, name: &str, machine: u64) -> io
 /// Makes `name` resolve to this machine only, even if it is also the name of another node.
 fn with_local_name(hosts: &str, name: &str) -> String {
     let short = name.split('.').next().unwrap_or(name);
+    // The fully qualified name stays the same as it was for that node.
+    let mut entries = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace().skip(1));
+    let canonical = entries.find(|names| names.clone().any(|it| it == name)).and_then(|mut names| names.next());
+    let name = canonical.filter(|it| it.starts_with(&format!("{name}."))).unwrap_or(name);
     let mut text = format!("127.0.1.1 {name} {short}\n");
     for line in hosts.lines() {
         let words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
@@ -97,13 +104,19 @@ fn acquire(group: &str) -> io::Result<()> {
     if reply == DONE { Ok(()) } else { Err(io::Error::other(reply)) }
 }
 
+/// Finds a program as systemd does. The service's PATH could lead a privileged command to a file of the service's user.
+fn locate(program: &OsString) -> OsString {
+    let paths = SEARCH_PATH.map(|directory| Path::new(directory).join(program));
+    paths.iter().find(|path| path.is_file()).unwrap_or(&paths[0]).into()
+}
+
 /// Replaces this process. Rust ignores SIGPIPE, as systemd does by default, and only `Command` restores it.
 fn exec(program: &OsString, argv: &[OsString], sigpipe: bool) -> io::Error {
     if let Some((argv0, arguments)) = argv.split_first().filter(|_| sigpipe) {
         return std::process::Command::new(program).arg0(argv0).args(arguments).exec();
     }
     let convert = |word: &OsString| CString::new(word.as_bytes()).expect("arguments contain no NUL");
-    let Err(errno) = nix::unistd::execvp(&convert(program), &argv.iter().map(convert).collect::<Vec<_>>());
+    let Err(errno) = nix::unistd::execv(&convert(program), &argv.iter().map(convert).collect::<Vec<_>>());
     errno.into()
 }
 
@@ -115,5 +128,6 @@ mod tests {
     fn the_name_of_another_node_resolves_locally() {
         let hosts = "# nodes\n192.0.2.1 Alpha # first\n192.0.2.2\tbeta alpha.example\n";
         assert_eq!(with_local_name(hosts, "alpha.example"), "127.0.1.1 alpha.example alpha\n192.0.2.2 beta\n");
+        assert_eq!(with_local_name("192.0.2.1 alpha.example alpha", "alpha"), "127.0.1.1 alpha.example alpha\n");
     }
 }
