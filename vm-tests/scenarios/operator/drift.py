@@ -37,6 +37,9 @@ with subtest("data outside a volume is reported, and logs are not"):
     reports("fanotify is unavailable")
     reports("default on alpha: the data in /var/lib/app and 1 more is not replicated")
     t.assertIn("hotspare volume add default_mail --group default --data /var/mail", witness.fail("hotspare drift"))
+    t.assertIn("is not replicated", witness.fail("hotspare rehearse"))
+    for path in ("/etc", "/etc/hosts", "/etc/nginx/typo", "/var/www"):
+        t.assertIn("is not compared", witness.fail(f"hotspare drift {path}"))
     t.assertIn("nothing to accept", witness.succeed("hotspare drift --accept"))
     witness.succeed("hotspare drift --accept /var/mail /var/lib/app", "hotspare drift")
     clears("not replicated")
@@ -45,7 +48,6 @@ with subtest("a site on the primary only is reported, and fails the rehearsal"):
     alpha.copy_text(SITE, 'server { listen 8080; return 200 "shop"; }\n')
     alpha.succeed("systemctl reload nginx")
     reports(f"default on beta: differs from alpha in {SITE} (hotspare drift)")
-    log.info(witness.succeed("hotspare status"))
     shown = witness.fail(f"hotspare drift {SITE}")
     log.info(shown)
     t.assertIn("- server { listen 8080;", shown)
@@ -56,13 +58,18 @@ with subtest("a site on the primary only is reported, and fails the rehearsal"):
 with subtest("a copy brings links, directories, owners and modes, and keeps backups"):
     alpha.succeed("mkdir -m 750 /etc/keys; echo new > /etc/keys/2; chmod 640 /etc/keys/2; chown shop /etc/keys/2; ln -s ../keys/2 /etc/nginx/key")
     beta.succeed("echo old > /etc/nginx/key; mkdir /etc/nginx/extra; echo extra > /etc/nginx/extra/file; chmod 600 /etc/nginx/mime.types")
-    witness.succeed("hotspare drift --copy-from alpha --dry-run")
+    witness.succeed("hotspare drift /etc/nginx --copy-from alpha --dry-run")
     beta.fail(f"test -e {SITE}")
-    log.info(witness.succeed("hotspare drift --copy-from alpha", "hotspare drift"))
+    log.info(witness.succeed("hotspare drift /etc/nginx --copy-from alpha", "hotspare drift"))
     t.assertEqual(beta.succeed("cat /etc/nginx/key; stat -Lc '%U %a' /etc/nginx/key /etc/keys"), "new\nshop 640\nroot 750\n")
     t.assertEqual(beta.succeed("cd /var/lib/hotspare-footprint/backup/etc/nginx; cat key.* extra/file.*"), "old\nextra\n")
     clears("differs")
     log.info(witness.succeed("hotspare rehearse", timeout=240))
+
+with subtest("a renewed certificate is copied with its link, and the old one stays"):
+    alpha.succeed("echo renewed > /etc/keys/3; ln -sf ../keys/3 /etc/nginx/key")
+    witness.succeed("hotspare drift /etc/nginx/key --copy-from alpha", "hotspare drift")
+    t.assertEqual(beta.succeed("cat /etc/nginx/key /etc/keys/2"), "renewed\nnew\n")
 
 with subtest("an accepted difference is reported again when the file changes"):
     beta.succeed(f"echo '# beta' >> {SITE}")

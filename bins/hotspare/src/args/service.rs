@@ -27,8 +27,8 @@ pub struct Drift {
     /// Only this group [default: all].
     #[arg(long)]
     pub group: Option<String>,
-    /// Make the files on the other candidates match those of this node, and keep backups.
-    #[arg(long, value_name = "NODE")]
+    /// Make each PATH on the other candidates match that of NODE, and keep backups.
+    #[arg(long, value_name = "NODE", requires = "paths")]
     pub copy_from: Option<String>,
     /// Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it.
     #[arg(long, conflicts_with = "copy_from")]

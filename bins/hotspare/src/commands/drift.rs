@@ -36,11 +36,18 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
             "no group with a service has this name or candidate\nSee: hotspare status",
         ));
     }
+    let comparisons = groups.iter().map(|group| Comparison::read(group, &args)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(path) = args.paths.iter().find(|path| !comparisons.iter().any(|it| it.covers(path))) {
+        let help = "Name a service's file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists.";
+        return Err(Failure::new(Exit::Usage, format!("{} does not exist or is not compared\n{help}", path.display())));
+    }
     let mut is_clean = true;
-    for group in groups {
-        let comparison = Comparison::read(group, &args)?;
+    for (position, mut comparison) in comparisons.into_iter().enumerate() {
+        if position > 0 && args.copy_from.is_some() {
+            comparison = Comparison::read(comparison.group, &args)?; // Groups can share files.
+        }
         match &args.copy_from {
-            Some(source) => is_clean &= comparison.copy_from(source)?,
+            Some(source) => comparison.copy_from(source)?,
             None if args.accept => comparison.accept()?,
             None => is_clean &= comparison.show()?,
         }
@@ -71,16 +78,30 @@ impl<'a> Comparison<'a> {
             if let Some(cause) = footprint.limitation {
                 eprintln!("hotspare: {node}: {cause}, so the files of {} are found through its units only", group.name);
             }
-            footprint.roots.into_iter().for_each(|(path, depth)| add_root(&mut roots, path, depth));
+            footprint
+                .roots
+                .into_iter()
+                .filter(|_| args.paths.is_empty())
+                .for_each(|(path, depth)| add_root(&mut roots, path, depth));
             data.extend(footprint.data.into_iter().map(|(directory, file)| (directory, format!("{file} on {node}"))));
             accepted.push(footprint.accepted);
         }
         data.retain(|directory, _| is_chosen(directory));
         let mut entries: BTreeMap<&str, Entries> = BTreeMap::new();
-        for node in &group.candidates {
-            entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call(node, &group.name)?);
+        // Links can lead to different files on each node. A file counts as missing only if its node has looked for it.
+        loop {
+            for node in &group.candidates {
+                entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call(node, &group.name)?);
+            }
+            let known = roots.len();
+            let paths = entries.values().flat_map(Entries::keys);
+            paths
+                .filter(|path| !entries.values().all(|it| it.contains_key(*path)))
+                .for_each(|path| add_root(&mut roots, path.clone(), 0));
+            if roots.len() == known {
+                break;
+            }
         }
-        entries.values_mut().for_each(|entries| entries.retain(|path, _| is_chosen(path)));
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
             let fingerprints: BTreeSet<u64> = entries.values().map(|it| fingerprint(it.get(path))).collect();
@@ -90,6 +111,11 @@ impl<'a> Comparison<'a> {
             }
         }
         Ok(Comparison { group, args, entries, differences, data })
+    }
+
+    fn covers(&self, path: &Path) -> bool {
+        let mut files = self.entries.values().flat_map(Entries::keys);
+        files.any(|it| Path::new(it) == path) || self.data.keys().any(|it| Path::new(it).starts_with(path))
     }
 
     /// Returns the content of a regular file in base64, and nothing for any other entry.
@@ -114,7 +140,7 @@ impl<'a> Comparison<'a> {
             let count = self.entries.values().flat_map(Entries::keys).collect::<BTreeSet<_>>().len();
             say!("{name}: no unexpected differences in {count} files and directories");
         } else {
-            say!("To see the content, name a path. To resolve a difference, add --copy-from NODE or --accept.");
+            say!("Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference.");
         }
         for (directory, example) in &self.data {
             let last = directory.rsplit('/').next().unwrap_or_default().to_lowercase();
@@ -125,7 +151,12 @@ impl<'a> Comparison<'a> {
                 .collect();
             let quoted = shell_quote(directory);
             say!("{name}: the data in {directory} is not replicated, for example {example}");
-            say!("  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}");
+            let has_mount = self.group.mounts().any(|mount| Path::new(&mount.mount_point).starts_with(directory));
+            if places::can_replicate(Path::new(directory)) && !has_mount {
+                say!("  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}");
+            } else {
+                say!("  To replicate it, configure the service to keep it on a volume.");
+            }
             say!("  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}");
         }
         Ok(self.differences.is_empty() && self.data.is_empty())
@@ -166,18 +197,23 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Makes the other candidates match `source`, and returns whether that is possible for every path.
-    fn copy_from(&self, source: &str) -> Result<bool, Failure> {
+    /// Makes the other candidates match `source`.
+    fn copy_from(&self, source: &str) -> Result<(), Failure> {
         let wanted = &self.entries[source];
         let (mut paths, skipped): (Vec<&String>, Vec<&String>) = self.differences.keys().partition(|path| {
-            let mut contents = self.entries.values().filter_map(|entries| Some(&entries.get(*path)?.content));
-            places::can_copy(Path::new(path)) && !contents.any(|content| matches!(content, Content::Store(_)))
+            let mut entries = self.entries.values().filter_map(|entries| entries.get(*path));
+            places::can_copy(Path::new(path))
+                && !entries.any(|it| it.has_acl || matches!(it.content, Content::Store(_)))
         });
-        for path in &skipped {
-            say!(
-                "{path} is not copied; change it with the tool that manages it, such as apt, useradd or nixos-rebuild."
-            );
+        if !skipped.is_empty() {
+            let describe =
+                |path| format!("{path} has an ACL or is managed by another tool; change it manually, or accept it");
+            return Err(preflight_error(&skipped.iter().map(describe).collect::<Vec<_>>()));
         }
+        // The former target of a link may have other users.
+        paths.retain(|path| {
+            wanted.contains_key(*path) || self.args.paths.iter().any(|it| Path::new(path).starts_with(it))
+        });
         // Files follow their directories, and links their targets. Removals come last, from the inside out.
         paths.sort_by_key(|path| match wanted.get(*path) {
             Some(entry) => usize::from(matches!(entry.content, Content::Link(_))),
@@ -216,15 +252,16 @@ impl<'a> Comparison<'a> {
             }
             say!("No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload");
         }
-        Ok(skipped.is_empty())
+        Ok(())
     }
 }
 
 fn describe(entry: Option<&Entry>) -> String {
-    let Some(Entry { content, user, group, mode }) = entry else { return "missing".into() };
+    let Some(Entry { content, user, group, mode, has_acl }) = entry else { return "missing".into() };
+    let acl = if *has_acl { " with an ACL" } else { "" };
     match content {
-        Content::File(digest) => format!("{user}:{group} {mode:04o}, SHA-256 {:08x}...", digest >> 32),
-        Content::Directory => format!("{user}:{group} {mode:04o}, directory"),
+        Content::File(digest) => format!("{user}:{group} {mode:04o}{acl}, SHA-256 {:08x}...", digest >> 32),
+        Content::Directory => format!("{user}:{group} {mode:04o}{acl}, directory"),
         Content::Link(target) => format!("{user}:{group}, link to {target}"),
         Content::Store(path) => path.clone(),
     }

@@ -5,9 +5,10 @@ use crate::change::edit::refusal;
 use crate::change::procedure::cluster::{Cluster, SshCluster};
 use crate::change::procedure::wait::{group_status, service_failure};
 use crate::local::node;
-use crate::remote::footprint::{Activity, FootprintAction};
+use crate::remote::footprint::{Activity, Footprint, FootprintAction};
 use crate::remote::{NodeRequest, login};
-use hotspare_config::PATH;
+use crate::storage::service::is_named_after;
+use hotspare_config::{Group, PATH};
 use hotspare_daemon::{Exit, Failure, exit::yes_or_no};
 use hotspare_local::Role;
 use std::path::Path;
@@ -41,6 +42,8 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     let primary = primary.filter(|_| !standbys.is_empty());
     let primary =
         primary.ok_or_else(|| refusal(format!("group {name} needs a primary and a standby\nSee: hotspare status")))?;
+    let expected: Activity = FootprintAction::Observe.call(primary, name)?;
+    ensure_data_follows(group, primary, &expected)?;
     let plan = format!(
         "Group {name} will switch over to {}, then back to {primary}. Each switchover interrupts its clients.\n",
         standbys.join(", then to ")
@@ -48,8 +51,9 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     if !args.confirmation.approve(&plan)? {
         return Ok(Exit::Done);
     }
-    let expected: Activity = FootprintAction::Observe.call(primary, name)?;
-    let result = standbys.iter().try_for_each(|node| rehearsal.visit(node, &expected));
+    let result = standbys
+        .iter()
+        .try_for_each(|node| rehearsal.switch_to(node).and_then(|()| rehearsal.compare(node, &expected)));
     if let Err(failure) = &result {
         say!("The rehearsal failed: {}", failure.message);
     }
@@ -59,7 +63,30 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
             failure.message
         ))
     })?;
+    if result.is_ok() {
+        rehearsal.compare(primary, &expected)?;
+    }
     Ok(yes_or_no(result.is_ok()))
+}
+
+/// Refuses a rehearsal in which clients are known to reach other data, because their writes would stay behind.
+fn ensure_data_follows(group: &Group, primary: &str, activity: &Activity) -> Result<(), Failure> {
+    let footprint: Footprint = FootprintAction::Describe.call(primary, &group.name)?;
+    if let Some(directory) = footprint.data.keys().next() {
+        return Err(refusal(format!(
+            "cannot rehearse: the data in {directory} is not replicated\nTo replicate or accept it, run: hotspare drift"
+        )));
+    }
+    let named = |node: &String| activity.directories.iter().find(|path| is_named_after(path, node));
+    if let [one, other, ..] = group.candidates.iter().filter_map(named).collect::<Vec<_>>()[..]
+        && group.hostname.is_none()
+    {
+        let help = "Set the group's `hostname`. If this is intended, test with `hotspare switchover`.";
+        return Err(refusal(format!(
+            "cannot rehearse: the nodes seem to have separate data, {one} and {other}\n{help}"
+        )));
+    }
+    Ok(())
 }
 
 struct Rehearsal<'a> {
@@ -92,8 +119,7 @@ impl Rehearsal<'_> {
         service_failure(&self.cluster, &[node.into()], Some(self.group))?.map_or(Ok(()), Err)
     }
 
-    fn visit(&self, node: &str, expected: &Activity) -> Result<(), Failure> {
-        self.switch_to(node)?;
+    fn compare(&self, node: &str, expected: &Activity) -> Result<(), Failure> {
         let deadline = self.cluster.now() + LISTEN_TIMEOUT;
         let found = loop {
             let found: Activity = FootprintAction::Observe.call(node, self.group)?;
@@ -105,7 +131,10 @@ impl Rehearsal<'_> {
         let missing =
             expected.listeners.difference(&found.listeners).map(|it| format!("\n  It does not listen on {it}."));
         let extra = found.listeners.difference(&expected.listeners).map(|it| format!("\n  It also listens on {it}."));
-        let created = found.directories.difference(&expected.directories).map(|it| format!("\n  It has created {it}."));
+        let created = found
+            .directories
+            .difference(&expected.directories)
+            .map(|it| format!("\n  It has created {it}; move that away before you rehearse again."));
         let differences: String = missing.chain(extra).chain(created).collect();
         if !differences.is_empty() {
             let help =

@@ -48,6 +48,13 @@ pub fn replace(
     if is_outdated || files::entry(&target)?.as_ref() != old {
         return Err(Error::other("it has changed meanwhile; run the command again"));
     }
+    let is_dangling = |path: &Path| scope.resolve(path, &mut Vec::new()).is_some_and(|real| !real.exists());
+    if let Some(Entry { content: Content::Link(link), .. }) = new
+        && is_dangling(&parent.join(link))
+        && !is_dangling(path)
+    {
+        return Err(Error::other(format!("it would become a link to {link}, which does not exist on this node")));
+    }
     let backup = old.filter(|old| old.content != Content::Directory).map(|_| back_up(path)).transpose()?;
     match new {
         None if backup.is_some() => fs::remove_file(&target)?,

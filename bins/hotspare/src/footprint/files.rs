@@ -24,8 +24,8 @@ pub fn digest(bytes: &[u8]) -> u64 {
 
 /// Condenses an entry. The result is stored and sent to other nodes, so its definition must not change.
 pub fn fingerprint(entry: Option<&Entry>) -> u64 {
-    entry.map_or(MISSING, |Entry { content, user, group, mode }| {
-        digest(&serde_json::to_vec(&(content, user, group, mode)).expect("plain data"))
+    entry.map_or(MISSING, |Entry { content, user, group, mode, has_acl }| {
+        digest(&serde_json::to_vec(&(content, user, group, mode, has_acl)).expect("plain data"))
     })
 }
 
@@ -66,7 +66,10 @@ pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
     };
     let user = User::from_uid(metadata.uid().into())?.map_or_else(|| metadata.uid().to_string(), |user| user.name);
     let group = Group::from_gid(metadata.gid().into())?.map_or_else(|| metadata.gid().to_string(), |group| group.name);
-    Ok(Some(Entry { content, user, group, mode: metadata.mode() & 0o7777 }))
+    let has_acl = ["system.posix_acl_access", "system.posix_acl_default"]
+        .into_iter()
+        .any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
+    Ok(Some(Entry { content, user, group, mode: metadata.mode() & 0o7777, has_acl }))
 }
 
 /// Describes the files at `roots`, and the links and directories that lead to them.

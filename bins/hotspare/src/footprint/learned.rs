@@ -39,11 +39,17 @@ impl Learned {
             accesses.opened.iter().filter(|path| places::is_configuration(path) && !places::is_transient(path));
         self.opened.extend(opened.map(|path| path.display().to_string()));
         self.data.retain(|_, file| is_lasting(Path::new(file), scope));
-        accesses.written.iter().for_each(|directory| self.record_data(directory, || recent_file(directory, scope)));
+        for (parent, file) in &accesses.written {
+            self.record_data(parent, scope, || Some(file.clone()).filter(|file| is_lasting(file, scope)));
+            for directory in places::destinations(parent) {
+                self.record_data(&directory, scope, || recent_file(&directory, scope));
+            }
+        }
     }
 
-    fn record_data(&mut self, parent: &Path, find_file: impl FnOnce() -> Option<PathBuf>) {
-        let directory = places::data_directory(parent).map(|directory| directory.display().to_string());
+    fn record_data(&mut self, parent: &Path, scope: &LocalScope, find_file: impl FnOnce() -> Option<PathBuf>) {
+        let directory =
+            places::data_directory(parent, &scope.excluded).map(|directory| directory.display().to_string());
         if let Some(directory) = directory.filter(|directory| !self.data.contains_key(directory)) {
             self.data.extend(find_file().map(|file| (directory, file.display().to_string())));
         }
@@ -54,7 +60,7 @@ impl Learned {
     pub fn describe(&mut self, group: &Group, scope: &LocalScope, survey: &Survey) -> io::Result<Footprint> {
         self.data.retain(|_, file| is_lasting(Path::new(file), scope));
         for file in slice::descriptors(&group.name).into_iter().filter(|it| it.is_writable).map(|it| it.target) {
-            self.record_data(file.parent().unwrap_or(&file), || is_lasting(&file, scope).then(|| file.clone()));
+            self.record_data(file.parent().unwrap_or(&file), scope, || is_lasting(&file, scope).then(|| file.clone()));
         }
         let members = membership::gated(&[group]).into_values().flat_map(BTreeMap::into_keys);
         let units: Vec<String> =
@@ -65,7 +71,7 @@ impl Learned {
         }
         let state = units.iter().flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
         for directory in state.filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new())) {
-            self.record_data(&directory, || recent_file(&directory, scope));
+            self.record_data(&directory, scope, || recent_file(&directory, scope));
         }
         let mut roots = self.roots(scope, survey);
         let mounts: Vec<&str> = group.mounts().map(|mount| mount.mount_point.as_str()).collect();

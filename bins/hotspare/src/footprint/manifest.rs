@@ -7,12 +7,13 @@ use crate::remote::footprint::{Accepted, Entries, Roots};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 const HEADER: usize = 12;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    pub roots: Roots,
+    roots: Roots,
     files: BTreeMap<String, u64>,
 }
 
@@ -24,10 +25,26 @@ impl Manifest {
         }
     }
 
+    /// Returns what a standby scans. Its links may lead elsewhere, so this includes every file of the primary.
+    pub fn roots(&self) -> Roots {
+        self.files.keys().map(|path| (path.clone(), 0)).chain(self.roots.clone()).collect()
+    }
+
+    /// Checks whether the primary has looked for `path`. It has not if only a standby's link leads there.
+    fn covers(&self, path: &str) -> bool {
+        let depth = |parent: &Path| self.roots.get(parent.to_str()?).copied().map(usize::from);
+        Path::new(path).ancestors().enumerate().any(|(level, parent)| depth(parent) >= Some(level))
+    }
+
     /// Returns the paths at which `local` differs in a way that has not been accepted.
     pub fn differences(&self, local: &Entries, accepted: &Accepted) -> BTreeSet<String> {
         let both = |path| [self.files.get(path).copied().unwrap_or(MISSING), fingerprint(local.get(path))].into();
-        self.files.keys().chain(local.keys()).filter(|path| !accepted.allows(path, &both(*path))).cloned().collect()
+        self.files
+            .keys()
+            .chain(local.keys().filter(|path| self.covers(path)))
+            .filter(|path| !accepted.allows(path, &both(*path)))
+            .cloned()
+            .collect()
     }
 
     pub fn pages(&self) -> Vec<Vec<u8>> {
@@ -72,7 +89,13 @@ mod tests {
     use crate::remote::footprint::{Content, Entry};
 
     fn entries(files: std::ops::Range<u32>, digest: u64) -> Entries {
-        let entry = Entry { content: Content::File(digest), user: "root".into(), group: "root".into(), mode: 0o644 };
+        let entry = Entry {
+            content: Content::File(digest),
+            user: "root".into(),
+            group: "root".into(),
+            mode: 0o644,
+            has_acl: false,
+        };
         files.map(|n| (format!("/etc/{n}"), entry.clone())).collect()
     }
 
@@ -90,9 +113,9 @@ mod tests {
 
     #[test]
     fn an_accepted_difference_returns_when_a_file_changes_again() {
-        let manifest = Manifest::new(Roots::new(), &entries(0..2, 1));
+        let manifest = Manifest::new([("/etc/2".into(), 0)].into(), &entries(0..2, 1));
         let mut accepted = Accepted::default();
-        assert_eq!(manifest.differences(&entries(1..3, 1), &accepted), ["/etc/0".into(), "/etc/2".into()].into());
+        assert_eq!(manifest.differences(&entries(1..4, 1), &accepted), ["/etc/0".into(), "/etc/2".into()].into());
         accepted.files.insert("/etc/0".into(), [1, 2].map(|it| fingerprint(entries(0..1, it).get("/etc/0"))).into());
         assert!(!manifest.differences(&entries(0..2, 2), &accepted).contains("/etc/0"));
         assert!(manifest.differences(&entries(0..2, 3), &accepted).contains("/etc/0"));

@@ -118,7 +118,7 @@ impl GroupMonitor {
                 notices.push(format!("files are not compared with {name}, whose {UNIT} does not answer"));
             } else if let Some(manifest) = peer.manifest.as_ref().filter(|_| !is_primary) {
                 let paths =
-                    confirm(manifest.differences(&files::scan(&manifest.roots, &round.scope)?, &footprint.accepted));
+                    confirm(manifest.differences(&files::scan(&manifest.roots(), &round.scope)?, &footprint.accepted));
                 notices.extend(paths.map(|paths| format!("differs from {name} in {paths} (hotspare drift)")));
             }
         }

@@ -17,15 +17,15 @@ const PAUSE: Duration = Duration::from_millis(5);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Accesses {
     pub opened: BTreeSet<PathBuf>,
-    /// Directories, because a file is often renamed after it was written.
-    pub written: BTreeSet<PathBuf>,
+    /// The last file in each directory. It may have been renamed since.
+    pub written: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Accesses {
     fn record(&mut self, path: PathBuf, mask: MaskFlags) {
         if mask.contains(MaskFlags::FAN_CLOSE_WRITE) && self.written.len() < files::FILES_MAX && !places::is_log(&path)
         {
-            self.written.extend(path.parent().map(Path::to_owned));
+            self.written.extend(path.parent().map(|parent| (parent.into(), path.clone())));
         }
         if mask.contains(MaskFlags::FAN_OPEN) && self.opened.len() < files::FILES_MAX {
             self.opened.insert(path);
@@ -140,7 +140,10 @@ mod tests {
         fs::write(path("site/access.log"), "1").unwrap();
         watcher.read_batch(|pid| (pid == nix::unistd::getpid().as_raw()).then(|| "web".into()));
         shell("umount $0");
-        let expected = Accesses { opened: ["etc/a", "etc/conf.d"].map(path).into(), written: [path("data")].into() };
+        let expected = Accesses {
+            opened: ["etc/a", "etc/conf.d"].map(path).into(),
+            written: [(path("data"), path("data/state.tmp"))].into(),
+        };
         assert_eq!(watcher.take(), [("web".into(), expected)].into());
     }
 }

@@ -86,6 +86,8 @@ pub struct Entry {
     pub user: String,
     pub group: String,
     pub mode: u32,
+    /// With an ACL, the mode does not say who has access.
+    pub has_acl: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

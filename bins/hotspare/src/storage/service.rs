@@ -39,7 +39,12 @@ pub fn inspect(group: &Group, dir: &str) -> DataFacts {
 pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&str]) -> Vec<String> {
     let mut paths = Vec::new();
     for unit in units.iter().map(|unit| loaded.get(unit)) {
-        paths.extend(unit.list(&["FragmentPath", "DropInPaths"]).into_iter().filter(|path| !path.starts_with("/run/")));
+        paths.extend(
+            unit.list(&["FragmentPath", "DropInPaths"])
+                .into_iter()
+                .filter(|path| !path.starts_with("/run/"))
+                .map(outside_store),
+        );
         let words = ["EnvironmentFiles", "ExecStart"].into_iter().flat_map(|key| unit.get(key).split([' ', '=', '\n']));
         paths.extend(words.filter(|path| path.starts_with("/etc/")).map(str::to_owned));
     }
@@ -49,6 +54,12 @@ pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&st
         paths.extend([format!("/etc/{name}"), format!("/etc/{name}.conf"), format!("/etc/default/{name}")]);
     }
     paths
+}
+
+/// On NixOS, systemd reports a drop-in below the store path of the whole unit directory, which differs between hosts.
+fn outside_store(path: String) -> String {
+    let name = path.strip_prefix("/nix/store/").and_then(|rest| rest.split_once("-system-units/"));
+    name.map(|(_, name)| format!("/etc/systemd/system/{name}")).unwrap_or(path)
 }
 
 fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
@@ -206,4 +217,13 @@ pub fn start_replicas(group: &Group) -> Result<(), Failure> {
 
 pub fn control_replicas(verb: &str, volumes: &[String]) -> Result<(), Failure> {
     systemctl(verb, &volumes.iter().map(|name| format!("hotspare-replicate@{name}.service")).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_nixos_drop_in_is_named_by_its_path_in_etc() {
+        let path = super::outside_store("/nix/store/abc-system-units/a.service.d/overrides.conf".into());
+        assert_eq!(path, "/etc/systemd/system/a.service.d/overrides.conf");
+    }
 }
