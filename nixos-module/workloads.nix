@@ -52,6 +52,18 @@ let
     lib.filter (target: lib.elem unit (inventory.requires target)) [ "${inventory.stemOf unit}.target" ]
   );
 
+  startsUngated =
+    name: unit:
+    let
+      kind = lib.last (lib.splitString "." unit);
+      definition = config.systemd."${kind}s".${lib.removeSuffix ".${kind}" unit} or null;
+    in
+    !lib.elem unit listedUnits
+    && definition != null
+    && definition.enable
+    && definition.wantedBy != [ ]
+    && !lib.elem unit groups.${name}.derived.started;
+
   dropInsOf =
     name: group:
     let
@@ -94,6 +106,14 @@ in
   );
 
   config = lib.mkIf cfg.enable {
+    warnings = concatAttrs (
+      name: group:
+      map (
+        unit:
+        "hotspare: ${unit} belongs to group ${name}, of which this node is no candidate, so it can start here without a gate. Enable it only on the candidates, unless this is an unrelated instance."
+      ) (lib.filter (startsUngated name) group.services)
+    ) cfg.groups;
+
     systemd.services = listed ".service";
     systemd.targets = listed ".target" // lib.listToAttrs (concatLocalGroups resumeTarget);
     systemd.sockets = listed ".socket";

@@ -17,16 +17,21 @@ pub fn recorded(directory: &Path) -> BTreeSet<String> {
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
 
+/// Returns the units of the groups of other nodes, with the implicit members that the local unit files show.
 fn foreign_units(config: &Config, me: &str) -> BTreeSet<String> {
-    let groups = config.groups.iter().filter(|group| !group.candidates.iter().any(|name| name == me));
-    groups.flat_map(|group| group.units.clone()).collect()
+    let groups: Vec<_> = config.groups.iter().filter(|group| !group.candidates.iter().any(|name| name == me)).collect();
+    if groups.is_empty() {
+        return BTreeSet::new();
+    }
+    let members = crate::membership::gated(&groups).into_values().flat_map(|members| members.into_keys());
+    groups.iter().flat_map(|group| group.units.clone()).chain(members).collect()
 }
 
 /// Returns the recorded units that have gone to a group of which `me` is not a candidate.
 #[must_use]
 pub fn moved_away(directory: &Path, config: &Config, me: &str) -> BTreeSet<String> {
-    let foreign = foreign_units(config, me);
-    let mut units = if foreign.is_empty() { BTreeSet::new() } else { recorded(directory) };
+    let mut units = recorded(directory);
+    let foreign = if units.is_empty() { BTreeSet::new() } else { foreign_units(config, me) };
     units.retain(|unit| {
         let listed = std::fs::read_to_string(directory.join(unit)).unwrap_or_default();
         foreign.contains(unit) || listed.lines().any(|listed| foreign.contains(listed))

@@ -361,7 +361,8 @@ impl GroupDriver {
         }
         let has_old_term = self.lease.is_claimed() || self.lease.phase() == PhaseName::Lost;
         let is_reconnecting = has_old_term && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_)));
-        if hold && (is_reconnecting || self.waiting.values().any(|waiting| waiting.gate)) {
+        let has_waiter = self.gate.is_none() && self.waiting.values().any(|waiting| waiting.gate);
+        if hold && (is_reconnecting || has_waiter) {
             let id = self.request(PendingReply { caller, answer, gate: true });
             self.deferred.push(Request { id, to: None, ask });
             return Vec::new();

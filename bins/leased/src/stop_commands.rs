@@ -80,16 +80,12 @@ impl WatchedService {
         let stop = if *remains { service.exec_stop().await? } else { Vec::new() };
         let commands = [stop, service.exec_stop_post().await?].concat();
         let mut statuses = commands.iter().filter(|(_, _, is_ignored, ..)| !is_ignored).map(|(.., status)| *status);
-        if !remains {
-            // This follows most lost leases, so a restriction would keep the node from ever recovering by itself.
-            let text = format!("ExecStopPost= of {name} did not finish; clean up, then: systemctl reset-failed {name}");
-            return Ok(statuses.any(|status| status != 0).then(|| Reason::new(Cause::Notice, text)));
-        }
         let failed = FailedService {
             result: &service.result().await?,
             had_started: unit.active_enter_timestamp_monotonic().await?
                 >= unit.inactive_exit_timestamp_monotonic().await?,
-            needs_stop: service.service_type().await? == "oneshot" || service.exec_main_status().await? == 0,
+            needs_stop: *remains
+                && (service.service_type().await? == "oneshot" || service.exec_main_status().await? == 0),
             stop_status: statuses.find(|status| *status != 0),
         };
         let Some((effect, what)) = failed.unfinished_stop() else { return Ok(None) };
@@ -100,6 +96,11 @@ impl WatchedService {
         let _ = std::fs::write(&marker, serde_json::json!(reason).to_string());
         Ok(Some(reason))
     }
+}
+
+/// Recognises the `ExecStopPost=` of NixOS's `oci-containers`. It removes the container, as the next start does too.
+fn is_repeated_at_start(unit: &str, program: &str) -> bool {
+    program.starts_with("/nix/store/") && ["podman-", "docker-"].iter().any(|prefix| unit.starts_with(prefix))
 }
 
 /// Finds the group's services that clean up. `ExecStop=` of a daemon only ends its processes, which killing does too.
@@ -115,7 +116,8 @@ async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> 
         let service =
             ServiceProxy::builder(connection).path(path.clone()).cache_properties(CacheProperties::No).build().await?;
         let remains = service.remain_after_exit().await?;
-        if !service.exec_stop_post().await?.is_empty() || (remains && !service.exec_stop().await?.is_empty()) {
+        let cleans_up = service.exec_stop_post().await?.iter().any(|(path, ..)| !is_repeated_at_start(&name, path));
+        if cleans_up || (remains && !service.exec_stop().await?.is_empty()) {
             let unit = UnitProxy::builder(connection).path(path).cache_properties(CacheProperties::No).build().await?;
             found.push(WatchedService { name, remains, unit, service });
         }

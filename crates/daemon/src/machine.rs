@@ -49,7 +49,9 @@ impl Fingerprint {
 
     /// Returns a recorded address if `current` is another boot that has none of its kind.
     fn missing_from(&self, current: &Fingerprint) -> Option<&String> {
-        let kinds = [(&self.links, &current.links), (&self.macs, &current.macs)];
+        // Software that sets a MAC address hides the permanent one.
+        let macs = if current.macs.is_empty() { &self.macs } else { &current.macs };
+        let kinds = [(&self.links, &current.links), (&self.macs, macs)];
         let mut lost = kinds.into_iter().filter(|(recorded, present)| recorded.is_disjoint(present));
         lost.find_map(|(recorded, _)| recorded.first()).filter(|_| self.boot != current.boot)
     }
@@ -194,6 +196,7 @@ mod tests {
         assert_eq!(missing("alpha", "a b", machine("2", "b", "n x")), "");
         assert_eq!(missing("alpha", "a b", machine("2", "", "m n")), "a");
         assert_eq!(missing("alpha", "a b", machine("2", "a b", "x")), "m");
+        assert_eq!(missing("alpha", "a b", machine("2", "a", "")), "", "the MAC addresses were pinned");
         assert_eq!(missing("alpha", "a b", machine("1", "", "")), "", "a daemon restarts without a network");
         assert_eq!(missing("alpha", "c", machine("2", "", "m")), "", "the links were changed");
         assert_eq!(missing("gamma", "c", machine("2", "c", "x")), "", "the image was a template for a new node");

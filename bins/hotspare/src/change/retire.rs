@@ -61,7 +61,8 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &Loade
             }
         }
     }
-    obsolete.iter().for_each(|unit| drop(std::fs::remove_file(directory.join(unit))));
+    // These units no longer move with their former group, but a later change can still add them to another.
+    obsolete.iter().try_for_each(|unit| std::fs::write(directory.join(unit), "")).map_err(failed())?;
     Ok(has_unblocked)
 }
 

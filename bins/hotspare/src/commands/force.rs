@@ -8,6 +8,7 @@ use crate::change::edit::{self, change, load, refusal};
 use crate::change::observation::Observation;
 use crate::change::voters::end_joint_stage;
 use crate::local::control::volume_status;
+use crate::local::node::REGISTERS;
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
@@ -16,6 +17,7 @@ use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest};
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
+use std::path::Path;
 
 /// The minimum length of a meaningful reason.
 const REASON_MIN: usize = 8;
@@ -52,6 +54,10 @@ pub fn declare_lost(
     }
     checks::check_lost(&config, &me.name, names, &Observation::listen(&config, &me.name)?)?;
     let forced = write_override(&config, names, reason, |_| {})?;
+    // A link to the lost nodes may have no carrier, and therefore no address (M4).
+    for directory in [Path::new("/var/lib/hotspare"), &Path::new(REGISTERS).join(&config.cluster)] {
+        let _ = std::fs::remove_file(directory.join("machine"));
+    }
     let names = names.join(", ");
     log_decision(&forced, &format!("declared {names} lost: {reason}"));
     say!("{names}: declared permanently lost. Data that existed only there is lost.");
@@ -230,7 +236,11 @@ fn write_override(
     reason: &str,
     edit: impl FnOnce(&mut KdlDocument),
 ) -> Result<QuorumOverride, Failure> {
-    let forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
+    let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
+    // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
+    let groups = crate::local::active::voter_status().into_iter().flat_map(|status| status.groups);
+    let counts = groups.filter_map(|group| u32::try_from((group.record()?.epoch >> 32) + 1).ok());
+    forced.count = counts.fold(forced.count, u32::max);
     let mut voters = None;
     change(|document| {
         let mut written = forced.clone();

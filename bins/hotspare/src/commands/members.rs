@@ -288,21 +288,30 @@ fn leaving_order(config: &Config) -> Result<Vec<(Vec<String>, &str)>, Failure> {
     Ok(order)
 }
 
-/// Keeps the nodes that leave later from taking over a group whose primary has left and runs it without a gate.
-fn stop_standbys(config: &Config, order: &[(Vec<String>, &str)]) -> Result<(), Failure> {
-    let mut standbys = Vec::new();
-    for (index, (_, name)) in order.iter().enumerate() {
-        let has_left = |group: &&String| order[..index].iter().any(|(kept, _)| kept.contains(group));
-        standbys.extend(config.groups_of(name).map(|group| &group.name).filter(has_left).map(|group| (*name, group)));
+/// Lists the nodes and groups to stop before any node leaves. A standby that leaves later would take over a group that
+/// already runs without a gate. In a fence pair, any remaining role would fence the node that has left.
+fn roles_to_stop<'a>(config: &'a Config, order: &[(Vec<String>, &'a str)]) -> Vec<(&'a str, &'a String)> {
+    let mut roles = Vec::new();
+    for (index, (own, name)) in order.iter().enumerate() {
+        for group in config.groups_of(name).filter(|group| !group.is_lock()).map(|group| &group.name) {
+            if config.fence_votes() || order[..index].iter().any(|(kept, _)| kept.contains(group)) {
+                roles.push((own.contains(group), *name, group));
+            }
+        }
     }
-    for (done, &(name, group)) in standbys.iter().enumerate() {
+    roles.sort_by_key(|(is_primary, ..)| *is_primary);
+    roles.into_iter().map(|(_, name, group)| (name, group)).collect()
+}
+
+/// Stops all of `roles`, or starts them again.
+fn stop_roles(roles: &[(&str, &String)]) -> Result<(), Failure> {
+    for (done, &(name, group)) in roles.iter().enumerate() {
         if let Err(failure) = call_node(name, &HostAction::StopGroup { group: group.clone() }.into()) {
-            for &(name, group) in &standbys[..=done] {
+            for &(name, group) in &roles[..=done] {
                 let _ = call(name, &HostAction::StartGroup { group: group.clone(), promote: false }.into());
             }
-            let help = "Switch all groups over to one node, and repeat this command.";
-            let message = format!("cannot stop the standby of {group}: {}\n{help}", failure.message);
-            return Err(Failure::new(failure.exit, message));
+            let help = format!("If {name} runs an earlier release, upgrade it first.");
+            return Err(Failure::new(failure.exit, format!("cannot stop {group}: {}\n{help}", failure.message)));
         }
     }
     Ok(())
@@ -331,7 +340,7 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
         confirm(&format!("Dissolve cluster {} on {}? {what}", config.cluster, names.join(", ")))?;
         order = leaving_order(&config)?; // A group may have failed over meanwhile.
     }
-    stop_standbys(&config, &order)?;
+    stop_roles(&roles_to_stop(&config, &order))?;
     for (keep, name) in order {
         let what = if keep.is_empty() { "left the cluster" } else { "left the cluster and keeps running its services" };
         call_node(name, &NodeRequest::Leave { keep })?;
@@ -363,6 +372,18 @@ mod tests {
         assert_eq!(after.voters, config.voters);
         assert!(after.groups.iter().all(|group| group.candidates.last().unwrap() == "gamma"));
         assert_eq!(after.nodes.len(), config.nodes.len() + 1);
+    }
+
+    #[test]
+    fn a_fence_pair_stops_its_standby_and_then_its_primary_before_it_dissolves() {
+        let stopped = |text| {
+            let mut config = Config::parse("cluster.kdl", text).unwrap();
+            config.groups.truncate(1);
+            let order = [(Vec::new(), "beta"), (vec![config.groups[0].name.clone()], "alpha")];
+            roles_to_stop(&config, &order).iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(stopped(include_str!("../../../../kdl-examples/two-nodes.kdl")), "beta alpha");
+        assert_eq!(stopped(include_str!("../../../../kdl-examples/three-node.kdl")), "");
     }
 
     #[test]
