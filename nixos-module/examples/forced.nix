@@ -1,5 +1,6 @@
 # A cluster after `hotspare force`: two of three voters were lost, and beta has been reinstalled.
 # See docs/troubleshooting.md.
+{ config, lib, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -75,5 +76,5 @@
     };
   };
 
-  services.nginx.enable = true;
+  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
 }

@@ -1,4 +1,5 @@
 # Two nodes and a witness on two networks, serving nginx on an IPv4 and an IPv6 address.
+{ config, lib, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -65,5 +66,5 @@
     };
   };
 
-  services.nginx.enable = true;
+  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
 }

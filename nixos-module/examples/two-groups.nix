@@ -1,4 +1,5 @@
 # Each node is primary for one group and standby for the other. A third group is a lock for scripts.
+{ config, lib, ... }:
 {
   services.hotspare = {
     enable = true;
@@ -58,5 +59,5 @@
     };
   };
 
-  services.nginx.enable = true;
+  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
 }
