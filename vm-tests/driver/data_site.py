@@ -22,8 +22,6 @@ FILES = {
 ExecStartPre=/bin/sh /root/precondition
 ExecStart=/bin/bash -e /usr/local/lib/app
 """,
-    # The start check looks for the driver that nbdfuse replaces.
-    "etc/tmpfiles.d/modinfo.conf": "L /usr/local/sbin/modinfo - - - - /usr/bin/true\n",
     "root/precondition": "",
     "root/acknowledged": "",
     "usr/local/lib/app": f"""while n=$EPOCHREALTIME; do

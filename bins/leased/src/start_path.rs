@@ -18,6 +18,8 @@ use zbus::proxy::CacheProperties;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A job that has been queued for this long blocks the units that are ordered after it.
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of polls for which the first start check may still be running.
+const FIRST_CHECK_POLLS: u32 = 3;
 const START_CHECK_TIMER: &str = "hotspare-doctor.timer";
 const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
@@ -39,6 +41,8 @@ impl StartEvidence {
 #[derive(Default)]
 struct Dependencies {
     required: Vec<String>,
+    /// These must be active already, unless another unit starts them.
+    requisites: Vec<String>,
     after: Vec<String>,
     /// The unit belongs to a primary role, so its state is left over from an earlier lease term.
     is_member: bool,
@@ -46,6 +50,7 @@ struct Dependencies {
 
 struct UnitState {
     load: String,
+    /// A service that keeps crashing during its start counts as failed.
     active: String,
     /// The ID of its job, and when that was first seen.
     job: Option<(u32, Instant)>,
@@ -78,7 +83,9 @@ impl StartGraph {
     /// Returns the other units for whose jobs the `required` ones would wait.
     fn awaited(&self, required: &BTreeSet<&str>) -> BTreeSet<&str> {
         let starting = required.iter().filter(|unit| !self.is_active(unit));
-        let after = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.after);
+        let after = starting
+            .filter_map(|unit| self.dependencies.get(*unit))
+            .flat_map(|it| it.after.iter().chain(&it.requisites));
         after.map(String::as_str).filter(|unit| !self.is_member(unit)).collect()
     }
 
@@ -95,7 +102,11 @@ impl StartGraph {
                 self.awaited(&required).into_iter().chain(required).chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
             let names: Vec<&str> = all.filter(|unit| queried.insert((*unit).to_owned())).collect();
             if !names.is_empty() {
-                for (name, _, load, active, _, _, _, job, ..) in manager.list_units_by_names(&names).await? {
+                for (name, _, load, mut active, sub, _, _, job, ..) in manager.list_units_by_names(&names).await? {
+                    let had_failed = self.states.get(&name).is_some_and(|state| state.active == "failed");
+                    if sub.starts_with("auto-restart") || had_failed && active == "activating" {
+                        active = "failed".into();
+                    }
                     let known = self.states.get(&name).and_then(|state| state.job).filter(|(id, _)| *id == job);
                     let job = known.or((job != 0).then(|| (job, Instant::now())));
                     self.states.insert(name, UnitState { load, active, job });
@@ -127,6 +138,10 @@ impl StartGraph {
             };
             Some(format!("the group requires {unit}, which {cause} (systemctl status {unit})"))
         });
+        let starting = required.iter().filter(|unit| !self.is_active(unit));
+        let mut requisites = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.requisites);
+        let stopped = requisites.find(|unit| !self.is_active(unit) && !required.contains(unit.as_str()));
+        let stopped = stopped.map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
         let stuck = self.awaited(&required).into_iter().find(is_stuck);
@@ -137,7 +152,7 @@ impl StartGraph {
         let unchecked = (!is_scheduled || !completes).then(|| {
             format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
         });
-        broken.or(stuck).or(unchecked)
+        broken.or(stopped).or(stuck).or(unchecked)
     }
 }
 
@@ -148,15 +163,20 @@ async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, target: &str
     if name == target {
         // The target only wants the group's units, and none of them waits for it.
         required.extend(unit.wants().await?);
-        return Ok(Dependencies { required, after: Vec::new(), is_member: true });
+        return Ok(Dependencies { required, is_member: true, ..Dependencies::default() });
     }
     required.extend(unit.requires().await?);
-    required.extend(unit.requisite().await?);
-    if name.ends_with(".socket") {
+    if [".socket", ".timer", ".path"].iter().any(|kind| name.ends_with(kind)) {
         required.extend(unit.triggers().await?);
     }
     let is_member = unit.part_of().await?.iter().any(|whole| whole.starts_with("cluster-primary"));
-    Ok(Dependencies { required, after: unit.after().await?, is_member })
+    if is_member && name.ends_with(".target") {
+        let wanted = [unit.wants().await?, unit.inner().get_property::<Vec<String>>("Upholds").await?].concat();
+        let states = manager.list_units_by_names(&wanted.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        // A target may want a unit that is not installed.
+        required.extend(states.into_iter().filter(|(_, _, load, ..)| load != "not-found").map(|(name, ..)| name));
+    }
+    Ok(Dependencies { required, requisites: unit.requisite().await?, after: unit.after().await?, is_member })
 }
 
 /// Creates a file, as the trigger and the gate do. The health monitor cannot report a full /run, where its findings are.
@@ -164,6 +184,27 @@ fn test_write(directory: &Path) -> Option<String> {
     let path = directory.join(".write-test");
     let written = std::fs::write(&path, "test").and(std::fs::remove_file(&path));
     written.err().map(|error| format!("cannot write to {}: {error}", directory.display()))
+}
+
+/// Counts the polls since the start check last had a good result.
+#[derive(Default)]
+struct StartCheck {
+    pending_polls: u32,
+}
+
+impl StartCheck {
+    /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
+    /// Returns a problem if it has not run at all. The health monitor reports its findings.
+    fn poll(&mut self, group: &str) -> Option<String> {
+        let has_run = Path::new(hotspare_local::GATES).join(format!("{group}.checked")).exists();
+        let has_passed = has_run && hotspare_local::health::start_findings(group).is_empty();
+        self.pending_polls = if has_passed { 0 } else { self.pending_polls.saturating_add(1) };
+        if self.pending_polls > 1 && self.pending_polls.is_power_of_two() {
+            crate::strays::request_reconcile();
+        }
+        (!has_run && self.pending_polls > FIRST_CHECK_POLLS)
+            .then(|| "the start check has not run since the boot (systemctl status hotspare-reconcile.service)".into())
+    }
 }
 
 /// Sends new evidence after each `interval`, and sooner after a reload or while there is a problem.
@@ -178,6 +219,10 @@ pub async fn follow(
 ) -> zbus::Result<()> {
     let mut reloads = manager.receive_reloading().await?;
     let mut graph = StartGraph::default();
+    let mut start_check = StartCheck::default();
+    if item.units.is_empty() {
+        crate::strays::request_reconcile(); // otherwise, the search for strays does
+    }
     let mut problem = None; // systemd has just accepted the subscription
     let mut next_poll = tokio::time::Instant::now();
     loop {
@@ -194,7 +239,8 @@ pub async fn follow(
         }
         graph.refresh(&manager, &item.target).await?;
         problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
-            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
+            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()))
+            .or(start_check.poll(&item.name));
         next_poll = tokio::time::Instant::now() + if problem.is_some() { interval / 5 } else { interval };
     }
 }
@@ -212,14 +258,17 @@ mod tests {
             ("app", "inactive", "mount docker", "gate online", true),
             ("mount", "inactive", "key", "", false),
             ("docker", "active", "containerd", "containerd", false),
+            ("vpn", "active", "", "", false),
             (START_CHECK_TIMER, "active", "", "", false),
             (START_CHECK_SERVICE, "inactive", "", "", false),
         ] {
-            graph
-                .dependencies
-                .insert(name.into(), Dependencies { required: words(required), after: words(after), is_member });
+            graph.dependencies.insert(
+                name.into(),
+                Dependencies { required: words(required), after: words(after), is_member, requisites: Vec::new() },
+            );
             graph.states.insert(name.into(), UnitState { load: "loaded".into(), active: active.into(), job: None });
         }
+        graph.dependencies.get_mut("app").unwrap().requisites = words("mount vpn");
         let start = Instant::now();
         let job = job_age_s.map(|_| (1, start));
         graph.states.insert(unit.into(), UnitState { load: load.into(), active: active.into(), job });
@@ -232,6 +281,7 @@ mod tests {
             ("role", "masked", "inactive", None, true),
             ("gate", "masked", "inactive", None, true),
             ("gate", "loaded", "activating", Some(60), false),
+            ("vpn", "loaded", "inactive", None, true),
             ("key", "not-found", "inactive", None, true),
             ("mount", "loaded", "failed", None, true),
             ("containerd", "loaded", "failed", Some(60), false),

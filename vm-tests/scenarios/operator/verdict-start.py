@@ -56,6 +56,21 @@ with subtest("the service requires a unit that has failed, or whose program is m
     beta.succeed("cp /usr/bin/true /usr/local/bin/helper", "hotspare doctor --start")
     wait_until_ok()
 
+with subtest("a required service keeps crashing"):
+    set_helper("Requires", "false\\nRestart=on-failure\\nRestartSec=5")
+    beta.succeed("systemctl start --no-block helper.service")
+    expect_fault("helper.service")
+    beta.succeed("systemctl stop helper.service")
+
+with subtest("the start check runs at boot, and is repeated after a repair"):
+    beta.succeed("mkdir -p /etc/systemd/system/nginx.service.d")
+    beta.succeed("printf '[Service]\\nEnvironmentFile=/etc/site\\n' > /etc/systemd/system/nginx.service.d/site.conf")
+    beta.crash()
+    beta.start()
+    expect_fault("/etc/site does not exist")
+    beta.succeed("touch /etc/site")
+    wait_until_ok()
+
 with subtest("IPv6 is disabled"):
     beta.succeed("sysctl net.ipv6.conf.eth1.disable_ipv6=1", "systemctl start hotspare-doctor.service")
     expect_fault("IPv6 is disabled on eth1")

@@ -11,6 +11,12 @@ pub fn find_program(program: &str) -> Option<PathBuf> {
         .find(|path| path.exists())
 }
 
+/// Also searches the directories that a service has in its PATH, but a cron job does not.
+pub fn find_tool(program: &str) -> Option<PathBuf> {
+    let directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/sbin"];
+    find_program(program).or_else(|| directories.iter().map(|it| Path::new(it).join(program)).find(|it| it.exists()))
+}
+
 fn is_installed(program: &str) -> bool {
     std::env::current_exe().is_ok_and(|exe| exe.with_file_name(program).exists()) || find_program(program).is_some()
 }

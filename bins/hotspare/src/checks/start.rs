@@ -1,5 +1,5 @@
-//! Checks that a standby could start its groups, without starting them. This runs on a timer and on `hotspare doctor`.
-//! `hotspare health` reports a problem as critical until a later run finds it fixed.
+//! Checks that a standby could start its groups, without starting them. This runs at boot, on a timer and on
+//! `hotspare doctor`. `hotspare health` reports a problem as critical until a later run finds it fixed.
 
 mod config_test;
 mod helpers;
@@ -13,15 +13,43 @@ use crate::local::process::output;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
 use hotspare_daemon::atomic_file;
+use hotspare_gate::paths;
 use hotspare_generator::membership::{self, MemberKind, Members, UnitGraph};
 use hotspare_local::health::{Finding, Grade, runs_here, start_check_files};
 use std::path::Path;
 
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
 pub fn check(config: &Config, me: &Node, report: &mut Report) {
+    let groups: Vec<&Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).collect();
+    check_groups(config, me, &groups, true, report);
+}
+
+/// Checks the groups that have not passed since the boot or the last change of the configuration.
+///
+/// The services may be about to start then, and a configuration test can bind their ports. So these tests run only if
+/// an earlier finding has to be confirmed.
+pub fn check_pending(config: &Config, me: &Node) {
+    let digest = active_digest();
+    let has_failed = |group: &&Group| start_check_files(&group.name).iter().any(|file| file.exists());
+    let is_new = |group: &&Group| !std::fs::read(paths::file(&group.name, "checked")).is_ok_and(|it| it == digest);
+    let services = config.groups_of(&me.name).filter(|group| !group.is_lock());
+    let groups: Vec<&Group> = services.filter(|group| has_failed(group) || is_new(group)).collect();
+    if !groups.is_empty() {
+        check_groups(config, me, &groups, groups.iter().any(has_failed), &mut Report::default());
+    }
+}
+
+/// Identifies the lease client's configuration. It is empty until that has started.
+fn active_digest() -> Vec<u8> {
+    std::fs::read(Path::new(hotspare_local::page::DIRECTORY).join("digest")).unwrap_or_default()
+}
+
+fn check_groups(config: &Config, me: &Node, groups: &[&Group], tests_configuration: bool, report: &mut Report) {
     let root = nix::unistd::geteuid().is_root();
+    let digest = active_digest();
     let members = membership::gated(&config.groups_of(&me.name).collect::<Vec<_>>());
-    for group in config.groups_of(&me.name).filter(|group| !group.is_lock()) {
+    let loaded = LoadedUnits::default();
+    for group in groups {
         let name = &group.name;
         if !root {
             report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
@@ -30,7 +58,7 @@ pub fn check(config: &Config, me: &Node, report: &mut Report) {
         let (seen, found) = if runs_here(name) {
             Default::default()
         } else {
-            find_problems(config, group, &members[name], &me.name, report)
+            find_problems(config, group, &members[name], &me.name, &loaded, tests_configuration, report)
         };
         for finding in seen.iter().chain(&found) {
             report.bad("start", format!("{}; {}", finding.describe(), finding.next));
@@ -44,6 +72,8 @@ pub fn check(config: &Config, me: &Node, report: &mut Report) {
                 report.warn("start", format!("cannot save the result in {}: {error}", file.display()));
             }
         }
+        // The lease client reports a missing marker.
+        let _ = atomic_file::write(&paths::file(name, "checked"), &digest, 0o644);
     }
 }
 
@@ -55,14 +85,13 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     atomic_file::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
-/// Returns `roots` and the inactive services that they require or activate through a socket.
+/// Returns `roots` and the inactive services that they require or trigger.
 fn with_required_services(graph: &impl UnitGraph, roots: &[String]) -> Vec<String> {
     let mut units = roots.to_vec();
     let mut next = 0;
     while let Some(unit) = units.get(next).cloned() {
         next += 1;
-        let triggers = unit.ends_with(".socket").then_some("Triggers");
-        for other in ["Requires", "BindsTo"].into_iter().chain(triggers).flat_map(|it| graph.values(&unit, it)) {
+        for other in ["Requires", "BindsTo", "Triggers"].into_iter().flat_map(|it| graph.values(&unit, it)) {
             if !units.contains(&other)
                 && !other.ends_with(".slice")
                 && graph.values(&other, "ActiveState") != ["active"]
@@ -81,6 +110,8 @@ fn find_problems(
     group: &Group,
     members: &Members,
     me: &str,
+    loaded: &LoadedUnits,
+    tests_configuration: bool,
     report: &mut Report,
 ) -> (Vec<Finding>, Vec<Finding>) {
     let bad = |what: &str, problem: unit::Problem| {
@@ -91,7 +122,7 @@ fn find_problems(
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     let essential = members.iter().filter(|(_, kind)| **kind == MemberKind::Essential).map(|(unit, _)| unit);
     let roots: Vec<String> = group.units.iter().chain(essential).cloned().collect();
-    for unit in &with_required_services(&LoadedUnits::default(), &roots) {
+    for unit in &with_required_services(loaded, &roots) {
         let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
         let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
@@ -105,6 +136,9 @@ fn find_problems(
             let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
             let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
+                if !tests_configuration {
+                    return None;
+                }
                 let result = config_test::test(&settings, &primary_only);
                 result
                     .map_err(|why| report.warn("start", format!("cannot test the configuration of {unit}: {why}")))
@@ -113,9 +147,11 @@ fn find_problems(
             found.extend(problem.map(|problem| bad(unit, problem)));
         }
     }
-    let others = helpers::problems(group, me).into_iter().chain(storage::problems(group, me));
+    let has_dynamic_users =
+        group.units.iter().chain(members.keys()).any(|unit| loaded.get(unit).get("DynamicUser") == "yes");
+    let others = helpers::problems(group, me, has_dynamic_users).into_iter().chain(storage::problems(group, me));
     found.extend(others.map(|(subject, problem)| bad(&subject, problem)));
-    let components = components::missing(config).into_iter();
+    let components = components::missing(&Config { groups: vec![group.clone()], ..config.clone() }).into_iter();
     found.extend(components.map(|cause| bad("hotspare", unit::Problem::new(cause, "hotspare doctor".into()))));
     for address in &group.addresses {
         let interface = address.interface_on(me);

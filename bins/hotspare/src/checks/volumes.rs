@@ -71,7 +71,9 @@ pub fn missing_driver(volume: &Volume) -> Option<String> {
 
 /// Returns whether a kernel module is built in, loaded or installed.
 fn has_module(module: &str) -> bool {
-    Path::new("/sys/module").join(module).exists() || output("modinfo", &[module]).is_some()
+    Path::new("/sys/module").join(module).exists()
+        || super::components::find_tool("modinfo")
+            .is_some_and(|tool| output(&tool.to_string_lossy(), &[module]).is_some())
 }
 
 fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, report: &mut Report) {

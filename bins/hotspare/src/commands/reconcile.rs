@@ -35,6 +35,9 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
         }
     }
     crate::remote::firewall::boot_file::repair();
+    if !remove {
+        crate::checks::start::check_pending(&config, me);
+    }
     Ok(Exit::Done)
 }
 

@@ -1,15 +1,15 @@
 //! Checks what the generated units for probes and addresses need, because they run only on the primary.
 
 use super::unit::{Problem, check_program, is_unknown_user};
-use crate::checks::components::find_program;
+use crate::checks::components::find_tool;
 use hotspare_config::{Group, ProbeKind};
 use std::path::Path;
 
-/// Returns each problem with its subject.
-pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
+/// Returns each problem with its subject. A dynamic user exists only while its service runs.
+pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<(String, Problem)> {
     let mut found = Vec::new();
     for (n, probe) in group.probes.iter().enumerate() {
-        let user = probe.user.as_ref().filter(|user| is_unknown_user(user));
+        let user = probe.user.as_ref().filter(|user| !has_dynamic_users && is_unknown_user(user));
         let user = user.map(|user| Problem::new(format!("unknown user {user}"), "create the user".into()));
         let command = if let ProbeKind::Exec(words) = &probe.kind { check_command(group, words) } else { None };
         found.extend(user.or(command).map(|problem| (group.probe_unit(n), problem)));
@@ -34,7 +34,7 @@ fn check_command(group: &Group, words: &[String]) -> Option<Problem> {
     if group.mounts().any(|mount| Path::new(program).starts_with(&mount.mount_point)) {
         return None;
     }
-    let path = find_program(program).unwrap_or_else(|| program.into());
+    let path = find_tool(program).unwrap_or_else(|| program.into());
     check_program(&path.to_string_lossy(), "install it on every candidate")
 }
 
@@ -57,7 +57,7 @@ mod tests {
             let text = include_str!("../../../../../kdl-examples/volume.kdl");
             let text = text.replace("unit ", &format!("{setting}\nunit "));
             let config = hotspare_config::Config::parse("cluster.kdl", &text).unwrap();
-            let found = problems(&config.groups[0], "beta");
+            let found = problems(&config.groups[0], "beta", false);
             assert_eq!(found.first().map(|(_, problem)| problem.cause.as_str()), expected, "{setting}");
         }
     }

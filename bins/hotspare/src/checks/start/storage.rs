@@ -2,7 +2,7 @@
 //! standby does not touch its disks.
 
 use super::unit::Problem;
-use crate::checks::components::find_program;
+use crate::checks::components::find_tool;
 use crate::checks::volumes::missing_driver;
 use hotspare_config::{Group, Volume};
 use std::fs::File;
@@ -21,18 +21,33 @@ const WRONG_KEY: i32 = 2;
 
 /// Returns each problem with its subject.
 pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
-    let disks = group.shared.iter().map(|disk| ("shared disk".into(), read_head(&disk.device, BLOCK_BYTES).err()));
+    let disks = group.shared.iter().map(|disk| ("shared disk".into(), check_shared(group, &disk.device).err()));
     let volumes = group.volumes.iter().map(|volume| (format!("volume {}", volume.name), check(volume, me).err()));
     disks.chain(volumes).filter_map(|(subject, problem)| Some((subject, problem?))).collect()
 }
 
+/// Looks for mounts and holders, because an exclusive open could fail a takeover at the same moment.
+fn check_shared(group: &Group, device: &Path) -> Result<(), Problem> {
+    read_head(device, BLOCK_BYTES)?;
+    let mut users = hotspare_daemon::block::used_by(device).into_iter();
+    match users.find(|(user, mounted)| mounted.is_some() || user.starts_with("held by")) {
+        Some((user, _)) if !hotspare_local::health::runs_here(&group.name) => {
+            Err(Problem::new(format!("{} is {user}", device.display()), "unmount or release it".into()))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn check(volume: &Volume, me: &str) -> Result<(), Problem> {
-    if let Some(cause) = missing_driver(volume) {
+    // A container cannot see which modules its host has.
+    if !Path::new("/run/systemd/container").exists()
+        && let Some(cause) = missing_driver(volume)
+    {
         return Err(Problem::new(cause, "install the modules of the running kernel".into()));
     }
     let stack = &volume.stack;
     for (tool, is_needed) in [("cryptsetup", stack.key_file.is_some()), ("lvm", stack.volume_group.is_some())] {
-        if is_needed && find_program(tool).is_none() {
+        if is_needed && find_tool(tool).is_none() {
             return Err(Problem::new(format!("{tool} is not installed"), format!("install {tool}")));
         }
     }
@@ -71,7 +86,7 @@ fn test_key(key: &Path, header: &[u8]) -> io::Result<()> {
     }
     let mut copy = File::from(rustix::fs::memfd_create("luks-header", rustix::fs::MemfdFlags::CLOEXEC)?);
     copy.write_all(header)?;
-    let mut test = Command::new("cryptsetup");
+    let mut test = Command::new(find_tool("cryptsetup").ok_or(io::ErrorKind::NotFound)?);
     test.args(["open", "--test-passphrase", "--disable-locks", "--key-file"]).arg(key).arg("/proc/self/fd/0");
     match test.stdin(copy).output()?.status.code() {
         Some(WRONG_KEY) => Err(io::Error::other("it does not unlock the volume")),
