@@ -35,8 +35,10 @@ pub struct NodeView {
 }
 
 /// What was predicted for the death of the primary, and what happened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
+    /// The faults and the history of the group, for the report of a failure.
+    pub details: String,
     pub was_ok: bool,
     pub took_over: bool,
 }
@@ -106,6 +108,7 @@ pub fn trial(
     let terms: Vec<_> = (0..profile.groups).map(|group| term(&cluster, group)).collect();
     cluster.play(lease * 3);
     let trial = |group: usize| Trial {
+        details: cluster.describe(group),
         was_ok: was_ok.iter().any(|groups| groups[group]),
         took_over: terms[group].is_some() && terms[group] == term(&cluster, group),
     };
@@ -133,6 +136,17 @@ impl LatentFaults {
             // A candidate keeps its quorum, but only with the vote of the first node.
             _ => (world.profile.candidates..world.nodes.len()).for_each(|voter| world.cut[one][voter] = true),
         }
+    }
+
+    fn describe(&self, group: usize) -> String {
+        let LatentFaults { world, dead, read_only, distant, failed_check, .. } = self;
+        let pairs = (0..world.nodes.len()).flat_map(|from| (0..world.nodes.len()).map(move |to| (from, to)));
+        let cut: Vec<_> = pairs.filter(|(from, to)| world.cut[*from][*to]).collect();
+        let holders: Vec<_> = world.acquired[group].iter().map(|(node, _, at)| (node, at / ms(1))).collect();
+        format!(
+            "group {group}: dead {dead:?}, read-only {read_only:?}, distant {distant:?}, failed check {failed_check:?}, \
+             cut {cut:?}, acquired by node and at ms {holders:?}"
+        )
     }
 
     fn kill(&mut self, node: usize) {

@@ -137,8 +137,14 @@ impl ClusterFacts {
             let eligible = remaining(group, loss).filter(|standby| standby.readiness.is_unrestricted());
             let (delayed, prompt): (Vec<_>, Vec<_>) =
                 eligible.map(|standby| standby.node).partition(|node| outlook.obstacles.contains_key(node));
-            // A faster standby is of no use if a slower one bids first.
-            if outlook.primary.is_some_and(|node| !delayed.contains(&node)) {
+            // A good standby is of no use if a worse one bids first. One with late replies even keeps winning leases
+            // that it cannot renew.
+            let is_reordered = contention.spreads || group.rules.follows.is_some();
+            let mut earlier =
+                group.rules.candidates.iter().take_while(|node| is_reordered || Some(**node) != outlook.primary);
+            let is_obstructed =
+                earlier.any(|node| delayed.contains(node) && matches!(outlook.obstacles[node], Obstacle::Voters(_)));
+            if !is_obstructed && outlook.primary.is_some_and(|node| !delayed.contains(&node)) {
                 outlook.successors = prompt;
             }
         }
@@ -175,7 +181,13 @@ impl ClusterFacts {
                 let standbys = || remaining(group, loss).filter(|it| it.readiness != Readiness::Ineligible);
                 let able = standbys().filter(|it| it.readiness.is_unrestricted()).map(|it| it.node);
                 let able = able.filter(|node| !outlook.obstacles.contains_key(node)).collect();
-                contenders.push(Contender { group, standbys: standbys().map(|it| it.node).collect(), able });
+                let has_one_candidate = remaining(group, loss).count() == 1;
+                contenders.push(Contender {
+                    group,
+                    standbys: standbys().map(|it| it.node).collect(),
+                    able,
+                    has_one_candidate,
+                });
             }
         }
         let spreads = self.groups.iter().any(|group| group.rules.apart.is_some());

@@ -16,6 +16,8 @@ pub(super) struct Contender<'a> {
     pub standbys: Vec<NodeId>,
     /// Those that would take over promptly if they had room.
     pub able: Vec<NodeId>,
+    /// Only one candidate remains. Any other could appear ready to it, even one that does not report to this node.
+    pub has_one_candidate: bool,
 }
 
 /// The groups that fail over together, and the places for which they compete.
@@ -62,7 +64,7 @@ impl Contention<'_> {
     fn precedes(&self, first: usize, second: usize) -> bool {
         let group = |n: usize| self.contenders[n].group;
         let rank = |n: usize| (group(n).rules.follows.is_some(), Reverse(group(n).rules.priority), n);
-        self.contenders[first].standbys.len() == 1
+        self.contenders[first].has_one_candidate
             && rank(first) < rank(second)
             && group(first).outage_budget <= group(second).outage_budget
     }

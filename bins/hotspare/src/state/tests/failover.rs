@@ -64,6 +64,17 @@ fn room_on_a_standby_without_a_majority_does_not_count() {
 }
 
 #[test]
+fn a_standby_that_cannot_renew_obstructs_those_behind_it() {
+    for (distant, expected) in [(1, "DEGRADED"), (2, "OK")] {
+        let mut snapshot = two_standbys();
+        snapshot.config.nodes.iter_mut().for_each(|node| node.room = None);
+        let votes = &mut report(&mut snapshot, distant).evidence.as_mut().unwrap().votes;
+        votes.values_mut().for_each(|vote| *vote = VoteEvidence::Distant { ms: 200 });
+        assert_eq!(words(&snapshot)[0], expected);
+    }
+}
+
+#[test]
 fn a_group_that_is_sure_to_go_elsewhere_needs_no_room() {
     let mut snapshot = two_standbys();
     snapshot.config.groups.last_mut().unwrap().candidates.remove(1);

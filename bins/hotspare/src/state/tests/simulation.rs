@@ -51,12 +51,15 @@ fn check(name: &str, groups: usize, room: Option<usize>) {
     let profile = Profile { groups, ..profile::all().into_iter().find(|profile| profile.name == name).unwrap() };
     let mut snapshot = cluster(&configuration(&profile, room));
     let case = format!("{name} with {groups} groups and room {room:?}");
+    let mut broken = Vec::new();
     let mut all = Vec::new();
     for seed in 1..=100 {
         let trials = trial(&profile, room, seed, &mut |view| promises(&mut snapshot, view));
-        assert!(trials.iter().all(|it| it.took_over || !it.was_ok), "ok_takes_over: {case}, seed {seed}: {trials:?}");
+        let false_promises = trials.iter().filter(|it| it.was_ok && !it.took_over);
+        broken.extend(false_promises.map(|it| format!("seed {seed}, {}", it.details)));
         all.extend(trials);
     }
+    assert!(broken.is_empty(), "ok_takes_over: {case}: {broken:#?}");
     assert!(all.iter().any(|trial| trial.was_ok), "{case}: never OK");
     assert!(all.iter().any(|trial| !trial.took_over), "{case}: the faults are harmless");
 }
@@ -74,6 +77,14 @@ fn ok_means_that_a_standby_takes_over() {
 fn ok_means_that_a_standby_takes_over_among_other_groups() {
     check("two-groups", 2, None);
     check("two-groups", 2, Some(1));
+}
+
+#[test]
+fn ok_means_that_one_of_two_standbys_has_room() {
     check("places", 2, Some(1));
+}
+
+#[test]
+fn ok_means_that_three_groups_find_room() {
     check("three-data", 3, Some(2));
 }
