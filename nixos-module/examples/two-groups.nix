@@ -59,5 +59,5 @@
     };
   };
 
-  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.default.candidates;
+  services.nginx.enable = lib.elem config.networking.hostName config.services.hotspare.groups.web.candidates;
 }

@@ -364,7 +364,9 @@ impl ClusterVoter {
     }
 
     fn voting_state(&self, group_voter: &GroupVoter, now: Timestamp) -> VotingState {
-        if let Some(refused) = self.machine.difference() {
+        // `hotspare force` must see that a register is missing.
+        let is_fresh = matches!(&group_voter.state, VoterState::Joining(join) if join.stage() == JoinStage::Fresh);
+        if let Some(refused) = self.machine.difference().filter(|_| !is_fresh) {
             return VotingState::Refused { refused };
         }
         let name = |id| self.config.node_name(id).to_owned();

@@ -68,13 +68,23 @@ impl WatchedService {
         let WatchedService { name, remains, unit, service } = self;
         let marker = Path::new(hotspare_local::page::DIRECTORY).join(format!("{name}.unclean"));
         let saved: Option<Reason> = std::fs::read(&marker).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        match unit.active_state().await?.as_str() {
+        let state = unit.active_state().await?;
+        // A job without `RemainAfterExit=` is never active, so its next complete run counts instead.
+        let has_cleaned_up =
+            saved.is_some()
+                && !remains
+                && service.exec_stop_post().await?.iter().all(|&(_, _, is_ignored, .., exited_at, _, _, status)| {
+                    is_ignored || (exited_at > 0 && status == 0)
+                });
+        match state.as_str() {
             "deactivating" => return Ok(Some(Reason::new(Cause::StopIncomplete, format!("{name} is still stopping")))),
-            "active" => {
+            _ if state == "active" || has_cleaned_up => {
                 let _ = std::fs::remove_file(&marker);
                 return Ok(None);
             }
             "failed" if saved.is_none() => {}
+            // `Restart=` keeps a daemon out of the failed state.
+            _ if saved.is_none() && !remains && service.result().await? != "success" => {}
             _ => return Ok(saved),
         }
         let stop = if *remains { service.exec_stop().await? } else { Vec::new() };

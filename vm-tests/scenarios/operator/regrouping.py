@@ -90,3 +90,11 @@ with subtest("the moved unit stays blocked after a reboot"):
     alpha.wait_for_unit("hotspare-leased.service")
     alpha.succeed("systemctl start nginx")
     alpha.fail("systemctl is-active nginx")
+
+with subtest("a unit that has run outside all groups stops when other nodes get it"):
+    current = alpha.succeed(f"cat {FILE}")
+    alpha.copy_text(FILE, current.replace('unit "nginx.service"', ""))
+    alpha.succeed("hotspare apply; systemctl start nginx; systemctl is-active nginx")
+    alpha.copy_text(FILE, current)
+    alpha.succeed("hotspare apply")
+    alpha.fail("systemctl is-active nginx")

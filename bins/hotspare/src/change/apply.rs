@@ -131,6 +131,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         systemctl(&["stop", &format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
     }
     let me = identity::this_node(&config, None)?.name.clone();
+    super::retire::stop_former_units(&config, &me)?;
     for (_, volume) in config.volumes() {
         // A restart only pauses I/O, because the device server keeps requests in flight. A node that is no longer a
         // candidate has no replica.

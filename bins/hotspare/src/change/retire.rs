@@ -1,7 +1,8 @@
 //! Keeps a group's units from starting at boot on a node on which hotspare no longer gates them.
 
 use crate::checks::properties::LoadedUnits;
-use crate::local::process::output;
+use crate::local::process::{output, systemctl};
+use crate::local::units::is_running;
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::{Exit, Failure, atomic_file, shell_quote};
 use hotspare_gate::{mount_point, paths};
@@ -61,9 +62,24 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &Loade
             }
         }
     }
-    // These units no longer move with their former group, but a later change can still add them to another.
+    // A member that has left a unit which stays here no longer moves with it. It can still join another group later.
+    let is_listed_here = |unit: &str| groups.iter().flat_map(|group| &group.units).any(|listed| listed == unit);
+    obsolete
+        .retain(|unit| std::fs::read_to_string(directory.join(unit)).is_ok_and(|it| it.lines().all(is_listed_here)));
     obsolete.iter().try_for_each(|unit| std::fs::write(directory.join(unit), "")).map_err(failed())?;
     Ok(has_unblocked)
+}
+
+/// Stops the units that have moved to other nodes and run without a gate, as after a time in no group.
+pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
+    let is_gated = |unit: &str| Path::new(&format!("/run/systemd/generator/{unit}.d/50-hotspare.conf")).exists();
+    for unit in former::moved_away(Path::new(former::DIRECTORY), config, me) {
+        if !is_gated(&unit) && is_running(&unit) {
+            say!("stopping {unit}, because it has moved to a group of other nodes");
+            systemctl(&["stop", "--", &unit])?;
+        }
+    }
+    Ok(())
 }
 
 /// Blocks the units that have moved to other nodes with drop-ins that outlast the configuration.

@@ -340,6 +340,7 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
         confirm(&format!("Dissolve cluster {} on {}? {what}", config.cluster, names.join(", ")))?;
         order = leaving_order(&config)?; // A group may have failed over meanwhile.
     }
+    checks::ensure_pair_holds_no_lock(&config)?;
     stop_roles(&roles_to_stop(&config, &order))?;
     for (keep, name) in order {
         let what = if keep.is_empty() { "left the cluster" } else { "left the cluster and keeps running its services" };

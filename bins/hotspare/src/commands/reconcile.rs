@@ -33,6 +33,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
         if retire::record_units(&config, &me.name, &groups, &loaded)? {
             systemctl(&["daemon-reload"])?;
         }
+        retire::stop_former_units(&config, &me.name)?;
     }
     crate::remote::firewall::boot_file::repair();
     if !remove {

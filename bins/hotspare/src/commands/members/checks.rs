@@ -73,6 +73,18 @@ pub fn ensure_no_lease(config: &Config, name: &str) -> Result<(), Failure> {
     held_lease(config, name).map_or(Ok(()), |group| Err(refusal(holder_is_replaced(name, &group))))
 }
 
+/// Refuses to dissolve a fence pair while a lock is held, because its holder would fence the node that leaves first.
+pub fn ensure_pair_holds_no_lock(config: &Config) -> Result<(), Failure> {
+    let mut groups = crate::local::active::voter_status().into_iter().flat_map(|status| status.groups);
+    let is_lock = |name: &str| config.fence_votes() && config.group(name).is_some_and(|group| group.is_lock());
+    match groups.find(|it| is_lock(&it.name) && it.record().is_some_and(|record| record.holder.is_some())) {
+        Some(lock) => {
+            Err(refusal(format!("cannot dissolve the cluster: the lock {} is held\nEnd its job first.", lock.name)))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Waits for the end of a lease that the old machine of node `name` acquired before its key was withdrawn.
 pub fn wait_for_leases(config: &Config, name: &str) -> Result<(), Failure> {
     let longest = config.groups.iter().map(|group| group.timetable.lease).max().unwrap_or_default();

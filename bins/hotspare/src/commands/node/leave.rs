@@ -27,10 +27,11 @@ pub fn leave(keep: &[String]) -> Result<(), Failure> {
     }
     retire::unblock_units(&kept);
     retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
-    retire::release_mount_points(&[kept, retired].concat())?;
+    let own = [kept, retired].concat();
+    retire::release_mount_points(&own)?;
     forget(config.as_ref())?;
     // The units are no longer gated, so each must be enabled on only one host.
-    for group in config.iter().flat_map(|config| &config.groups) {
+    for group in own {
         let stays = keep.contains(&group.name);
         for unit in &group.units {
             let _ = systemctl(&[if stays { "enable" } else { "disable" }, "--", unit]);
