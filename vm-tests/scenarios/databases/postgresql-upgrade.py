@@ -11,7 +11,7 @@ class Postgresql15(Postgresql):
     ORIGINAL = Postgresql.ORIGINAL.replace("17", "15")
 
     def configure(self, machine):
-        on_disk(machine, "rm -rf /etc/postgresql/17 /var/lib/postgresql/17; pg_conftool 15 main set port 5432")
+        on_disk(machine, "rm -rf /etc/postgresql/17 /var/lib/postgresql/17; LC_ALL=C.UTF-8 pg_createcluster -p 5432 15 main -- --no-sync")
         append(machine, "/etc/postgresql/15/main/postgresql.conf", "listen_addresses = '*'\narchive_mode = on\narchive_command = '/bin/true'\n")
         append(machine, "/etc/postgresql/15/main/pg_hba.conf", "host shop shop all trust\n")
 
