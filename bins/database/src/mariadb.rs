@@ -36,7 +36,8 @@ use stamps::Stamps;
 use std::path::PathBuf;
 use std::time::Instant;
 
-const WRITTEN_TO: &str = "it was written to before it had applied its log";
+const INCOMPLETE: &str = "it was written to or has replicated with a filter, and needs a clone";
+const ER_GTID_STRICT_OUT_OF_ORDER: u64 = 1950;
 
 /// The state that exists only while this process manages the primary.
 struct Serving {
@@ -131,13 +132,13 @@ impl Mariadb {
         self.instance.owner.write(&self.instance.data.join(ORIGIN), origin.as_str())
     }
 
-    /// Stops a standby that has a filter from receiving the log for good, and returns the resulting origin.
-    fn stop_if_filtered(&mut self, state: &Values) -> Result<Origin> {
+    /// Stops a standby whose data differs from receiving the log for good, and returns the resulting origin.
+    fn stop_if_diverged(&mut self, state: &Values) -> Result<Origin> {
         let mut origin = self.origin()?;
         if origin == Origin::Standby
-            && let Some(filter) = options::dropping_filter(&self.query(&options::select_filters())?)
+            && let Some(cause) = self.divergence(state)?
         {
-            eprintln!("{filter} leaves writes out of the replication, so this standby needs a clone");
+            eprintln!("{cause}, so this standby needs a clone");
             saved::save_relay_logs(&self.instance)?;
             origin = Origin::Incomplete;
             self.set_origin(origin)?;
@@ -148,16 +149,16 @@ impl Mariadb {
         Ok(origin)
     }
 
-    /// Returns why the server cannot apply everything that it has acknowledged.
-    fn damage(&self, state: &Values, origin: Origin) -> Result<Option<String>> {
-        Ok(match origin {
-            Origin::Incomplete => Some("it has replicated with a filter and needs a clone".into()),
-            Origin::Standby if state.number("Last_SQL_Errno") != 0 => {
-                Some(format!("it cannot apply its log (MariaDB error {})", state.text("Last_SQL_Errno")))
-            }
-            Origin::Standby if self.may_skip_backlog(state)? => Some(WRITTEN_TO.into()),
-            _ => None,
-        })
+    /// Returns why a standby's data differs. An administrator can remove the evidence without repairing the data.
+    fn divergence(&mut self, state: &Values) -> Result<Option<String>> {
+        if (state.is_on("Slave_IO_Running") && follow::has_own_write(state))
+            || state.number("Last_SQL_Errno") == ER_GTID_STRICT_OUT_OF_ORDER
+            || self.may_skip_backlog(state)?
+        {
+            return Ok(Some("a local session has written to it".into()));
+        }
+        let filter = options::dropping_filter(&self.query(&options::select_filters())?);
+        Ok(filter.map(|filter| format!("{filter} leaves writes out of the replication")))
     }
 
     /// A local write takes the next GTID, so the received transaction with that number would count as applied.
@@ -208,7 +209,7 @@ impl Mariadb {
         let state = self.state()?;
         let follows = self.origin()? == Origin::Standby;
         if follows && self.may_skip_backlog(&state)? {
-            return Err(error(format!("cannot use the data of {}: {WRITTEN_TO}", self.instance.unit.0)));
+            return Err(error(format!("cannot use the data of {}: {INCOMPLETE}", self.instance.unit.0)));
         }
         if follows && has_relay_backlog(&state) {
             if state.is_on("Slave_SQL_Running") {
@@ -348,7 +349,7 @@ impl Adapter for Mariadb {
         }
         let (stamp, state) = (self.query(SELECT_STAMP)?.stamp(), self.state()?);
         let state = state.with_workers(|sql| self.query(sql))?;
-        let origin = self.stop_if_filtered(&state)?;
+        let origin = self.stop_if_diverged(&state)?;
         let follows = origin == Origin::Standby;
         // `STOP SLAVE; START SLAVE` would delete a backlog that a failed primary cannot send again.
         if follows
@@ -358,7 +359,11 @@ impl Adapter for Mariadb {
         {
             saved::save_relay_logs(&self.instance)?;
         }
-        let damage = self.damage(&state, origin)?;
+        let damage = match (origin, state.number("Last_SQL_Errno")) {
+            (Origin::Incomplete, _) => Some(INCOMPLETE.into()),
+            (Origin::Standby, code @ 1..) => Some(format!("it cannot apply its log (MariaDB error {code})")),
+            _ => None,
+        };
         let streams = follows && state.is_on("Slave_IO_Running") && damage.is_none();
         Ok(Observation {
             instance: self.sessions.to_string(),

@@ -162,7 +162,9 @@ impl Standby<'_> {
             None => {
                 (self.stuck_since, self.obstacle) = (None, None);
                 // Without a primary, only the backlog can bring the stamp that makes this node eligible.
-                if !outside && record.quorum && seen.is_some_and(|seen| seen.backlog && !seen.has_stamp(&record)) {
+                let needs_backlog =
+                    |seen: Observation| seen.backlog && seen.damage.is_none() && !seen.has_stamp(&record);
+                if !outside && record.quorum && seen.is_some_and(needs_backlog) {
                     self.adapter.resume_apply()?;
                 }
                 Ok(())

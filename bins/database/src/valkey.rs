@@ -55,6 +55,8 @@ pub struct Valkey {
     /// The value of `min-replicas-to-write` that was set on this connection.
     min_replicas: Option<&'static str>,
     standby: Option<Watcher<State>>,
+    /// The standby's append-only file has been complete since it connected, so a rewrite is a routine one.
+    standby_is_persistent: bool,
     /// The server was empty when it was last observed.
     is_empty: bool,
     connected_at: Option<Instant>,
@@ -82,7 +84,11 @@ fn read_state(connection: &mut resp::Connection) -> Result<State> {
 /// Returns whether all data is in the append-only file. After a full synchronization, that takes a rewrite.
 fn is_persistent(info: &Fields) -> bool {
     let rewrites = info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
-    info.number("aof_enabled") == 1 && info.text("aof_last_write_status") == "ok" && !rewrites
+    appends(info) && !rewrites
+}
+
+fn appends(info: &Fields) -> bool {
+    info.number("aof_enabled") == 1 && info.text("aof_last_write_status") == "ok"
 }
 
 fn hears_primary(info: &Fields) -> bool {
@@ -109,6 +115,7 @@ impl Valkey {
             connection: None,
             min_replicas: None,
             standby: None,
+            standby_is_persistent: false,
             is_empty: false,
             connected_at: None,
             counters: audit::Counters::default(),
@@ -260,6 +267,7 @@ impl Adapter for Valkey {
     }
 
     fn replication(&mut self, _: &Cluster) -> Result<Replication> {
+        let was_persistent = std::mem::take(&mut self.standby_is_persistent);
         let answer = self.standby.as_ref().and_then(|standby| Some((standby.node.clone(), standby.latest()?)));
         let own = Fields::from_info(&self.call(&["INFO", "replication"])?);
         let limit = Fields::from_pairs(&self.call(&["CONFIG", "GET", MIN_REPLICAS])?);
@@ -274,7 +282,8 @@ impl Adapter for Valkey {
             replication.clones.push((node, percent.unwrap_or_default().min(100) as u8));
         } else if hears_primary(&info) && info.text("master_replid") == own.text("master_replid") {
             let applied = info.number("slave_repl_offset");
-            let stamp = Some(stamp.filter(|_| is_persistent(&info)).map_or(0, |stamp| stamp.number));
+            self.standby_is_persistent = if was_persistent { appends(&info) } else { is_persistent(&info) };
+            let stamp = Some(stamp.filter(|_| self.standby_is_persistent).map_or(0, |stamp| stamp.number));
             let lag_bytes = replication.position.saturating_sub(applied);
             replication.connections.push(Connection {
                 node,

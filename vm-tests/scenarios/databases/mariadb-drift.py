@@ -48,7 +48,7 @@ with subtest("a standby that does not apply its log is reported, and is not prom
     sql(alpha, "STOP SLAVE; START SLAVE")  # deletes the relay log
     sql(alpha, f"SET gtid_domain_id = {beta.number}; FLUSH PRIVILEGES")
     await_status(alpha, "it was written to")
-    alpha.succeed("hotspare resume")
+    alpha.succeed("hotspare resume", f"grep incomplete {db.DATA}/hotspare.origin")
     db.expect_no_primary(alpha, "it was written to")
     guide = (REPO / "docs/guides/mariadb-replication.md").read_text().split("### Promote a standby that was written to")[1]
     alpha.succeed(re.findall(r"```sh\n(.*?)```", guide, re.DOTALL)[0], timeout=TIMEOUT)

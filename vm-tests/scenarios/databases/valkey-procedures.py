@@ -19,6 +19,7 @@ with subtest("a parameter or a user that differs is reported, and so is a change
 with subtest("a standby does not confirm a command that it cannot run"):
     beta.succeed(f"echo 'rename-command XADD hidden' >> {SETTINGS}; systemctl restart {db.UNIT}; sed -i /^rename-command/d {SETTINGS}")
     db.expect_protected(alpha)
+    await_status(witness, "the list of commands is not the same")
     alpha.succeed(f"{CLI} xadd events 1 a b")
     beta.wait_until_succeeds(f"{CLI} xlen events | grep -x 1", timeout=TIMEOUT)
 

@@ -59,7 +59,7 @@ impl Mariadb {
         }
         let state = self.state()?;
         let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
-        if streams && (has_own_write(&state) || has_foreign_write(&state)) {
+        if streams && has_foreign_write(&state) {
             eprintln!("this standby has been written to, so it needs a clone");
             return self.query("STOP SLAVE IO_THREAD;").map(drop);
         }

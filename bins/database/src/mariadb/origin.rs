@@ -12,7 +12,7 @@ pub enum Origin {
     Standalone,
     Standby,
     Primary,
-    /// It has replicated with a filter, so only a clone makes it complete.
+    /// It was written to or has replicated with a filter, so only a clone makes it complete.
     Incomplete,
 }
 

@@ -21,7 +21,7 @@ const LOCAL: &str = "*dir *_path *_file *_filename *_basename *socket ssl_ca* ss
     hostname bind_address server_id server_uid report_* version* *_version wsrep_* \
     log_* general_log slow_query_log long_query_time min_examined_row_limit performance_schema* \
     *_buffer_size *_cache_size *_cache *_instances *_threads thread_pool_* innodb_buffer_pool_* innodb_io_capacity* \
-    innodb_log_* innodb_*_aio innodb_open_files open_files_limit large_page* \
+    innodb_log_* innodb_*_aio innodb_open_files open_files_limit large_page* slave_parallel_workers \
     gtid_*_pos gtid_binlog_state gtid_domain_id auto_increment_offset relay_log* max_relay_log_size rpl_semi_sync_*";
 /// These match [`LOCAL`], but decide whether a client's statement succeeds.
 const NOT_LOCAL: [&str; 2] = ["log_bin_trust_function_creators", "max_binlog_*cache_size"];

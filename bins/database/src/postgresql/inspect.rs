@@ -15,7 +15,8 @@ pub const WAL_DIRECTORY: &str = "the WAL directory";
 const PUBLISHED: &str = "hotspare.settings";
 
 /// The libraries include the output plugins of logical slots.
-const EXTENSIONS: &str = "SELECT name::text COLLATE \"C\" FROM pg_available_extensions UNION SELECT file FROM \
+const EXTENSIONS: &str = "SELECT concat_ws(' ', name, default_version) COLLATE \"C\" \
+    FROM pg_available_extensions UNION SELECT file FROM \
     (SELECT pg_ls_dir(setting, true, false) FROM pg_config WHERE name = 'PKGLIBDIR') AS libraries (file) \
     WHERE file LIKE '%.so' ORDER BY 1;";
 

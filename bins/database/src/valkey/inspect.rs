@@ -11,7 +11,7 @@ use hotspare_local::replica::Inspection;
 
 /// The first version with `WAITAOF`. Valkey reports it too.
 const VERSION_MIN: [u32; 2] = [7, 2];
-const COMMANDS: [&str; 8] = ["ACL", "CONFIG", "FUNCTION", "INFO", "PING", "PSYNC", "REPLCONF", "REPLICAOF"];
+const COMMANDS: [&str; 9] = ["ACL", "COMMAND", "CONFIG", "FUNCTION", "INFO", "PING", "PSYNC", "REPLCONF", "REPLICAOF"];
 
 /// Returns whether a user's stored rules have the password of the running server, which lists its hash or `nopass`.
 fn keeps_password(rules: &str, password: &str, running: &[String]) -> bool {

@@ -37,7 +37,18 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
     let mut modules: Vec<_> = info.lines().filter_map(|line| line.strip_prefix("module:")?.split(',').next()).collect();
     modules.sort_unstable();
     settings.insert("the list of modules".into(), hidden(&modules.join(" ")));
+    settings.insert("the list of commands".into(), hidden(&commands(connection)?.join(" ")));
     Ok(settings)
+}
+
+/// Returns the commands that `rename-command` has left alone. The server lists a renamed one under its original name.
+fn commands(connection: &mut Connection) -> Result<Vec<String>> {
+    let mut names = connection.call(&["COMMAND", "LIST"])?;
+    names.retain(|name| !name.contains('|'));
+    names.sort();
+    let requests: Vec<_> = names.iter().map(|name| ["COMMAND", "INFO", name.as_str()]).collect();
+    let replies = connection.pipeline(&requests.iter().map(|request| &request[..]).collect::<Vec<_>>())?;
+    Ok(replies.into_iter().filter_map(|reply| reply.map_or_else(Some, |info| info.into_iter().next())).collect())
 }
 
 /// Returns the start settings that `CONFIG SET` has changed, each with the value that it needs.

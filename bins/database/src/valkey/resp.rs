@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Bounds the nesting of a reply.
-const DEPTH_MAX: usize = 8;
+const DEPTH_MAX: usize = 12;
 
 /// The strings and numbers of a reply in order, or the server's error message.
 pub type Reply = std::result::Result<Vec<String>, String>;
