@@ -63,7 +63,7 @@ with subtest("a copy brings links, directories, owners and modes, and keeps back
     log.info(witness.succeed("hotspare drift /etc/nginx --copy-from alpha", "hotspare drift"))
     t.assertEqual(beta.succeed("cat /etc/nginx/key; stat -Lc '%U %a' /etc/nginx/key /etc/keys"), "new\nshop 640\nroot 750\n")
     t.assertEqual(beta.succeed("cd /var/lib/hotspare-footprint/backup/etc/nginx; cat key.* extra/file.*"), "old\nextra\n")
-    clears("differs")
+    clears("differs from")
     log.info(witness.succeed("hotspare rehearse", timeout=240))
 
 with subtest("a renewed certificate is copied with its link, and the old one stays"):

@@ -12,7 +12,7 @@ ExecStartPre=+/bin/sh -c 'hostname > /run/privileged'
 ExecStart=@/bin/sh renamed /usr/local/lib/app "two words"
 ExecStop=/bin/sh /usr/local/lib/report stop
 """
-REPORT = """echo "$1:" $(hostname; cat /etc/hostname; hostname -i; id -un; ip -o addr show to 192.0.2.100 | wc -l)\n"""
+REPORT = """echo "$1:" $(hostname; cat /etc/hostname; hostname -i; printenv USER; ip -o addr show to 192.0.2.100 | wc -l)\n"""
 
 
 def check(node):
