@@ -31,7 +31,7 @@ done
     "etc/tmpfiles.d/devices.conf": "c /dev/fuse 0600 - - - 10:229\nc /dev/loop-control 0600 - - - 10:237\nd /dev/hotspare\n"
     + "".join(f"b /dev/loop{number} 0600 - - - 7:{number}\n" for number in range(64)),
     "etc/systemd/system/hotspare-volume@.service.d/socket.conf": """[Service]
-ExecStartPre=/bin/sh -c "sed 's/^ *mount .*/frontend socket/' /etc/hotspare/cluster.kdl > /run/socket-%i.kdl"
+ExecStartPre=/bin/sh -c "sed 's/^ *mount .*/frontend socket/; /^ *bind /d' /etc/hotspare/cluster.kdl > /run/socket-%i.kdl"
 ExecStart=
 ExecStart=/usr/bin/hotspare-replicate --config /run/socket-%i.kdl serve %i
 ExecStartPost=/usr/bin/systemctl restart lab-device@%i

@@ -100,7 +100,7 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
             });
             let facts = facts.collect();
             let mut migration = None;
-            if data.data.is_some() {
+            if !data.data.is_empty() {
                 text = volume_config::add(&text, "default", "data", data)?;
                 migration = Some(plan_migration(cluster, data, &text, "alpha", &facts)?);
             }

@@ -116,9 +116,9 @@ impl VolumeCommand {
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct DataOptions {
-    /// Data directory to replicate, for example /var/lib/postgresql.
+    /// Data directory to replicate, for example /var/lib/postgresql. Repeat it to put several on one volume.
     #[arg(long, value_name = "DIR", value_parser = parse_directory)]
-    pub data: Option<String>,
+    pub data: Vec<String>,
     /// Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes].
     #[arg(long, value_name = "[NODE=]PATH", requires = "data")]
     pub disk: Vec<String>,

@@ -109,8 +109,11 @@ impl Migration {
         if self.volume.volume.backings[source].metadata.is_some() {
             problems.push(format!("{source}: a new file system needs no external metadata; remove `metadata`"));
         }
-        let dir = options.data.as_deref().unwrap_or_default();
-        if std::env::current_dir().is_ok_and(|current| current.starts_with(dir)) {
+        let dir = options.data.join(" and ");
+        for (node, _) in facts.iter().filter(|(_, facts)| options.data.len() > facts.directories.max(1)) {
+            problems.push(format!("{node}: its version of hotspare can move only one directory; upgrade it"));
+        }
+        if std::env::current_dir().is_ok_and(|current| options.data.iter().any(|dir| current.starts_with(dir))) {
             problems.push(format!("your shell would stay in the old copy of {dir}; change to another directory"));
         }
         let name = &self.volume.volume.name;

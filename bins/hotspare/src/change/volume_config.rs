@@ -2,8 +2,8 @@
 
 use super::edit::{parse, refusal};
 use crate::args::DataOptions;
-use hotspare_config::quoted;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_config::{Volume, quoted};
+use hotspare_daemon::{Exit, Failure, shell_quote};
 use kdl::{KdlDocument, KdlNode};
 use std::path::Path;
 
@@ -46,9 +46,37 @@ fn split_disk(disk: &str) -> (Option<&str>, &str) {
     disk.split_once('=').filter(|_| !disk.starts_with('/')).map_or((None, disk), |(node, path)| (Some(node), path))
 }
 
+/// Returns the mount point of a volume for several directories. Each is bind-mounted from its own path below it.
+fn common_mount_point(name: &str) -> String {
+    format!("/srv/hotspare-{name}")
+}
+
+/// Returns the directories that `--data` has put on a volume.
+pub fn data_directories(volume: &Volume) -> Vec<&str> {
+    let Some(mount) = &volume.mount else { return Vec::new() };
+    let root = common_mount_point(&volume.name);
+    let binds = &volume.stack.binds;
+    let is_mirrored = binds.iter().all(|bind| bind.source == format!("{root}{}", bind.mount.mount_point));
+    if mount.mount_point == root && binds.len() > 1 && is_mirrored {
+        binds.iter().map(|bind| bind.mount.mount_point.as_str()).collect()
+    } else {
+        vec![&mount.mount_point]
+    }
+}
+
+/// Renders the `--data` options that create `volume`, each after a space.
+pub fn data_arguments(volume: &Volume) -> String {
+    data_directories(volume).into_iter().map(|dir| format!(" --data {}", shell_quote(dir))).collect()
+}
+
 /// Adds a volume. If it exists already, as after an interrupted run, it must match the options.
 pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
-    let (config, dir) = (parse(text)?, options.data.as_deref().unwrap_or_default());
+    let config = parse(text)?;
+    let mut directories: Vec<&str> = options.data.iter().map(String::as_str).collect();
+    directories.sort_by_key(|dir| Path::new(*dir));
+    if let Some([outer, inner]) = directories.windows(2).find(|pair| Path::new(pair[1]).starts_with(pair[0])) {
+        return Err(refusal(format!("--data {outer} already includes {inner}")));
+    }
     if let Some((_, volume)) = config.volume(name) {
         let has_disk = |disk: &String| {
             let (node, path) = split_disk(disk);
@@ -56,8 +84,11 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         };
         // ext4 is the default, so it need not have been asked for.
         let has_format = |kind: &str| kind == options.format || options.format == "ext4";
-        return match volume.mount.as_ref().filter(|mount| mount.mount_point == dir) {
-            None => Err(refusal(format!("volume {name} already exists and is not mounted on {dir}"))),
+        return match volume.mount.as_ref().filter(|_| data_directories(volume) == directories) {
+            None => Err(refusal(format!(
+                "volume {name} already exists and is not mounted on {}",
+                directories.join(" and ")
+            ))),
             Some(mount) if has_format(&mount.kind) && options.disk.iter().all(has_disk) => Ok(text.into()),
             Some(_) => Err(refusal(format!(
                 "volume {name} already exists with other disks or another file system\n\
@@ -65,9 +96,10 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
             ))),
         };
     }
-    let mut mounts = config.volumes().filter_map(|(_, volume)| volume.mount.as_ref());
-    if let Some(mount) = mounts.find(|mount| Path::new(dir).starts_with(&mount.mount_point)) {
-        return Err(refusal(format!("{dir} is already replicated as part of {}", mount.mount_point)));
+    for mount in config.volumes().flat_map(|(_, volume)| volume.mounts()) {
+        if let Some(dir) = directories.iter().find(|dir| Path::new(dir).starts_with(&mount.mount_point)) {
+            return Err(refusal(format!("{dir} is already replicated as part of {}", mount.mount_point)));
+        }
     }
     let mut lines = Vec::new();
     for disk in &options.disk {
@@ -79,7 +111,18 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
     if options.disk.iter().all(|disk| split_disk(disk).0.is_some()) {
         lines.insert(0, format!("backing {}", quoted(&format!("/var/lib/hotspare-volumes/{name}.img"))));
     }
-    lines.push(format!("mount {} type={}", quoted(dir), quoted(&options.format)));
+    let root = if let [only] = directories[..] { only.into() } else { common_mount_point(name) };
+    lines.push(format!("mount {} type={}", quoted(&root), quoted(&options.format)));
+    if directories.len() > 1 {
+        if let Some(dir) =
+            directories.iter().find(|dir| Path::new(&root).starts_with(dir) || Path::new(dir).starts_with(&root))
+        {
+            return Err(refusal(format!(
+                "{dir} overlaps the volume's own mount point, {root}\nChoose other directories."
+            )));
+        }
+        lines.extend(directories.iter().map(|dir| format!("bind {} {}", quoted(&format!("{root}{dir}")), quoted(dir))));
+    }
     edit_group(text, group, |block| {
         // These settings must be the same in all volumes of a group (D0).
         let sibling = block.iter().find(|node| is(node, "volume")).into_iter().flat_map(KdlNode::iter_children);
@@ -143,7 +186,12 @@ mod tests {
 
     fn options(dir: &str, disks: &[&str]) -> DataOptions {
         let disk = disks.iter().map(|disk| (*disk).to_owned()).collect();
-        DataOptions { data: Some(dir.into()), disk, format: "ext4".into(), ..DataOptions::default() }
+        DataOptions {
+            data: dir.split(' ').map(Into::into).collect(),
+            disk,
+            format: "ext4".into(),
+            ..DataOptions::default()
+        }
     }
 
     #[test]
@@ -166,6 +214,17 @@ mod tests {
     }
 
     #[test]
+    fn several_directories_share_a_volume_in_any_order() {
+        let added = add(TEXT, "default", "site", &options("/var/www /var/lib/mysql", &[])).unwrap();
+        assert_eq!(
+            data_arguments(parse(&added).unwrap().volume("site").unwrap().1),
+            " --data /var/lib/mysql --data /var/www"
+        );
+        assert_eq!(add(&added, "default", "site", &options("/var/lib/mysql /var/www", &[])).unwrap(), added);
+        assert!(add(&added, "default", "site", &options("/var/www", &[])).is_err());
+    }
+
+    #[test]
     fn conflicting_and_invalid_volumes_are_refused() {
         for (group, name, dir, disk) in [
             ("default", "data", "/srv/other", "/dev/sdc"),
@@ -174,6 +233,10 @@ mod tests {
             ("default", "log", "/srv/log", "/dev/vg0/data"),
             ("default", "log", "/srv/log", "gamma=/dev/sdc"),
             ("default", "\"; x", "/srv/log", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/a.b /srv/a/b", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/a", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/data/b", "/dev/sdc"),
+            ("default", "log", "/srv /var/www", "/dev/sdc"),
             ("missing", "log", "/srv/log", "/dev/sdc"),
         ] {
             assert!(add(TEXT, group, name, &options(dir, &[disk])).is_err(), "{group} {name} {dir} {disk}");

@@ -57,7 +57,7 @@ pub struct SetupOptions {
 impl SetupOptions {
     /// Adds the volume for `--data` to a configuration.
     fn with_volume(&self, text: String) -> Result<String, Failure> {
-        if self.data.data.is_some() {
+        if !self.data.data.is_empty() {
             volume_config::add(&text, self.group_name(), VOLUME, &self.data)
         } else {
             Ok(text)
@@ -192,8 +192,8 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     if !ports.problems().is_empty() {
         return Err(preflight_error(&ports.problems()));
     }
-    let migration =
-        options.data.data.as_ref().map(|_| plan_migration(&cluster, &options.data, &draft, &plan.candidates[0], &all));
+    let migration = (!options.data.data.is_empty())
+        .then(|| plan_migration(&cluster, &options.data, &draft, &plan.candidates[0], &all));
     let migration = migration.transpose()?;
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &ports.plan()
@@ -239,7 +239,7 @@ fn resume(cluster: &dyn Cluster, options: &SetupOptions, all: &FactsByNode, text
     }
     let volume = ClusterVolume::read(cluster, &text, VOLUME)?;
     match interrupted_source(&volume) {
-        Some(source) if options.data.data.is_none() => Err(preflight_error(&[format!(
+        Some(source) if options.data.data.is_empty() => Err(preflight_error(&[format!(
             "an interrupted run was copying the data of {source}; repeat it with --data"
         )])),
         // Nothing is committed, so the new options replace the old ones.
@@ -272,10 +272,8 @@ pub fn plan_migration(
     // An interrupted run may have started the other nodes.
     let is_interrupted = is_new && !all[&source].runs;
     if !states[&source].configured && !is_interrupted && all.values().any(|facts| facts.runs) {
-        let dir = hotspare_daemon::shell_quote(options.data.as_deref().unwrap_or_default());
-        return Err(preflight_error(&[format!(
-            "the cluster already exists; run: hotspare volume add {VOLUME} --data {dir}"
-        )]));
+        let data = volume_config::data_arguments(&volume.volume);
+        return Err(preflight_error(&[format!("the cluster already exists; run: hotspare volume add {VOLUME}{data}")]));
     }
     if source != preferred && !states[&source].configured {
         return Err(preflight_error(&[format!(

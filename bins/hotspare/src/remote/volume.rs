@@ -211,9 +211,12 @@ pub enum Account {
 /// A service's data and configuration on one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DataFacts {
-    /// The disk usage of the data directory.
+    /// The number of data directories that were inspected. Earlier releases support only one.
+    #[serde(default)]
+    pub directories: usize,
+    /// Their disk usage.
     pub bytes: u64,
-    /// The number of files and directories in it.
+    /// The number of files and directories in them.
     #[serde(default)]
     pub entries: u64,
     /// The owners of the data, and the accounts that the units run as.

@@ -1,6 +1,7 @@
 //! The volume that a step operates on, and the persistent markers of unfinished commands.
 
 use crate::change::edit::{parse, refusal};
+use crate::change::volume_config::data_directories;
 use crate::checks::locations::resolve;
 use crate::local::{node, process};
 use crate::remote::volume::{DiskIdentity, MigrationRole};
@@ -27,7 +28,22 @@ pub struct LocalVolume {
     text: String,
 }
 
-/// Records an unfinished migration of `directory`.
+/// A directory of the service that moves to or from the volume.
+pub struct DataDirectory<'a> {
+    pub path: &'a str,
+    /// Its path from the root of the volume. It is empty for the root itself.
+    pub on_volume: &'a str,
+    index: usize,
+}
+
+impl DataDirectory<'_> {
+    /// Returns the name under which a fact about this directory is remembered.
+    pub fn key(&self, fact: &str) -> String {
+        if self.index == 0 { fact.into() } else { format!("{fact}-{}", self.index) }
+    }
+}
+
+/// Records an unfinished migration of `directory`, which has one line for each data directory.
 #[derive(Serialize, Deserialize)]
 pub struct MigrationMarker {
     pub role: MigrationRole,
@@ -40,6 +56,9 @@ pub struct MigrationMarker {
     pub head: Option<u64>,
     /// The digest of the directory at the last pass.
     pub digest: Option<u64>,
+    /// The same for the directories after the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_digests: Vec<u64>,
 }
 
 impl LocalVolume {
@@ -86,6 +105,14 @@ impl LocalVolume {
             .as_ref()
             .filter(|_| !self.volume.stack.has_devices())
             .ok_or_else(|| refusal(format!("volume {} is not a plain file system", self.volume.name)))
+    }
+
+    pub fn directories(&self) -> Result<Vec<DataDirectory<'_>>, Failure> {
+        let root = &self.mount()?.mount_point;
+        let paths = data_directories(&self.volume).into_iter().enumerate();
+        Ok(paths
+            .map(|(index, path)| DataDirectory { path, on_volume: if path == root { "" } else { path }, index })
+            .collect())
     }
 
     /// Checks whether this node's own configuration has the volume.
@@ -151,7 +178,7 @@ impl LocalVolume {
     /// Returns the marker of an unfinished migration of the same directory.
     pub fn marker(&self) -> Option<MigrationMarker> {
         let marker: MigrationMarker = serde_json::from_slice(&fs::read(self.marker_path("migration")).ok()?).ok()?;
-        (marker.directory == self.mount().ok()?.mount_point).then_some(marker)
+        (self.mount().is_ok() && marker.directory.lines().eq(data_directories(&self.volume))).then_some(marker)
     }
 
     pub fn mark_migration(
@@ -159,11 +186,18 @@ impl LocalVolume {
         role: MigrationRole,
         uuids: Vec<String>,
         head: u64,
-        digest: Option<u64>,
+        digests: &[u64],
     ) -> Result<(), Failure> {
-        let directory = self.mount()?.mount_point.clone();
-        let marker =
-            MigrationMarker { role, directory, backing: self.backing()?.into(), uuids, head: Some(head), digest };
+        let directory = data_directories(&self.volume).join("\n");
+        let marker = MigrationMarker {
+            role,
+            directory,
+            backing: self.backing()?.into(),
+            uuids,
+            head: Some(head),
+            digest: digests.first().copied(),
+            further_digests: digests.iter().skip(1).copied().collect(),
+        };
         self.store("migration", Some(&serde_json::to_string(&marker).expect("serialization cannot fail")))
     }
 

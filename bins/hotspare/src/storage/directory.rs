@@ -1,6 +1,6 @@
 //! Moves the data of a local directory to a volume.
 
-use super::context::LocalVolume;
+use super::context::{DataDirectory, LocalVolume};
 use super::rsync::DirectoryCopy;
 use super::{disk, probe, service, tree, writers};
 use crate::change::edit::refusal;
@@ -9,7 +9,7 @@ use crate::remote::volume::{Account, CopyPass, DataFacts, MigrationRole};
 use hotspare_daemon::{Exit, Failure};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::Path;
 
 /// The number of links to other data that are reported.
@@ -20,17 +20,25 @@ pub fn ensure_rsync() -> Result<(), Failure> {
     result.map_err(|_| refusal("rsync is not installed; it is needed to copy the data"))
 }
 
-/// Checks that the directory can be replaced by a mount, and describes its data and its service.
+/// Checks that the directories can be replaced by mounts, and describes their data and their service.
 pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> {
-    let (dir, kind) = (&local.mount()?.mount_point, &local.mount()?.kind);
-    let mut facts = service::inspect(&local.group, dir);
-    let reject = |reason: String| Err(refusal(format!("cannot replicate {dir}: {reason}")));
+    let paths: Vec<&str> = local.directories()?.iter().map(|dir| dir.path).collect();
+    let mut facts = DataFacts { directories: paths.len(), ..service::inspect(&local.group, &paths) };
     if source {
         ensure_rsync()?;
-        process::run(&format!("mkfs.{kind}"), &["-V"])?;
+        process::run(&format!("mkfs.{}", local.mount()?.kind), &["-V"])?;
     }
+    let root = &local.mount()?.mount_point;
+    if paths.len() > 1 && (ensure_plain(root).is_err() || fs::read_dir(root).is_ok_and(|mut it| it.next().is_some())) {
+        return Err(refusal(format!("cannot mount the volume on {root}: it is not an empty directory\nMove it away.")));
+    }
+    paths.iter().try_for_each(|dir| inspect_directory(local, dir, source, &mut facts)).map(|()| facts)
+}
+
+fn inspect_directory(local: &LocalVolume, dir: &str, source: bool, facts: &mut DataFacts) -> Result<(), Failure> {
+    let reject = |reason: String| Err(refusal(format!("cannot replicate {dir}: {reason}")));
     match fs::canonicalize(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !source => return Ok(facts),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !source => return Ok(()),
         Err(error) => return reject(format!("{error}\nFor an empty volume, create the directory first.")),
         Ok(real) if real != Path::new(dir) => return reject(format!("it is a link\nUse --data {}", real.display())),
         Ok(real) if !real.is_dir() => return reject("it is not a directory".into()),
@@ -40,11 +48,13 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
         return reject(format!("{mount} is a mount point\nChoose a subdirectory, or unmount it."));
     }
     if source {
-        facts.outside_links = tree::outside_links(dir, &local.mount_points())?;
+        facts.outside_links.extend(tree::outside_links(dir, &local.mount_points())?);
         facts.outside_links.truncate(LINKS_SHOWN);
         let host = hotspare_daemon::identity::host_name()?;
-        facts.named_after_host =
-            service::subdirectories(dir)?.into_iter().find(|path| service::is_named_after(path, &host));
+        facts.named_after_host = service::subdirectories(dir)?
+            .into_iter()
+            .find(|path| service::is_named_after(path, &host))
+            .or(facts.named_after_host.take());
     }
     for line in process::run("find", &[dir, "-ignore_readdir_race", "-printf", "%k:%u:%g\\n"])?.lines() {
         let [kib, user, group] = line.split(':').collect::<Vec<_>>()[..] else { continue };
@@ -52,7 +62,7 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
         facts.entries += 1;
         facts.accounts.extend([Account::User(user.into()), Account::Group(group.into())]);
     }
-    Ok(facts)
+    Ok(())
 }
 
 /// Lists the mount points at or below `dir`.
@@ -71,12 +81,12 @@ pub fn ensure_plain(dir: &str) -> Result<(), Failure> {
 
 /// Records the identity of `dir` if `is_first`, and otherwise fails if it has changed. Stopping a service can unmount a
 /// parent directory.
-pub fn pin(local: &LocalVolume, dir: &str, is_first: bool) -> Result<(), Failure> {
+pub fn pin(local: &LocalVolume, data: &DataDirectory, dir: &str, is_first: bool) -> Result<(), Failure> {
     let id = probe::device_id(dir)?;
     if is_first {
-        return local.remember("directory", &id);
+        return local.remember(&data.key("directory"), &id);
     }
-    if local.recall("directory") == Some(id) { Ok(()) } else { Err(probe::changed(dir)) }
+    if local.recall(&data.key("directory")) == Some(id) { Ok(()) } else { Err(probe::changed(dir)) }
 }
 
 /// Copies the directory to a replica that has not been activated yet.
@@ -85,20 +95,47 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     if !disk.is_staged || (local.is_configured() && disk.replica.is_some()) {
         return Err(probe::changed(local.backing()?));
     }
-    let dir = &local.mount()?.mount_point;
-    ensure_plain(dir)?;
-    pin(local, dir, pass.since.is_none())?;
-    let digest = pass.last.then(|| writers::ensure_none(dir).and_then(|()| tree::digest(dir))).transpose()?;
-    let scratch = &local.runtime_path("import");
-    let copy = |to: &str| DirectoryCopy { from: dir, to, scratch, backup: None }.run(pass);
+    let directories = local.directories()?;
+    let mut digests = Vec::new();
+    for dir in &directories {
+        ensure_plain(dir.path)?;
+        pin(local, dir, dir.path, pass.since.is_none())?;
+        if pass.last {
+            writers::ensure_none(dir.path)?;
+            digests.push(tree::digest(dir.path)?);
+        }
+    }
+    let copy = |root: &str| {
+        copy_each(&directories, |dir| {
+            let to = &format!("{root}{}", dir.on_volume);
+            // The parents are private, because those of the original may be what protects it.
+            let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(to);
+            created.map_err(Exit::CantCreate.context(format!("cannot create {to}")))?;
+            DirectoryCopy { from: dir.path, to, scratch: &local.runtime_path(&dir.key("import")), backup: None }
+                .run(pass)
+        })
+    };
     local.remember(probe::COPYING, &true)?;
     let result = disk::with_mounted(local, "rw", copy).and_then(|started| {
-        digest.iter().try_for_each(|digest| ensure_unchanged(dir, *digest))?;
+        directories.iter().zip(&digests).try_for_each(|(dir, digest)| ensure_unchanged(dir.path, *digest))?;
         disk::reserve(local.backing()?).map(|()| started)
     });
     let head = probe::head_digest(local.backing()?)?;
-    local.mark_migration(MigrationRole::Source, disk.identity.uuids, head, digest.filter(|_| result.is_ok()))?;
+    local.mark_migration(
+        MigrationRole::Source,
+        disk.identity.uuids,
+        head,
+        if result.is_ok() { &digests } else { &[] },
+    )?;
     local.remember(probe::COPYING, &false).and(result)
+}
+
+/// Runs one pass for each directory, and returns the time at which the first one started.
+pub fn copy_each(
+    directories: &[DataDirectory],
+    mut copy: impl FnMut(&DataDirectory) -> Result<u64, Failure>,
+) -> Result<u64, Failure> {
+    directories.iter().try_fold(u64::MAX, |started, dir| Ok(started.min(copy(dir)?)))
 }
 
 fn ensure_unchanged(dir: &str, digest: u64) -> Result<(), Failure> {
@@ -127,23 +164,29 @@ fn activate_copy(local: &LocalVolume) -> Result<(), Failure> {
 /// Empties the mount point and removes the migration marker. Returns where the original data is kept.
 pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     let Some(marker) = local.marker() else { return Ok(None) };
-    let dir = &local.mount()?.mount_point;
     service::settle_mount_points();
     if marker.digest.is_some() {
         activate_copy(local)?;
     }
+    let directories = local.directories()?;
     // After a reboot in the middle of the command, the volume may be mounted already.
-    if !mounts_under(dir)?.is_empty() {
-        say!("the original directory is kept in {dir}, under the mount");
+    if !mounts_under(&local.mount()?.mount_point)?.is_empty() {
+        directories.iter().for_each(|dir| say!("the original directory is kept in {}, under the mount", dir.path));
         return local.clear_migration().map(|()| None);
     }
     service::stop_units(&local.group)?; // A standby may still run its own instance.
-    let kept = set_aside(dir)?;
-    // Have the new, empty mount point write-protected. The periodic run repeats this if it fails.
+    let mut digests = marker.digest.into_iter().chain(marker.further_digests);
+    let mut outcome = Ok(None);
+    for dir in &directories {
+        let digest = digests.next();
+        let kept = set_aside(dir.path)?;
+        let result = kept.iter().try_for_each(|path| check_original(dir.path, path, digest));
+        local.remember(&dir.key("original"), &kept.as_ref().filter(|_| result.is_ok()))?;
+        outcome = outcome.and(result).map(|()| kept);
+    }
+    // Have the new, empty mount points write-protected. The nightly run repeats this if it fails.
     let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
-    let result = kept.iter().try_for_each(|path| check_original(dir, path, marker.digest));
-    local.remember("original", &kept.as_ref().filter(|_| result.is_ok()))?;
-    local.clear_migration().and(result).map(|()| kept)
+    local.clear_migration().and(outcome)
 }
 
 /// Checks that nothing has written to the original since the last pass. Otherwise its name says so, because the

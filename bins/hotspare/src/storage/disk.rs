@@ -141,7 +141,7 @@ pub fn create(
         result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))?;
     }
     if let Some(role) = migration {
-        local.mark_migration(role, probe::survey(local)?.identity.uuids, probe::head_digest(path)?, None)?;
+        local.mark_migration(role, probe::survey(local)?.identity.uuids, probe::head_digest(path)?, &[])?;
     }
     if is_source {
         invalidate_copy(local)?;

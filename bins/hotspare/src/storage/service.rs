@@ -20,7 +20,7 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 pub const DEPTH_MAX: u8 = 6;
 
 /// Collects the accounts and configuration files of the group's units.
-pub fn inspect(group: &Group, dir: &str) -> DataFacts {
+pub fn inspect(group: &Group, directories: &[&str]) -> DataFacts {
     let mut facts = DataFacts { running: running_with_dependents(&group.units), ..DataFacts::default() };
     for unit in &group.units {
         let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
@@ -28,10 +28,10 @@ pub fn inspect(group: &Group, dir: &str) -> DataFacts {
             .accounts
             .extend(account("User").map(Account::User).into_iter().chain(account("Group").map(Account::Group)));
     }
-    for path in declared_files(&LoadedUnits::default(), &group.units, &[dir]) {
+    for path in declared_files(&LoadedUnits::default(), &group.units, directories) {
         digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
     }
-    facts.files.retain(|path, _| !Path::new(path).starts_with(dir));
+    facts.files.retain(|path, _| !directories.iter().any(|dir| Path::new(path).starts_with(dir)));
     facts
 }
 

@@ -42,7 +42,7 @@ pub(super) fn add(
     } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
         return Err(preflight_error(&[format!("{ip} is already in use; release it or choose another address")]));
     }
-    let has_data = options.data.data.is_some();
+    let has_data = !options.data.data.is_empty();
     if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
         volume_add::plan(cluster, &configs, base, name, name, &options.data)?.execute(cluster, confirmation)?;
         return Ok(Exit::Done);

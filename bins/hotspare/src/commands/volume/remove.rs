@@ -91,7 +91,9 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
     let is_subvolume = volume.volume.mounts().flat_map(|mount| &mount.options).any(|it| it.contains("subvol"));
-    let is_plain = !is_subvolume && !volume.volume.stack.has_devices() && volume.volume.stack.binds.is_empty();
+    let directories = volume_config::data_directories(&volume.volume);
+    let has_other_binds = directories.len() < 2 && !volume.volume.stack.binds.is_empty();
+    let is_plain = !is_subvolume && !volume.volume.stack.has_devices() && !has_other_binds;
     let backing = shell_quote(volume.backing(node));
     match &volume.volume.mount {
         _ if discard => {
@@ -105,15 +107,15 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
             plan.summary = format!(
                 "Volume {name} will be copied to the local directory {} on {node}.\n\
                  Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
-                mount.mount_point
+                directories.join(" and ")
             );
             let disk = |node: &String| format!(" --disk {}", shell_quote(format!("{node}={}", volume.backing(node))));
             plan.way_back = format!(
                 "To undo this, list the candidates {} in {PATH} on {node}, and run there:\n  \
-                 hotspare volume add {name} --group {group} --data {} --format {}{} --overwrite\n\
+                 hotspare volume add {name} --group {group}{} --format {}{} --overwrite\n\
                  Mount options and lines with `node=` must also be added again; see `hotspare config diff`.",
                 volume.nodes.join(" and "),
-                shell_quote(&mount.mount_point),
+                volume_config::data_arguments(&volume.volume),
                 shell_quote(&mount.kind),
                 volume.nodes.iter().map(disk).collect::<String>()
             );
