@@ -27,7 +27,7 @@ impl Volume {
         }
         let began = now.saturating_sub(primary.began).as_nanos() / step.as_nanos().max(1);
         let last = self.superblock.history.checkpoint.steps_in(primary.epoch);
-        let steps = u64::try_from(began).unwrap_or(u64::MAX).max(last + 1);
+        let steps = u64::try_from(began).unwrap_or(u64::MAX).saturating_add(primary.first_step).max(last + 1);
         primary.checkpoint_at = now;
         self.superblock.history.checkpoint =
             self.superblock.history.checkpoint.max(Checkpoint::at(primary.epoch, steps));

@@ -89,6 +89,21 @@ fn a_lone_restored_replica_is_detected_by_the_checkpoint() {
 }
 
 #[test]
+fn checkpoints_keep_their_pace_after_a_restart_of_the_engine() {
+    let mut harness = Harness::both();
+    let epoch = Epoch(1);
+    let mut image = harness.image(A);
+    image.1.history.checkpoint = Checkpoint::at(epoch, 1_000_000);
+    harness.disconnect();
+    harness.restart(A, image);
+    harness.connect();
+    harness.promote(A, 1);
+    harness.sets(1, &[A, B], &[A, B]);
+    harness.run(70_000);
+    assert!(harness.noted.steps_in(epoch) >= 1_000_050, "{:?}", harness.noted);
+}
+
+#[test]
 fn a_checkpoint_waits_for_every_replica() {
     let mut harness = Harness::both();
     let first = harness.noted;
