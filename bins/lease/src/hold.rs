@@ -261,7 +261,8 @@ fn watch(lease: &mut LeaseWatch, signals: &SignalFd, child: Option<Pid>) -> Hold
         let _ = poll(&mut ready, PollTimeout::try_from(POLL_INTERVAL).expect("short"));
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo != Signal::SIGCHLD as u32 {
-                return HoldOutcome::ReleaseRequested;
+                // A suspended holder gets SIGHUP when the supervisor has killed the job.
+                return if is_valid(lease) { HoldOutcome::ReleaseRequested } else { HoldOutcome::Lost };
             }
         }
         for (pid, code) in reap() {

@@ -29,7 +29,7 @@ with subtest("a suspended job loses its workers with the lease"):
     beta.succeed("hotspare-lease hold jobs --timeout 30 -- true")
     alpha.fail(WORKER)
     alpha.unblock()
-    alpha.succeed(f"kill -CONT {holder}")
+    alpha.wait_until_succeeds("systemctl show -P ExecMainStatus suspended | grep -x 69")  # the kernel resumes an orphaned group
     alpha.wait_until_succeeds("hotspare-lease hold jobs --timeout 5 -- true")
 
 with subtest("a job can read from the terminal"):
