@@ -1,6 +1,6 @@
 //! Blocks the units that this node used to gate and that now run only on other nodes.
 //!
-//! `hotspare reconcile` keeps a file for each gated unit. That of an implicit member names the listed units of its group.
+//! `hotspare reconcile` keeps a file for each gated unit. That of an implicit member names the listed units that include it.
 //! A unit that was never gated here is an unrelated service with the same name, and is left alone.
 
 use crate::fragments::{Files, header};
