@@ -56,6 +56,15 @@ let
       records=/var/lib/hotspare-gate/superseded/$group
       state_version=${escapeShellArg config.system.stateVersion}
       directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})
+      link_targets=(${
+        escapeShellArgs (
+          map normalize (
+            hotspareAnalysis.state.hostTrees
+            ++ mountPointsOf group
+            ++ lib.filter (lib.hasPrefix "/") group.exclude
+          )
+        )
+      })
       layout=(${escapeShellArgs groups.${name}.derived.layout})
       services=(${escapeShellArgs groups.${name}.derived.members.services})
       accounts=(${

@@ -65,6 +65,19 @@ check_volume() {
             "Restore $option.stateVolume, or copy the data and then delete $records/.volume on all candidates."
 }
 
+# An import copies a link, but not the data that it leads to.
+check_links() {
+    local destination tree
+    [ -d "$1" ] && [ "${import_from:-$host}" = "$host" ] || return 0
+    while IFS= read -r -d '' destination; do
+        for tree in "${directories[@]}" "${link_targets[@]}"; do
+            [[ $destination/ != "${tree%/}"/* ]] || continue 2
+        done
+        refuse "a symbolic link in $1 on $host leads to $destination, which is not replicated" \
+            "Add its directory to $option.state. If each node may have its own, add: $option.exclude = [ \"$destination\" ];"
+    done < <(find "$1" -type l ! -xtype l -exec realpath -z {} + | sort -zu)
+}
+
 check() {
     local directory link changed=() active=
     check_accounts
@@ -92,6 +105,7 @@ check() {
             *) echo "hotspare: $directory on $host is kept, but the group will use the data of $import_from" ;;
             esac
         fi
+        [ -L "$records/${directory//\//:}" ] || check_links "$directory"
         changed+=("$directory")
     done
     for link in "$records"/*; do
@@ -164,6 +178,20 @@ save() {
     fi
 }
 
+# Creates the parents of a directory on the volume. Their permissions may be all that protects its files.
+create_parents() {
+    local parent=${1%/*}
+    [ ! -d "$root$parent" ] || return 0
+    create_parents "$parent"
+    mkdir "$root$parent"
+    if [ "$parent" = /var/lib/private ]; then
+        chmod 700 "$root$parent"
+    elif [ -d "$parent" ]; then
+        chown --reference="$parent" "$root$parent"
+        chmod --reference="$parent" "$root$parent"
+    fi
+}
+
 # Copies a local directory with its owners. It appears on the volume only when it is complete.
 import() {
     local staging=$root/.hotspare-import
@@ -174,7 +202,7 @@ import() {
     else
         mkdir "$staging"
     fi
-    mkdir -p "$(dirname "$root$1")"
+    create_parents "$1"
     sync -f "$root"
     record "$1"
     mv -T "$staging" "$root$1"
@@ -189,6 +217,7 @@ prepare() {
     for directory in "${directories[@]}"; do
         if [ ! -e "$root$directory" ]; then
             missing+=("$directory")
+            check_links "$directory"
             [ "${import_from:-$host}" = "$host" ] || refuse "$directory has not been imported from $import_from yet" \
                 "Start the group on $import_from, or remove $option.importFrom."
         elif [ "$import_from" = "$host" ] && has_local_data "$directory"; then

@@ -32,10 +32,23 @@ let
         lib.replaceStrings [ "</" "{/" ] [ " " " /" ] text
       )
     );
+  isPathWithSpaces = matches "/[^[:space:]:;]+( [^/[:space:]:;][^[:space:]:;]*)+";
+  # The quoted or escaped paths with spaces, of which `tokensOf` finds only the first word.
+  quotedIn =
+    text:
+    map (lib.replaceStrings [ "\\ " ] [ " " ]) (
+      filter (it: it != null && isPathWithSpaces it) (
+        lib.concatLists (
+          filter lib.isList (builtins.split "[\"'](/[^\"']*)[\"']|[ =](/([^ ]*\\\\ )+[^ ]*)" text)
+        )
+      )
+    );
 in
 rec {
   isNetworkType = matches "nfs4?|cifs|smb3|ceph|glusterfs|fuse[.](sshfs|rclone)";
   networkMounts = map (it: it.mountPoint) (filter (it: isNetworkType (it.fsType or "")) fileSystems);
+  # The trees that need no replication.
+  hostTrees = disposable ++ networkMounts ++ exceptions.localState;
   # These hold the data of many services, so they are reported but never derived.
   isShared = matches "/(home|root|srv)|/var(/(db|lib|lib/private|spool))?";
 
@@ -51,7 +64,7 @@ rec {
     values:
     filter (
       path:
-      !isWithinAny (disposable ++ networkMounts ++ exceptions.localState) path
+      !isWithinAny hostTrees path
       && !matches "/|/nix|/var/lib/hotspare(-(arbiter|gate|keep|replicate))?(/.*)?" path
     ) (absolute values);
 
@@ -65,12 +78,18 @@ rec {
     }:
     let
       hasSpaces =
-        matches ".*(dirs?|director(y|ies)|folders?|paths?|root|home|location)" key
-        && matches "/[^[:space:]:;]+( [^/[:space:]:;][^[:space:]:;]*)+" text;
+        matches ".*(dirs?|director(y|ies)|folders?|paths?|root|home|location)" key && isPathWithSpaces text;
+      mayHaveSpaces =
+        !matches "(exec.*|.*(command|cmd|script|exports|config)|tryfiles)?" key && isPathWithSpaces text;
       inLine =
         line:
         let
-          paths = durable (if hasSpaces then [ line ] else map (lib.removeSuffix "}") (tokensOf line));
+          paths = durable (
+            if hasSpaces then
+              [ line ]
+            else
+              map (lib.removeSuffix "}") (tokensOf line) ++ quotedIn line ++ lib.optional mayHaveSpaces line
+          );
         in
         if isDefault || isUrlKey key && !lib.hasInfix ":" line || isUrlLine line then
           filter (

@@ -22,6 +22,7 @@ let
   inherit (import ./paths.nix { inherit config exceptions lib; })
     absolute
     durable
+    hostTrees
     isNetworkType
     isShared
     networkMounts
@@ -97,19 +98,28 @@ let
     );
 in
 {
-  inherit backupSourcesOf isConfined;
+  inherit backupSourcesOf hostTrees isConfined;
 
-  # The mount points within these directories at which `systemd.mounts` puts storage of the node itself.
+  # The mount points within these directories that have storage of the node itself.
   localMountsIn =
     directories:
     map (it: normalize it.where) (
-      filter (
-        it:
-        isWithinAny directories (normalize it.where)
-        && !isWithinAny (directories ++ networkMounts) (toString it.what)
-        && !isNetworkType (it.type or "")
-        && !matches "tmpfs|ramfs" (it.type or "")
-      ) (config.systemd.mounts or [ ])
+      filter
+        (
+          it:
+          isWithinAny directories (normalize it.where)
+          && !isWithinAny (directories ++ networkMounts) (toString it.what)
+          && !isNetworkType (it.type or "")
+          && !matches "tmpfs|ramfs" (it.type or "")
+        )
+        (
+          config.systemd.mounts or [ ]
+          ++ lib.mapAttrsToList (_: it: {
+            where = it.mountPoint;
+            what = it.device or "";
+            type = it.fsType or "";
+          }) config.fileSystems
+        )
     );
 
   # Tests whether a job archives the dumps that these units write to the local disk, which are outdated on a standby.
@@ -302,6 +312,7 @@ in
             )
           )
       );
+      writable = summarise (undecided (without [ ] (durable granted)));
       isEmpty = found ++ durable granted == [ ];
       uncertain = summarise (filter (path: !isWithin "/nix" path) uncertain);
     };
