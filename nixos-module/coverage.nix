@@ -113,6 +113,13 @@ let
       );
       unreplicated = filter (path: !isWithinAny derived.unmounted path) expected.unmounted;
 
+      # The services of a group without data are expected to read files that each node has.
+      uncertain =
+        if topology.hasData group || group.modules != [ ] then expected.uncertain else expected.writable;
+      namedVolumes = subtractLists group.exclude (
+        sortedSet (map (volume: "volume:${volume}") (concatMap exceptions.namedVolumesOf members.services))
+      );
+
       isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
 
       # Each module must account for its own state, whether it was named or came with another one.
@@ -207,8 +214,9 @@ let
         concatMap (it: splitOn "[[:space:],@+]+" it.text) (
           filter (it: matches pattern it.key) (settings.definedIn (members.trees ++ members.instances))
         );
+      unitAccounts = key: concatMap (inventory.setting key) (expected.units ++ members.templates);
       configuredUsers = inventory.accountKeys "users" (
-        configuredAccounts ".*(user|uid)" ++ concatMap (inventory.setting "User") members.handlers
+        configuredAccounts ".*(user|uid)" ++ unitAccounts "User"
       );
       writers = map (key: config.users.users.${key}) (members.users ++ configuredUsers);
       owners = {
@@ -216,6 +224,7 @@ let
         groups =
           tmpfilesOwners "group"
           ++ configuredAccounts ".*(group|gid)"
+          ++ unitAccounts "Group"
           ++ map (user: user.group) (loginUsers ++ writers)
           ++ lib.optionals (lib.concatLists (lib.attrValues group.state) != [ ]) (
             # NixOS adds each user to the `members` of its `extraGroups`.
@@ -244,7 +253,7 @@ let
         ++ [ "If that is intended, add: ${exclude (ungated ++ unreplicated)}" ]
       )
     )
-    ++ ifAny (lib.optionals (hasStorage || group.modules != [ ]) expected.uncertain) (paths: ''
+    ++ ifAny uncertain (paths: ''
       ${option}: its services refer to ${commas paths}, which each node has for itself.
       To replicate them, add these paths, or the directories of those that are files: ${
         lib.optionalString (group.modules == [ ]) "${addModules group.services} "
@@ -257,7 +266,10 @@ let
         ))
         (paths: ''
           ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
-          Move the data and remove these entries from systemd.mounts. If each node may have its own, add: ${exclude paths}'')
+          Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
+    ++ ifAny namedVolumes (volumes: ''
+      ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
+      Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')
     ++ ifAny (lib.attrNames derived.pathsOfJobs) (jobs: ''
       ${option}: these jobs move with the group, but their own state does not: ${commas jobs}.
       To replicate it, add: ${addModules jobs}

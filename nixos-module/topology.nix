@@ -36,6 +36,7 @@ rec {
     lib.concatMap (
       disk: map (mount: toString mount.path) (fileSystemsOn disk) ++ lib.attrNames (disk.binds or { })
     ) (disksOf group);
+  hasData = group: group.replica != null || mountPointsOf group != [ ];
 
   volumes = lib.concatLists (
     lib.mapAttrsToList (

@@ -81,9 +81,10 @@ let
         mountPoints = topology.mountPointsOf group;
       };
 
-      others = filter (unit: inventory.isService unit && !exceptions.isInfrastructure unit) (
-        lib.subtractLists (members.units ++ outside) inventory.concrete
-      );
+      # A container cannot join as a job, because its command depends on whether it is in a group.
+      others = filter (
+        unit: inventory.isService unit && !exceptions.isContainer unit && !exceptions.isInfrastructure unit
+      ) (lib.subtractLists (members.units ++ outside) inventory.concrete);
       readers = lib.optionals (members.units != [ ]) (filter found.usesState others);
       isJob =
         unit: exceptions.isBackup unit || lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit);
@@ -110,6 +111,7 @@ let
       started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;
       unmounted = offStorage found.directories;
       uncertain = offStorage found.uncertain;
+      writable = offStorage found.writable;
     };
 
   groups = lib.mapAttrs (name: group: rec {

@@ -86,6 +86,8 @@ rec {
     name:
     if isAcme name then
       sharedAcmeUnits == [ ]
+    else if matches "systemd-(nspawn|vmspawn)@.*" name then
+      false
     else if isDefinedIn "virtualisation/${backend}([.]nix|/.*)?" name then
       containers != { }
     else
@@ -171,17 +173,11 @@ rec {
     ];
     "dovecot.service" = [ "/var/lib/dovecot" ];
   };
+  # Their location depends on the engine's configuration and user.
+  namedVolumesOf =
+    name: lib.filter (volume: !lib.hasPrefix "/" volume) (writableVolumes.${name} or [ ]);
   possibleState =
-    lib.mapAttrs (
-      _:
-      map (
-        volume:
-        if lib.hasPrefix "/" volume then
-          volume
-        else
-          "/var/lib/${if backend == "podman" then "containers/storage" else backend}/volumes/${volume}/_data"
-      )
-    ) writableVolumes
+    writableVolumes
     // serviceKeys "container@" (
       container:
       concatAttrs (_: mount: lib.optional (!mount.isReadOnly) (hostPathOf mount)) container.bindMounts

@@ -181,8 +181,6 @@ in
     {
       inherit files services units;
       templates = filter inventory.isTemplate all;
-      # The templates of which a socket starts one instance for each connection.
-      handlers = filter inventory.isTemplate (admitted (concatMap inventory.triggers units));
       trees = concatMap (it: it.trees) named ++ map (it: it.tree) (concatMap inventory.modulesIn files);
       instances =
         concatMap (it: it.instances or [ ]) named ++ concatMap inventory.looseOptionsOf services;

@@ -18,6 +18,7 @@ let
     in
     optionals result.success result.value;
 
+  isPackageSet = value: value ? callPackage || value ? recurseForDerivations;
   maxDepth = 12;
   flatten =
     isDefault: depth: key: definition:
@@ -41,22 +42,18 @@ let
         else if value ? outPath then
           descend key (value.text or null)
         else
-          optionals (builtins.isAttrs value && value.enable or true != false) (
+          optionals (builtins.isAttrs value && !isPackageSet value && value.enable or true != false) (
             concatMap (descend key) (filter (matches "/.*") (lib.attrNames value)) ++ concatAttrs descend value
           );
     in
-    optionals (depth > 0 && !matches ".*([pP]ackage|Packages|pkgs)" key) (
-      orNothing (concatMap entries (unwrap definition))
-    );
+    optionals (depth > 0) (orNothing (concatMap entries (unwrap definition)));
 
   # A default that is computed from other options may fail in a way that cannot be caught, and `defaultText` marks
   # those. A module serialises all of its `settings`, so they are safe to evaluate.
   ofOption =
     scope: key: option:
     if option.highestPrio >= 1500 then
-      optionals (scope.defaults && key != "packages") (
-        flatten true maxDepth key (option.defaultText or option.default or null)
-      )
+      optionals scope.defaults (flatten true maxDepth key (option.defaultText or option.default or null))
     else
       concatMap (
         it:
@@ -72,7 +69,7 @@ let
         concatAttrs (ofTree scope) tree
       )
     else
-      optionals (inventory.isVisible tree) (
+      optionals (inventory.isVisible tree && !matches ".*([pP]ackages?|pkgs)" key) (
         orNothing (ofOption scope key tree)
         ++ optionals (scope.defaults && key == "settings") (flatten true maxDepth key tree.value)
       );

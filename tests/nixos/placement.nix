@@ -7,6 +7,7 @@ let
     derived
     expect
     messages
+    on
     plain
     withGroup
     withModule
@@ -89,7 +90,7 @@ in
       (withSettings {
         token_store = "/pool/a";
         security = "/pool/b";
-        packages = "/pool/c";
+        Packages = "/pool/c";
         database_url = "sqlite:///pool/d.db";
         path = "/srv/certificates";
         extra = "store /srv/passwords";
@@ -161,4 +162,76 @@ in
       }
     )
   );
+  "a quoted or escaped path is reported whole" =
+    contains "refer to /srv/a b, /srv/a c, /srv/a d, which"
+      (
+        messages (
+          withGroup { state.notes = [ "/srv/a" ]; } {
+            services.notes.settings = {
+              exports = ''"/srv/a b" *(rw)'';
+              command = "scan /srv/a\\ c now";
+              library = "/srv/a d";
+            };
+          }
+        )
+      );
+  "a listed service's files are reported beside a replica" = contains "refer to /srv/uploads, which" (
+    messages (
+      on "alpha" {
+        services = [ "shop.service" ];
+        replica.service = "postgresql.service";
+      } { systemd.services.shop.script = "shop /srv/uploads"; }
+    )
+  );
+  "without data, only a listed service's writable paths are reported" =
+    contains "refer to /srv/uploads, which"
+      (
+        messages (
+          on "alpha" { services = [ "shop.service" ]; } {
+            systemd.services.shop = {
+              script = "shop /srv/pages";
+              serviceConfig.ReadWritePaths = "/srv/uploads";
+            };
+          }
+        )
+      );
+  "a container's named volume is reported" = contains ''exclude = [ "volume:db" ];'' (
+    messages (
+      withGroup { modules = [ "podman-app" ]; } {
+        virtualisation.oci-containers.containers.app = {
+          image = "app";
+          volumes = [ "db:/data" ];
+        };
+      }
+    )
+  );
+  "a container with a timer and an nspawn machine are reported" =
+    contains "in no group: podman-sync.service, systemd-nspawn@shop.service."
+      (
+        messages (withModule {
+          virtualisation.oci-containers.containers.sync = {
+            image = "sync";
+            volumes = [ "/var/lib/notes:/data" ];
+          };
+          systemd.timers.podman-sync.wantedBy = [ "timers.target" ];
+          systemd.services."systemd-nspawn@shop".wantedBy = [ "machines.target" ];
+        })
+      );
+  "the account of a job that joined needs a fixed uid" = contains ''users.users."importer".uid'' (
+    messages (withModule {
+      users.users.importer.group = "notes";
+      systemd.services.fetch = {
+        script = "fetch /var/lib/notes/in";
+        serviceConfig.User = "importer";
+      };
+      systemd.timers.fetch.wantedBy = [ "timers.target" ];
+    })
+  );
+  "a file system below a volume's mount point is reported" =
+    contains "mounted on /srv/hotspare/data/fast, so"
+      (
+        messages (withModule {
+          fileSystems."/srv/hotspare/data/fast" = { };
+        })
+      );
 }
