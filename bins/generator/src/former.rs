@@ -4,11 +4,25 @@
 //! A unit that was never gated here is an unrelated service with the same name, and is left alone.
 
 use crate::fragments::{Files, header};
-use hotspare_config::Config;
-use std::collections::BTreeSet;
+use crate::membership::{self, Members, UnitGraph};
+use hotspare_config::{Config, Group};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 pub const DIRECTORY: &str = "/var/lib/hotspare-gate/gated";
+
+/// Returns the contents of the file for each listed unit and each of the `members` of `group`.
+pub fn records(graph: &impl UnitGraph, group: &Group, members: &Members) -> BTreeMap<String, String> {
+    let alone = |unit: &String| membership::resolve(graph, &[&Group { units: vec![unit.clone()], ..group.clone() }]);
+    let roots: Vec<_> = group.units.iter().map(|unit| (unit, alone(unit))).collect();
+    let record = |member: &String| {
+        let causes = roots.iter().filter(|(_, found)| found[&group.name].contains_key(member));
+        let causes: Vec<String> = causes.map(|(root, _)| (*root).clone()).collect();
+        // A shared dependency is private only to several listed units together.
+        (member.clone(), if causes.is_empty() { &group.units } else { &causes }.join("\n"))
+    };
+    members.keys().map(record).chain(group.units.iter().map(|unit| (unit.clone(), String::new()))).collect()
+}
 
 /// Returns the units that have a file in `directory`.
 #[must_use]
@@ -23,7 +37,7 @@ fn foreign_units(config: &Config, me: &str) -> BTreeSet<String> {
     if groups.is_empty() {
         return BTreeSet::new();
     }
-    let members = crate::membership::gated(&groups).into_values().flat_map(|members| members.into_keys());
+    let members = membership::gated(&groups).into_values().flat_map(|members| members.into_keys());
     groups.iter().flat_map(|group| group.units.clone()).chain(members).collect()
 }
 
@@ -58,6 +72,36 @@ pub(crate) fn render(config: &Config, me: &str, generated: &Files) -> Files {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Pairs of a unit and one that it requires.
+    struct Requirements(&'static [(&'static str, &'static str)]);
+
+    impl UnitGraph for Requirements {
+        fn values(&self, unit: &str, property: &str) -> Vec<String> {
+            let pairs = self.0.iter().filter(|(user, _)| *user == unit && property == "Requires");
+            pairs.map(|(_, required)| (*required).to_owned()).collect()
+        }
+
+        fn id(&self, unit: &str) -> String {
+            unit.into()
+        }
+
+        fn is_private(&self, unit: &str, members: &[String]) -> bool {
+            self.0.iter().all(|(user, required)| *required != unit || members.iter().any(|member| member == user))
+        }
+    }
+
+    #[test]
+    fn a_member_moves_with_the_units_that_include_it() {
+        let graph =
+            Requirements(&[("a.service", "own.service"), ("a.service", "db.service"), ("b.service", "db.service")]);
+        let config = Config::parse("cluster.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        let group = Group { units: vec!["a.service".into(), "b.service".into()], ..config.groups[0].clone() };
+        let found = records(&graph, &group, &membership::resolve(&graph, &[&group])[&group.name]);
+        assert_eq!(found["a.service"], "");
+        assert_eq!(found["own.service"], "a.service");
+        assert_eq!(found["db.service"], "a.service\nb.service");
+    }
 
     #[test]
     fn only_units_that_were_gated_here_and_run_elsewhere_are_blocked() {

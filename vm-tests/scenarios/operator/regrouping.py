@@ -65,7 +65,8 @@ with subtest("the lock was held throughout, and can still be released"):
     beta.wait_for_file("/run/held")
 
 with subtest("a held lock that is given a unit is not released before its job has stopped"):
-    alpha.succeed("systemd-run -q --unit=slow hotspare-lease hold jobs -- sh -c 'touch /run/again; sleep 1005'")
+    # If the job ended in the holder's process group, the kernel would resume the holder, which would send the proof.
+    alpha.succeed("systemd-run -q --unit=slow hotspare-lease hold jobs -- setsid sh -c 'touch /run/again; sleep 1005'")
     alpha.wait_for_file("/run/again")
     alpha.succeed("systemctl kill --kill-whom=main --signal=STOP slow")
     alpha.copy_text("/etc/systemd/system/third.service", "[Service]\nExecStart=sleep infinity\n")

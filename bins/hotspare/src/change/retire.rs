@@ -50,14 +50,9 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &Loade
     atomic_file::create_directory(directory).map_err(failed())?;
     for group in groups {
         let gate = paths::open_file(&group.name).display().to_string();
-        let members_of =
-            |unit: &String| membership::resolve(loaded, &[&Group { units: vec![unit.clone()], ..(*group).clone() }]);
-        let roots: Vec<_> = group.units.iter().map(|unit| (unit.as_str(), members_of(unit))).collect();
-        for unit in group.units.iter().chain(members[&group.name].keys()) {
+        for (unit, listed) in &former::records(loaded, group, &members[&group.name]) {
             obsolete.remove(unit);
-            let causes = roots.iter().filter(|(_, members)| members[&group.name].contains_key(unit));
-            let listed = causes.map(|(root, _)| *root).collect::<Vec<_>>().join("\n");
-            if !std::fs::read_to_string(directory.join(unit)).is_ok_and(|text| text == listed) {
+            if !std::fs::read_to_string(directory.join(unit)).is_ok_and(|text| text == *listed) {
                 std::fs::write(directory.join(unit), listed).map_err(failed())?;
             }
             if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
