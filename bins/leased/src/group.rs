@@ -472,6 +472,7 @@ impl GroupDriver {
     pub fn set_health(&mut self, health: crate::health::NodeHealth) -> Input {
         self.unhealthy = health.problem;
         self.eligibility.health_monitor = health.monitor;
+        self.eligibility.is_unchecked = health.is_unchecked;
         self.uplink()
     }
 

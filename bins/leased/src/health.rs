@@ -12,6 +12,8 @@ use tokio::time::Instant;
 
 /// Polling interval. The file is on tmpfs.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval until the first start check has finished.
+const BOOT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The health of this node, as it concerns one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +22,13 @@ pub struct NodeHealth {
     pub problem: String,
     /// Why the findings may be incomplete. This never moves a group.
     pub monitor: Option<Reason>,
+    /// The start check has not finished since the boot.
+    pub is_unchecked: bool,
+}
+
+/// Returns whether the start check of `group` has finished since the boot.
+pub fn is_checked(group: &str) -> bool {
+    Path::new(hotspare_local::GATES).join(format!("{group}.checked")).exists()
 }
 
 /// Follows the monitor's file. Its age is measured on the monotonic clock, because the wall clock can be stepped.
@@ -47,18 +56,18 @@ impl MonitorFile<'_> {
         }
     }
 
-    /// Returns the health for `group`. A working monitor includes the start check, so that is read only without one.
+    /// Returns the health for `group`. The start check is read directly, because the monitor passes it on late.
     fn health(&self, group: &str, now: Instant, start_check: impl Fn(&str) -> Vec<Finding>) -> NodeHealth {
         let is_stale = now - self.changed_at > STALE_AFTER;
         let mut problem = bad_for(group, self.findings.as_deref().unwrap_or_default());
-        if problem.is_empty() && (is_stale || self.findings.is_none()) {
+        if problem.is_empty() {
             problem = bad_for(group, &start_check(group));
         }
         let monitor = is_stale.then(|| match self.findings {
             Some(_) => Reason::new(Cause::Unhealthy, Finding::hung_monitor().describe()),
             None => Reason::new(Cause::Notice, "node health is not monitored (systemctl status hotspare-health)"),
         });
-        NodeHealth { problem, monitor }
+        NodeHealth { problem, monitor, is_unchecked: false }
     }
 }
 
@@ -70,7 +79,9 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
         let now = Instant::now();
         file.poll(now);
         for (id, name) in &groups {
-            let health = file.health(name, now, start_findings);
+            // The check writes its marker after its findings, so they are read in the opposite order.
+            let is_unchecked = !is_checked(name);
+            let health = NodeHealth { is_unchecked, ..file.health(name, now, start_findings) };
             let last = reported.entry(*id).or_default();
             if *last != health {
                 last.clone_from(&health);
@@ -79,7 +90,8 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
                 }
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let is_booting = reported.values().any(|health| health.is_unchecked);
+        tokio::time::sleep(if is_booting { BOOT_POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -104,7 +116,7 @@ mod tests {
         assert_eq!(poll(0), (unfit.describe(), None));
         assert_eq!(poll(61), (unfit.describe(), Some((Cause::Notice, false))));
         std::fs::write(&path, "[]").unwrap();
-        assert_eq!(poll(62), (String::new(), None));
+        assert_eq!(poll(62), (unfit.describe(), None));
         assert_eq!(poll(123), (unfit.describe(), Some((Cause::Unhealthy, false))));
         std::fs::remove_file(&path).unwrap();
         assert_eq!(poll(124), (unfit.describe(), None));

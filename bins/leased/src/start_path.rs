@@ -18,8 +18,6 @@ use zbus::proxy::CacheProperties;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A job that has been queued for this long blocks the units that are ordered after it.
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
-/// The number of polls for which the first start check may still be running.
-const FIRST_CHECK_POLLS: u32 = 3;
 const START_CHECK_TIMER: &str = "hotspare-doctor.timer";
 const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
@@ -114,7 +112,9 @@ impl StartGraph {
                 continue;
             }
             let is_new = |unit: &&str| !self.is_active(unit) && !self.dependencies.contains_key(*unit);
-            let new: Vec<String> = self.required(target).into_iter().filter(is_new).map(str::to_owned).collect();
+            let requisites = self.dependencies.values().flat_map(|it| &it.requisites).map(String::as_str);
+            let new: Vec<String> =
+                self.required(target).into_iter().chain(requisites).filter(is_new).map(str::to_owned).collect();
             if new.is_empty() {
                 return Ok(());
             }
@@ -140,7 +140,8 @@ impl StartGraph {
         });
         let starting = required.iter().filter(|unit| !self.is_active(unit));
         let mut requisites = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.requisites);
-        let stopped = requisites.find(|unit| !self.is_active(unit) && !required.contains(unit.as_str()));
+        let stopped =
+            requisites.find(|unit| !self.is_active(unit) && !self.is_member(unit) && !required.contains(unit.as_str()));
         let stopped = stopped.map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
@@ -194,16 +195,12 @@ struct StartCheck {
 
 impl StartCheck {
     /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
-    /// Returns a problem if it has not run at all. The health monitor reports its findings.
-    fn poll(&mut self, group: &str) -> Option<String> {
-        let has_run = Path::new(hotspare_local::GATES).join(format!("{group}.checked")).exists();
-        let has_passed = has_run && hotspare_local::health::start_findings(group).is_empty();
+    fn poll(&mut self, group: &str) {
+        let has_passed = crate::health::is_checked(group) && hotspare_local::health::start_findings(group).is_empty();
         self.pending_polls = if has_passed { 0 } else { self.pending_polls.saturating_add(1) };
         if self.pending_polls > 1 && self.pending_polls.is_power_of_two() {
             crate::strays::request_reconcile();
         }
-        (!has_run && self.pending_polls > FIRST_CHECK_POLLS)
-            .then(|| "the start check has not run since the boot (systemctl status hotspare-reconcile.service)".into())
     }
 }
 
@@ -239,8 +236,8 @@ pub async fn follow(
         }
         graph.refresh(&manager, &item.target).await?;
         problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
-            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()))
-            .or(start_check.poll(&item.name));
+            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
+        start_check.poll(&item.name);
         next_poll = tokio::time::Instant::now() + if problem.is_some() { interval / 5 } else { interval };
     }
 }
@@ -258,6 +255,7 @@ mod tests {
             ("app", "inactive", "mount docker", "gate online", true),
             ("mount", "inactive", "key", "", false),
             ("docker", "active", "containerd", "containerd", false),
+            ("followed", "inactive", "", "", true),
             ("vpn", "active", "", "", false),
             (START_CHECK_TIMER, "active", "", "", false),
             (START_CHECK_SERVICE, "inactive", "", "", false),
@@ -268,7 +266,7 @@ mod tests {
             );
             graph.states.insert(name.into(), UnitState { load: "loaded".into(), active: active.into(), job: None });
         }
-        graph.dependencies.get_mut("app").unwrap().requisites = words("mount vpn");
+        graph.dependencies.get_mut("app").unwrap().requisites = words("mount vpn followed");
         let start = Instant::now();
         let job = job_age_s.map(|_| (1, start));
         graph.states.insert(unit.into(), UnitState { load: load.into(), active: active.into(), job });

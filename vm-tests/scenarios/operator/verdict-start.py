@@ -66,8 +66,11 @@ with subtest("the start check runs at boot, and is repeated after a repair"):
     beta.succeed("mkdir -p /etc/systemd/system/nginx.service.d")
     beta.succeed("printf '[Service]\\nEnvironmentFile=/etc/site\\n' > /etc/systemd/system/nginx.service.d/site.conf")
     beta.crash()
+    expect_fault("beta is unreachable")
+    alpha.succeed("systemd-run -q --unit=waiter sh -c 'until hotspare status --check; do sleep 0.1; done'")
     beta.start()
     expect_fault("/etc/site does not exist")
+    alpha.require_unit_state("waiter.service")  # it has never seen OK
     beta.succeed("touch /etc/site")
     wait_until_ok()
 

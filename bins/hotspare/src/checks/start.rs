@@ -16,6 +16,8 @@ use hotspare_daemon::atomic_file;
 use hotspare_gate::paths;
 use hotspare_generator::membership::{self, MemberKind, Members, UnitGraph};
 use hotspare_local::health::{Finding, Grade, runs_here, start_check_files};
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
@@ -46,6 +48,13 @@ fn active_digest() -> Vec<u8> {
 
 fn check_groups(config: &Config, me: &Node, groups: &[&Group], tests_configuration: bool, report: &mut Report) {
     let root = nix::unistd::geteuid().is_root();
+    // An earlier run must not overwrite the result of a later one. Only root can open the file, and only root saves.
+    let lock = File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(Path::new(hotspare_local::GATES).join(".start-check"));
+    let _lock = lock.and_then(|file| file.lock().map(|()| file));
     let digest = active_digest();
     let members = membership::gated(&config.groups_of(&me.name).collect::<Vec<_>>());
     let loaded = LoadedUnits::default();
@@ -85,13 +94,16 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     atomic_file::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
-/// Returns `roots` and the inactive services that they require or trigger.
-fn with_required_services(graph: &impl UnitGraph, roots: &[String]) -> Vec<String> {
+/// Returns `roots` and the inactive services that they require or trigger, or that a target of the group wants.
+fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Members) -> Vec<String> {
     let mut units = roots.to_vec();
     let mut next = 0;
     while let Some(unit) = units.get(next).cloned() {
         next += 1;
-        for other in ["Requires", "BindsTo", "Triggers"].into_iter().flat_map(|it| graph.values(&unit, it)) {
+        let is_own_target = unit.ends_with(".target") && (roots.contains(&unit) || members.contains_key(&unit));
+        let wants = ["Wants", "Upholds"].into_iter().filter(|_| is_own_target);
+        for other in ["Requires", "BindsTo", "Triggers"].into_iter().chain(wants).flat_map(|it| graph.values(&unit, it))
+        {
             if !units.contains(&other)
                 && !other.ends_with(".slice")
                 && graph.values(&other, "ActiveState") != ["active"]
@@ -122,7 +134,7 @@ fn find_problems(
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     let essential = members.iter().filter(|(_, kind)| **kind == MemberKind::Essential).map(|(unit, _)| unit);
     let roots: Vec<String> = group.units.iter().chain(essential).cloned().collect();
-    for unit in &with_required_services(loaded, &roots) {
+    for unit in &with_required_services(loaded, &roots, members) {
         let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
         let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());

@@ -39,6 +39,8 @@ pub struct Eligibility {
     pub bad_links: Vec<Reason>,
     /// The health monitor is stopped or hung.
     pub health_monitor: Option<Reason>,
+    /// The start check has not finished since the boot.
+    pub is_unchecked: bool,
     /// `None` until systemd has answered, which a standby also needs for its prerequisites.
     start: Option<StartEvidence>,
     pub margins: LeaseMargins,
@@ -141,6 +143,14 @@ impl GroupDriver {
             let effect =
                 if self.config.health_moves { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
             reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
+        }
+        if self.eligibility.is_unchecked
+            && status.standby
+            && is_standby(status.phase)
+            && restriction(&reasons).is_none()
+        {
+            let text = "the first start check has not finished (systemctl status hotspare-reconcile.service)";
+            reasons.push(Reason::new(Cause::StartBlocked, text));
         }
         reasons.extend(self.eligibility.health_monitor.clone());
         reasons.extend(self.eligibility.margins.warning());

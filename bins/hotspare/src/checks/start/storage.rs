@@ -4,6 +4,7 @@
 use super::unit::Problem;
 use crate::checks::components::find_tool;
 use crate::checks::volumes::missing_driver;
+use crate::local::process::output;
 use hotspare_config::{Group, Volume};
 use std::fs::File;
 use std::io::{self, Write};
@@ -30,8 +31,15 @@ pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
 fn check_shared(group: &Group, device: &Path) -> Result<(), Problem> {
     read_head(device, BLOCK_BYTES)?;
     let mut users = hotspare_daemon::block::used_by(device).into_iter();
-    match users.find(|(user, mounted)| mounted.is_some() || user.starts_with("held by")) {
-        Some((user, _)) if !hotspare_local::health::runs_here(&group.name) => {
+    let user = users.find(|(user, mounted)| mounted.is_some() || user.starts_with("held by")).map(|(user, _)| user);
+    // btrfs has anonymous device numbers, so only the source of its mount names the disk.
+    let by_source = || {
+        let place =
+            output("findmnt", &["--first-only", "--noheadings", "--output=TARGET", "--source", device.to_str()?])?;
+        Some(format!("mounted on {}", place.trim()))
+    };
+    match user.or_else(by_source) {
+        Some(user) if !hotspare_local::health::runs_here(&group.name) => {
             Err(Problem::new(format!("{} is {user}", device.display()), "unmount or release it".into()))
         }
         _ => Ok(()),
