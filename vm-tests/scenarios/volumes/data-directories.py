@@ -17,6 +17,10 @@ def check(node, page, mounted):
         t.assertEqual(node.execute(f"mountpoint {directory}")[0] == 0, mounted)
 
 
+with subtest("a directory with the keys for a login is refused"):
+    beta.succeed("useradd anna; install -D /dev/null /home/anna/.ssh/authorized_keys")
+    refuse(alpha, f"{BOTH} --data /home", "would lose /home/anna/.ssh/authorized_keys")
+
 with subtest("a service that fails on the volume gets both directories back"):
     site.require("if mountpoint /srv/assets; then echo two > /srv/assets/page; exit 1; fi")
     refuse(alpha, BOTH, "was rolled back")

@@ -64,7 +64,10 @@ impl Transition<'_> {
         let returns = |volume: &&Volume| is_rollback || (old.removed_data.is_some() && is_outdated(volume));
         if let Some(volume) = new.volumes.iter().filter(|it| !contains(old, it)).find(returns) {
             let name = &volume.name;
-            let directory = volume.mount.as_ref().map_or("DIRECTORY", |mount| &mount.mount_point);
+            let data = volume
+                .mount
+                .as_ref()
+                .map_or(" --data DIRECTORY".into(), |_| super::volume_config::data_arguments(volume));
             let manual = if old.removed_data.is_some() {
                 "To create an empty volume manually, first apply a configuration that only drops `removed-data`."
             } else {
@@ -72,7 +75,7 @@ impl Transition<'_> {
             };
             return Some(format!(
                 "volume {name} was removed, and its old replicas would hide newer data\nTo replicate the current data, \
-                 list the candidates and run: hotspare volume add {name} --group {group} --data {directory}\n{manual}"
+                 list the candidates and run: hotspare volume add {name} --group {group}{data}\n{manual}"
             ));
         }
         if is_earlier && old.removed_data.is_some() && new.replica.is_some() && self.route != Route::Manual {

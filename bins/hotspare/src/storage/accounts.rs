@@ -12,6 +12,7 @@ use crate::remote::volume::Account;
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure};
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The ids for an account that has to make room. Distributions allocate from both ends of the system range.
@@ -71,10 +72,13 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
         };
         // usermod changes the files in the home directory, wherever that is.
         if let Some(user) = nix::unistd::User::from_name(name).ok().flatten().filter(|_| change.kind == IdKind::User)
-            && scope.resolve(&user.dir, &mut Vec::new()).is_none()
+            && scope.resolve(&user.dir, &mut Vec::new()).is_none_or(|home| {
+                home.metadata().is_ok_and(|it| [change.from, change.to].contains(&it.uid()))
+                    && scope.excluded.iter().any(|mount| mount.starts_with(&home) && !data.contains(&mount.as_path()))
+            })
             && !data.iter().any(|directory| user.dir.starts_with(directory))
         {
-            return Err(refuse(&user.dir, "is its home and is not local"));
+            return Err(refuse(&user.dir, "is its home and is not entirely local"));
         }
         let paths = change.find(root, &scope)?;
         if let Some(path) = paths.iter().find(|path| !belongs_to_account(path, name, &data)) {
