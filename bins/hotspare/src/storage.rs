@@ -6,7 +6,7 @@ mod directory;
 mod disk;
 mod export;
 mod image;
-mod ownership;
+pub mod ownership;
 mod probe;
 mod rsync;
 mod sandbox;

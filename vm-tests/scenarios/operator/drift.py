@@ -71,6 +71,12 @@ with subtest("a renewed certificate is copied with its link, and the old one sta
     witness.succeed("hotspare drift /etc/nginx/key --copy-from alpha", "hotspare drift")
     t.assertEqual(beta.succeed("cat /etc/nginx/key /etc/keys/2"), "renewed\nnew\n")
 
+with subtest("host keys and links to missing files are not copied"):
+    alpha.succeed("touch /etc/ssh/ssh_host_test_key /opt/shop; ln -s /opt/shop /etc/keys/link")
+    t.assertIn("identifies its machine", witness.fail("hotspare drift /etc/ssh --copy-from alpha"))
+    t.assertIn("/opt/shop, which is not compared", witness.fail("hotspare drift /etc/keys/link"))
+    t.assertIn("does not exist on this node", witness.fail("hotspare drift /etc/keys/link --copy-from alpha"))
+
 with subtest("an accepted difference is reported again when the file changes"):
     beta.succeed(f"echo '# beta' >> {SITE}")
     reports(SITE)

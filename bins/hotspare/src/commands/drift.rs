@@ -36,6 +36,10 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
             "no group with a service has this name or candidate\nSee: hotspare status",
         ));
     }
+    let nodes: BTreeSet<BTreeSet<&String>> = groups.iter().map(|group| group.candidates.iter().collect()).collect();
+    if args.copy_from.is_some() && nodes.len() > 1 {
+        return Err(Failure::new(Exit::Usage, "the groups have different candidates\nChoose one with --group."));
+    }
     let comparisons = groups.iter().map(|group| Comparison::read(group, &args)).collect::<Result<Vec<_>, _>>()?;
     if let Some(path) = args.paths.iter().find(|path| !comparisons.iter().any(|it| it.covers(path))) {
         let help = "Name a service's file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists.";
@@ -136,6 +140,14 @@ impl<'a> Comparison<'a> {
                 self.show_content(path)?;
             }
         }
+        for (path, entry) in self.entries.values().take(1).flatten().filter(|_| !self.args.paths.is_empty()) {
+            if let Content::Link(target) = &entry.content
+                && target.starts_with('/')
+                && !places::is_compared(Path::new(target))
+            {
+                say!("{name}: {path} is a link to {target}, which is not compared");
+            }
+        }
         if self.differences.is_empty() {
             let count = self.entries.values().flat_map(Entries::keys).collect::<BTreeSet<_>>().len();
             say!("{name}: no unexpected differences in {count} files and directories");
@@ -209,6 +221,12 @@ impl<'a> Comparison<'a> {
             let describe =
                 |path| format!("{path} has an ACL or is managed by another tool; change it manually, or accept it");
             return Err(preflight_error(&skipped.iter().map(describe).collect::<Vec<_>>()));
+        }
+        let is_named = |path: &str| self.args.paths.iter().any(|it| it == Path::new(path));
+        if let Some(path) = paths.iter().find(|path| places::is_identity(path) && !is_named(path)) {
+            return Err(preflight_error(&[format!(
+                "{path} identifies its machine; name each file that you want to copy"
+            )]));
         }
         // The former target of a link may have other users.
         paths.retain(|path| {

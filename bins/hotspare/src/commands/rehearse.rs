@@ -44,10 +44,13 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
         primary.ok_or_else(|| refusal(format!("group {name} needs a primary and a standby\nSee: hotspare status")))?;
     let expected: Activity = FootprintAction::Observe.call(primary, name)?;
     ensure_data_follows(group, primary, &expected)?;
-    let plan = format!(
+    let mut plan = format!(
         "Group {name} will switch over to {}, then back to {primary}. Each switchover interrupts its clients.\n",
         standbys.join(", then to ")
     );
+    if !group.has_data() && group.shared.is_empty() {
+        plan += "warning: the group has no replicated data. Whatever clients store on a standby stays there.\n";
+    }
     if !args.confirmation.approve(&plan)? {
         return Ok(Exit::Done);
     }
@@ -76,6 +79,9 @@ fn ensure_data_follows(group: &Group, primary: &str, activity: &Activity) -> Res
         return Err(refusal(format!(
             "cannot rehearse: the data in {directory} is not replicated\nTo replicate or accept it, run: hotspare drift"
         )));
+    }
+    if let Some(cause) = footprint.limitation {
+        say!("{primary}: {cause}, so data outside the group's volumes may go unnoticed.");
     }
     let named = |node: &String| activity.directories.iter().find(|path| is_named_after(path, node));
     if let [one, other, ..] = group.candidates.iter().filter_map(named).collect::<Vec<_>>()[..]
@@ -141,7 +147,8 @@ impl Rehearsal<'_> {
                 "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5).";
             return Err(refusal(format!("the service behaves differently on {node}.{differences}\n{help}")));
         }
-        say!("On {node}, the service has the same listening sockets and data directories.");
+        let directories = if found.directories.is_empty() { "" } else { " and data directories" };
+        say!("On {node}, the service has the same listening sockets{directories}.");
         Ok(())
     }
 }

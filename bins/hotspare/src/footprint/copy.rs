@@ -4,8 +4,10 @@ use super::{STATE_DIRECTORY, create_private_directory, files, places};
 use crate::local::process;
 use crate::remote::footprint::{Content, Entry};
 use crate::remote::volume::Account;
+use crate::storage::ownership::ACLS;
 use crate::storage::scope::LocalScope;
 use crate::storage::service::resolve_id;
+use rustix::io::Errno;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Error, Write};
 use std::os::fd::AsRawFd;
@@ -51,7 +53,7 @@ pub fn replace(
     let is_dangling = |path: &Path| scope.resolve(path, &mut Vec::new()).is_some_and(|real| !real.exists());
     if let Some(Entry { content: Content::Link(link), .. }) = new
         && is_dangling(&parent.join(link))
-        && !is_dangling(path)
+        && !(old.is_some() && is_dangling(path))
     {
         return Err(Error::other(format!("it would become a link to {link}, which does not exist on this node")));
     }
@@ -99,6 +101,13 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
             file.write_all(content).map(|()| file)?
         }
     };
+    // The original has no ACL, but a new file inherits the default one of its directory.
+    for name in ACLS {
+        match rustix::fs::fremovexattr(&file, name) {
+            Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
     fchown(&file, uid, gid)?;
     file.set_permissions(Permissions::from_mode(entry.mode))?;
     file.sync_all()

@@ -2,6 +2,7 @@
 
 use super::{context, places};
 use crate::remote::footprint::{Content, Entries, Entry, Roots};
+use crate::storage::ownership::ACLS;
 use crate::storage::scope::LocalScope;
 use nix::unistd::{Group, User};
 use std::collections::BTreeSet;
@@ -66,9 +67,7 @@ pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
     };
     let user = User::from_uid(metadata.uid().into())?.map_or_else(|| metadata.uid().to_string(), |user| user.name);
     let group = Group::from_gid(metadata.gid().into())?.map_or_else(|| metadata.gid().to_string(), |group| group.name);
-    let has_acl = ["system.posix_acl_access", "system.posix_acl_default"]
-        .into_iter()
-        .any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
+    let has_acl = ACLS.into_iter().any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
     Ok(Some(Entry { content, user, group, mode: metadata.mode() & 0o7777, has_acl }))
 }
 

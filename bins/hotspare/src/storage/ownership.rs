@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 const CAPABILITIES: &str = "security.capability";
-const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
+pub const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 
 /// The discriminant is the tag of an ACL entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
