@@ -151,7 +151,7 @@ impl Mariadb {
 
     /// Returns why a standby's data differs. An administrator can remove the evidence without repairing the data.
     fn divergence(&mut self, state: &Values) -> Result<Option<String>> {
-        if (state.is_on("Slave_IO_Running") && follow::has_own_write(state))
+        if (state.is_on("Slave_IO_Running") && (follow::has_own_write(state) || follow::has_foreign_write(state)))
             || state.number("Last_SQL_Errno") == ER_GTID_STRICT_OUT_OF_ORDER
             || self.may_skip_backlog(state)?
         {
@@ -207,8 +207,9 @@ impl Mariadb {
     fn apply_received(&mut self) -> Result<bool> {
         let Some(_lock) = saved::try_lock(&self.instance)? else { return Ok(false) };
         let state = self.state()?;
-        let follows = self.origin()? == Origin::Standby;
-        if follows && self.may_skip_backlog(&state)? {
+        let origin = self.origin()?;
+        let follows = origin == Origin::Standby;
+        if origin == Origin::Incomplete || (follows && self.may_skip_backlog(&state)?) {
             return Err(error(format!("cannot use the data of {}: {INCOMPLETE}", self.instance.unit.0)));
         }
         if follows && has_relay_backlog(&state) {

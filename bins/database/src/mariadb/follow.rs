@@ -25,7 +25,7 @@ pub fn has_own_write(state: &Values) -> bool {
 }
 
 /// Returns whether a connected standby has logged a transaction that it has not received, under any server's ID.
-fn has_foreign_write(state: &Values) -> bool {
+pub fn has_foreign_write(state: &Values) -> bool {
     let received = Position::parse(&[state.text("replicated"), state.text("Gtid_IO_Pos")].join(","));
     !received.covers(&Position::parse(state.text("logged")))
 }
@@ -59,10 +59,6 @@ impl Mariadb {
         }
         let state = self.state()?;
         let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
-        if streams && has_foreign_write(&state) {
-            eprintln!("this standby has been written to, so it needs a clone");
-            return self.query("STOP SLAVE IO_THREAD;").map(drop);
-        }
         let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
         if (streams && state.is_on("Slave_SQL_Running")) || diverged || state.number("Last_SQL_Errno") != 0 {
             return Ok(());

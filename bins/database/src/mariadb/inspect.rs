@@ -4,6 +4,7 @@ use super::instance::{BINARY_LOG, Instance, filter_problem};
 use super::{FILTERED, Mariadb, ORIGIN, options, variables};
 use crate::Result;
 use crate::data_directory::ensure_space;
+use crate::unit::Unit;
 use hotspare_local::replica::Inspection;
 use std::os::unix::fs::MetadataExt;
 
@@ -148,6 +149,11 @@ fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
     found.settings.extend(EQUAL.map(|name| (name.replace('-', "_"), instance.option(name).into())));
     if instance.option("skip-networking") == "TRUE" {
         found.problems.push("MariaDB does not listen on the network; remove skip-networking".into());
+    }
+    for socket in instance.unit.property("TriggeredBy")?.split_whitespace().filter(|name| name.ends_with(".socket")) {
+        if Unit(socket.into()).state()? == "active" {
+            found.problems.push(format!("socket activation prevents a clone; run: systemctl disable --now {socket}"));
+        }
     }
     found.problems.extend(instance.missing_backup_program());
     for name in UNSUPPORTED.into_iter().filter(|name| !matches!(instance.option(name), "" | "FALSE" | "./")) {
