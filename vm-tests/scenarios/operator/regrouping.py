@@ -92,10 +92,12 @@ with subtest("the moved unit stays blocked after a reboot"):
     alpha.succeed("systemctl start nginx")
     alpha.fail("systemctl is-active nginx")
 
-with subtest("a unit that has run outside all groups stops when other nodes get it"):
-    current = alpha.succeed(f"cat {FILE}")
-    alpha.copy_text(FILE, current.replace('unit "nginx.service"', ""))
+with subtest("a unit that has run outside all groups stops when other nodes may have it, until it is released"):
+    current = alpha.succeed(f"cat {FILE}").replace('unit "nginx.service"', 'unit "unknown.target"')
+    alpha.copy_text(FILE, current.partition('group "www"')[0])
     alpha.succeed("hotspare apply; systemctl start nginx; systemctl is-active nginx")
     alpha.copy_text(FILE, current)
-    alpha.succeed("hotspare apply")
+    release = "rm /var/lib/hotspare-gate/gated/nginx.service"
+    t.assertIn(release, alpha.succeed("hotspare apply; systemctl start nginx"))
     alpha.fail("systemctl is-active nginx")
+    alpha.succeed(f"{release}; systemctl start nginx; systemctl is-active nginx")

@@ -2,7 +2,7 @@
 
 use crate::checks::properties::LoadedUnits;
 use crate::local::process::{output, systemctl};
-use crate::local::units::is_running;
+use crate::local::units::{is_running, property};
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::{Exit, Failure, atomic_file, shell_quote};
 use hotspare_gate::{mount_point, paths};
@@ -41,19 +41,16 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
 
 /// Records the units of `groups`, so that the generator blocks them if they move to other nodes. Also removes the
 /// drop-ins of [`disable_units`] that name another group's gate, and returns whether there were any.
-pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Failure> {
-    let directory = Path::new(former::DIRECTORY);
+pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Failure> {
     let failed = || Exit::CantCreate.context(format!("cannot write to {}", former::DIRECTORY));
     let members = membership::resolve(loaded, groups);
-    let mut obsolete = &former::recorded(directory) - &former::moved_away(directory, config, me);
     let mut has_unblocked = false;
-    atomic_file::create_directory(directory).map_err(failed())?;
+    atomic_file::create_directory(Path::new(former::DIRECTORY)).map_err(failed())?;
     for group in groups {
         let gate = paths::open_file(&group.name).display().to_string();
-        for (unit, listed) in &former::records(loaded, group, &members[&group.name]) {
-            obsolete.remove(unit);
-            if !std::fs::read_to_string(directory.join(unit)).is_ok_and(|text| text == *listed) {
-                std::fs::write(directory.join(unit), listed).map_err(failed())?;
+        for unit in group.units.iter().chain(members[&group.name].keys()) {
+            if !record(unit).exists() {
+                std::fs::write(record(unit), "").map_err(failed())?;
             }
             if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
                 std::fs::remove_file(drop_in(unit)).map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
@@ -61,21 +58,48 @@ pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &Loade
             }
         }
     }
-    // A member that has left a unit which stays here no longer moves with it. It can still join another group later.
-    let is_listed_here = |unit: &str| groups.iter().flat_map(|group| &group.units).any(|listed| listed == unit);
-    obsolete
-        .retain(|unit| std::fs::read_to_string(directory.join(unit)).is_ok_and(|it| it.lines().all(is_listed_here)));
-    obsolete.iter().try_for_each(|unit| std::fs::write(directory.join(unit), "")).map_err(failed())?;
     Ok(has_unblocked)
 }
 
-/// Stops the units that have moved to other nodes and run without a gate, as after a time in no group.
+fn record(unit: &str) -> PathBuf {
+    Path::new(former::DIRECTORY).join(unit)
+}
+
+fn is_gated(unit: &str) -> bool {
+    Path::new(&format!("/run/systemd/generator/{unit}.d/50-hotspare.conf")).exists()
+}
+
+/// Returns whether a gated unit starts `unit`, directly or through other units that are not targets.
+fn is_used_here(unit: &str) -> bool {
+    let mut users = vec![unit.to_owned()];
+    let mut next = 0;
+    while let Some(unit) = users.get(next) {
+        for user in property(unit, &membership::PULLED_IN_BY.join(",")).split_whitespace() {
+            if is_gated(user) {
+                return true;
+            }
+            if !user.ends_with(".target") && !users.iter().any(|known| known == user) {
+                users.push(user.to_owned());
+            }
+        }
+        next += 1;
+    }
+    false
+}
+
+/// Stops and names the units that the generator blocks. One that has become a shared dependency of a local group is
+/// released instead, unless another group lists it.
 pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
-    let is_gated = |unit: &str| Path::new(&format!("/run/systemd/generator/{unit}.d/50-hotspare.conf")).exists();
-    for unit in former::moved_away(Path::new(former::DIRECTORY), config, me) {
-        if !is_gated(&unit) && is_running(&unit) {
-            say!("stopping {unit}, because it has moved to a group of other nodes");
-            systemctl(&["stop", "--", &unit])?;
+    let foreign = former::foreign_groups(config, me);
+    for unit in former::restricted(Path::new(former::DIRECTORY), config, me).iter().filter(|unit| !is_gated(unit)) {
+        if !foreign.iter().any(|group| group.units.contains(unit)) && is_used_here(unit) {
+            let _ = std::fs::remove_file(record(unit));
+            continue;
+        }
+        let path = shell_quote(record(unit).display());
+        say!("{unit} is blocked here, because it may be running on another node. To undo: rm {path}");
+        if is_running(unit) {
+            systemctl(&["stop", "--", unit])?;
         }
     }
     Ok(())
@@ -83,7 +107,8 @@ pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
 
 /// Blocks the units that have moved to other nodes with drop-ins that outlast the configuration.
 pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Failure> {
-    let units = former::moved_away(Path::new(former::DIRECTORY), config, me);
+    let mut units = former::restricted(Path::new(former::DIRECTORY), config, me);
+    units.retain(|unit| !is_gated(unit));
     // No group has an empty name, so this gate never opens.
     let lines = units.iter().map(|unit| block("", unit)).collect::<Result<_, _>>()?;
     let _ = std::fs::remove_dir_all(former::DIRECTORY);

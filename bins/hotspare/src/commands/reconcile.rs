@@ -30,7 +30,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
         let loaded = gate_members(&groups)?;
         protect_mount_points(&loaded, &groups)?;
         test_changed_fences(&config)?;
-        if retire::record_units(&config, &me.name, &groups, &loaded)? {
+        if retire::record_units(&groups, &loaded)? {
             systemctl(&["daemon-reload"])?;
         }
         retire::stop_former_units(&config, &me.name)?;
