@@ -54,14 +54,8 @@ let
 
   startsUngated =
     name: unit:
-    let
-      kind = lib.last (lib.splitString "." unit);
-      definition = config.systemd."${kind}s".${lib.removeSuffix ".${kind}" unit} or null;
-    in
     !lib.elem unit listedUnits
-    && definition != null
-    && definition.enable
-    && definition.wantedBy != [ ]
+    && inventory.related [ "wantedBy" ] unit != [ ]
     && !lib.elem unit groups.${name}.derived.started;
 
   dropInsOf =
