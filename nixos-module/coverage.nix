@@ -44,6 +44,12 @@ let
     inventory.bootTargets ++ topology.listedUnits
   );
 
+  unusedOptions =
+    name: group:
+    optional (group.state != { } || group.importFrom != null) ''
+      services.hotspare.groups.${name}: `state` and `importFrom` have no effect without `modules`.
+      Remove them, or add: services.hotspare.groups.${name}.modules = ${nixList (namesFor group.services)};'';
+
   errors =
     name: group:
     let
@@ -267,6 +273,9 @@ let
         (paths: ''
           ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
           Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
+    ++ ifAny (state.bootMountsFrom (topology.mountPointsOf group ++ lib.attrNames binds)) (paths: ''
+      ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
+      Remove these entries from fileSystems. Use the original path, or `binds` of the volume.'')
     ++ ifAny namedVolumes (volumes: ''
       ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
       Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')
@@ -339,7 +348,9 @@ in
           inherit message;
         })
         (
-          topology.concatLocalGroups (name: group: lib.optionals (group.modules != [ ]) (errors name group))
+          topology.concatLocalGroups (
+            name: group: if group.modules == [ ] then unusedOptions name group else errors name group
+          )
         );
     warnings = topology.concatLocalGroups (
       name: group: lib.optionals (group.modules ++ group.services != [ ]) (warnings name group)

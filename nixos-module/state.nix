@@ -61,7 +61,9 @@ let
           map normalize (
             hotspareAnalysis.state.hostTrees
             ++ mountPointsOf group
-            ++ lib.filter (lib.hasPrefix "/") group.exclude
+            ++ lib.filter (
+              path: lib.hasPrefix "/" path && !hotspareAnalysis.state.isShared (normalize path)
+            ) group.exclude
           )
         )
       })

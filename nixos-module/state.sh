@@ -69,13 +69,17 @@ check_volume() {
 check_links() {
     local destination tree
     [ -d "$1" ] && [ "${import_from:-$host}" = "$host" ] || return 0
+    # The links in a container's root do not refer to the host.
+    [[ ! $1/ =~ ^/var/lib/(containers|docker|incus|machines|nixos-containers)/ ]] || return 0
     while IFS= read -r -d '' destination; do
-        for tree in "${directories[@]}" "${link_targets[@]}"; do
+        for tree in "${directories[@]}" "${directories[@]/#\/var\/lib\/private//var/lib}" "${link_targets[@]}"; do
+            # Disks hold data, unlike the rest of these two trees.
+            [[ $tree == /dev && -b $destination || $tree == /run && $destination == /run/media/* ]] && continue
             [[ $destination/ != "${tree%/}"/* ]] || continue 2
         done
         refuse "a symbolic link in $1 on $host leads to $destination, which is not replicated" \
             "Add its directory to $option.state. If each node may have its own, add: $option.exclude = [ \"$destination\" ];"
-    done < <(find "$1" -type l ! -xtype l -exec realpath -z {} + | sort -zu)
+    done < <(find "$1" -type l -exec realpath -mz {} + -lname '/*' -printf '%l\0' | sort -zu)
 }
 
 check() {

@@ -187,6 +187,16 @@ rec {
         )
       )
     ) (config.containers or { })
+    // lib.genAttrs (lib.filter (lib.hasPrefix "systemd-nspawn@") inventory.workloads) (
+      unit:
+      let
+        machine = inventory.instanceOf unit;
+      in
+      [ "/var/lib/machines/${machine}" ]
+      ++ lib.concatMap (bind: lib.take 1 (splitOn ":" bind)) (
+        lib.toList (config.systemd.nspawn.${machine}.filesConfig.Bind or [ ])
+      )
+    )
     // {
       "nfs-server.service" = lib.filter (lib.hasPrefix "/") (
         words (lib.filter lib.isString [ (services.nfs.server.exports or "") ])

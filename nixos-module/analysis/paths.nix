@@ -39,7 +39,9 @@ let
     map (lib.replaceStrings [ "\\ " ] [ " " ]) (
       filter (it: it != null && isPathWithSpaces it) (
         lib.concatLists (
-          filter lib.isList (builtins.split "[\"'](/[^\"']*)[\"']|[ =](/([^ ]*\\\\ )+[^ ]*)" text)
+          filter lib.isList (
+            builtins.split "[\"']([^\"' ]*[=:])?(/[^\"':]*)[\"':]|[ =](/([^ ]*\\\\ )+[^ ]*)" text
+          )
         )
       )
     );

@@ -98,7 +98,21 @@ let
     );
 in
 {
-  inherit backupSourcesOf hostTrees isConfined;
+  inherit
+    backupSourcesOf
+    hostTrees
+    isConfined
+    isShared
+    ;
+
+  # The entries of `fileSystems` whose source is within these directories.
+  bootMountsFrom =
+    directories:
+    map (it: it.mountPoint) (
+      filter (
+        it: isWithinAny directories (toString (it.device or "")) && !elem "noauto" (it.options or [ ])
+      ) (lib.attrValues config.fileSystems)
+    );
 
   # The mount points within these directories that have storage of the node itself.
   localMountsIn =

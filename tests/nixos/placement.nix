@@ -163,13 +163,13 @@ in
     )
   );
   "a quoted or escaped path is reported whole" =
-    contains "refer to /srv/a b, /srv/a c, /srv/a d, which"
+    contains "refer to /srv/a b, /srv/a c, /srv/a d, /srv/a e, which"
       (
         messages (
           withGroup { state.notes = [ "/srv/a" ]; } {
             services.notes.settings = {
               exports = ''"/srv/a b" *(rw)'';
-              command = "scan /srv/a\\ c now";
+              command = "scan /srv/a\\ c '--out=/srv/a e' now";
               library = "/srv/a d";
             };
           }
@@ -234,4 +234,13 @@ in
           fileSystems."/srv/hotspare/data/fast" = { };
         })
       );
+  "state without modules is refused" = contains "no effect without `modules`" (
+    messages (
+      withGroup {
+        modules = [ ];
+        services = [ "notes.service" ];
+        state.notes = [ "/var/lib/notes" ];
+      } { }
+    )
+  );
 }

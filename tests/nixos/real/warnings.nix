@@ -275,4 +275,28 @@ pkgs: {
       };
     };
   };
+  machine = {
+    modules = [
+      "mosquitto"
+      "systemd-nspawn@shop.service"
+    ];
+    state = [ "mosquitto" ];
+    messages = [
+      "refer to /srv/shop, /var/lib/machines/shop, which"
+      "/export/mqtt would be mounted from its state"
+    ];
+    config = {
+      services.mosquitto.enable = true;
+      fileSystems."/export/mqtt" = {
+        device = "/var/lib/mosquitto";
+        fsType = "none";
+        options = [ "bind" ];
+      };
+      systemd.nspawn.shop.filesConfig.Bind = "/srv/shop:/data";
+      systemd.services."systemd-nspawn@shop" = {
+        wantedBy = [ "machines.target" ];
+        overrideStrategy = "asDropin";
+      };
+    };
+  };
 }
