@@ -47,8 +47,5 @@
   };
 
   # An ordinary service. It needs no cluster-specific settings.
-  systemd.services.smbd = {
-    wantedBy = [ "multi-user.target" ];
-    script = "exec sleep infinity";
-  };
+  systemd.services.smbd.script = "exec sleep infinity";
 }

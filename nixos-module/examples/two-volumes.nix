@@ -48,8 +48,5 @@
   };
 
   # An ordinary service. It needs no cluster-specific settings.
-  systemd.services.database = {
-    wantedBy = [ "multi-user.target" ];
-    script = "exec sleep infinity";
-  };
+  systemd.services.database.script = "exec sleep infinity";
 }

@@ -40,8 +40,5 @@
   };
 
   # An ordinary service. It needs no cluster-specific settings.
-  systemd.services.shop = {
-    wantedBy = [ "multi-user.target" ];
-    script = "exec sleep infinity";
-  };
+  systemd.services.shop.script = "exec sleep infinity";
 }
