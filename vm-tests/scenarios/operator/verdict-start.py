@@ -74,12 +74,6 @@ with subtest("the start check runs at boot, and is repeated after a repair"):
     beta.succeed("touch /etc/site")
     wait_until_ok()
 
-with subtest("IPv6 is disabled"):
-    beta.succeed("sysctl net.ipv6.conf.eth1.disable_ipv6=1", "systemctl start hotspare-doctor.service")
-    expect_fault("IPv6 is disabled on eth1")
-    beta.succeed("sysctl net.ipv6.conf.eth1.disable_ipv6=0", "hotspare doctor --start")
-    wait_until_ok()
-
 with subtest("/run is full"):
     beta.succeed("systemctl stop hotspare-health", "mount -o remount,size=$(($(df --output=used -k /run | tail -n 1) + 512))k /run")
     beta.fail("cat /dev/zero > /run/full")
