@@ -99,7 +99,10 @@ pub fn trial(
     cluster.kill(primary);
     // The model's fence agent takes up to seven leases.
     let deadline = cluster.world.now + lease * if profile.fence_votes { 10 } else { 3 } + ms(10_000);
-    while groups.iter().any(|group| cluster.primary(*group).is_none()) && cluster.world.now < deadline {
+    // With `room`, a group may move once more before the deadline.
+    while (room.is_some() || groups.iter().any(|group| cluster.primary(*group).is_none()))
+        && cluster.world.now < deadline
+    {
         cluster.play(lease / 4);
     }
     // The successor must also keep its lease.

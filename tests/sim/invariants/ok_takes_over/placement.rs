@@ -7,6 +7,7 @@ use hotspare_core::GroupId;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::lease::{Input, PhaseName};
 use hotspare_core::placement::{ObservedGroup, PlacementPlan, PlacementRules};
+use std::collections::btree_map::Entry;
 
 impl LatentFaults {
     fn observe(&self, node: usize, group: usize) -> Option<(GroupId, PlacementRules, ObservedGroup)> {
@@ -41,8 +42,8 @@ impl LatentFaults {
             self.world.lease(node, group, Input::Place(place));
             if fitting.contains(&group_id) {
                 self.full.remove(&(node, group));
-            } else {
-                self.full.entry((node, group)).or_insert(now);
+            } else if let Entry::Vacant(entry) = self.full.entry((node, group)) {
+                entry.insert(now);
                 if self.world.nodes[node].parts[group].phase() == Some(PhaseName::Held) {
                     self.world.at(now, SimEvent::Give { node, group, boot: self.world.nodes[node].boot });
                 }
