@@ -11,13 +11,15 @@ for node in (alpha, beta):
     node.succeed(f"echo 'include_if_exists own.conf' >> {SETTINGS}/pg_hba.conf")
 sql(alpha, "SELECT pg_create_physical_replication_slot('own', true)", "postgres")
 
-with subtest("setup refuses an unsuitable value on the command line, and a custom parameter or an extension on one node"):
+with subtest("setup refuses an unsuitable value on the command line, a linked database, and a custom parameter or an extension on one node"):
     library = "/usr/lib/postgresql/17/lib/own.so"
     beta.succeed(f"echo \"pg_ctl_options = '-o --fsync=off'\" > {SETTINGS}/pg_ctl.conf; systemctl restart {db.UNIT}")
     alpha.succeed(f"touch {library}; echo 'app.key = 1' > {SETTINGS}/conf.d/own.conf")
+    beta.succeed(f"ln -s /srv {db.DATA}/base/20000")
     refusal = alpha.fail(f"{db.setup} --witness witness")
-    for text in ("fsync is 'off'; remove it from the server's command line", "alpha: [app.key]; beta: []", "installed extensions differs"):
+    for text in ("fsync is 'off'; remove it from the server's command line", "alpha: [app.key]; beta: []", "installed extensions differs", "would omit the link"):
         t.assertIn(text, refusal)
+    beta.succeed(f"rm {db.DATA}/base/20000")
     beta.succeed(f"touch {library}; echo 'app.key = 1' > {SETTINGS}/conf.d/own.conf; : > {SETTINGS}/pg_ctl.conf; systemctl restart {db.UNIT}")
 situations.start(db)
 

@@ -87,6 +87,9 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     }
     inspect_rules(server, &mut found)?;
     found.settings.insert("the list of installed extensions".into(), hidden(&server.query(EXTENSIONS)?));
+    let icu =
+        server.query("SELECT pg_collation_actual_version(oid) FROM pg_collation WHERE collname = 'und-x-icu';")?;
+    found.settings.insert("the version of ICU's collations".into(), icu);
     // The audit repeats this with the number of standbys.
     if !is_managed {
         found.problems.extend(capacity_problems(server, 1)?);
@@ -105,6 +108,12 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
             true => Some(format!("{} cannot be cloned; move it out of the data directory", path.display())),
             false => instance.external(path).clone_problem(),
         });
+    }
+    let base = instance.data.join("base");
+    for link in instance.owner.list(&base)?.iter().map(|name| base.join(name)).filter(|path| path.is_symlink()) {
+        if !link.ends_with(PRIVATE) {
+            found.problems.push(format!("a clone would omit the link {}; use a tablespace", link.display()));
+        }
     }
     found.notes.push("Unlogged tables are emptied whenever PostgreSQL restarts or fails over.".into());
     let risks = consumers::notes(server)?.into_iter().chain(unprotected_commits(server)?);

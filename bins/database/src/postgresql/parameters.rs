@@ -107,8 +107,10 @@ pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_manag
         if !is_compared(&name) || (!is_managed && cloned.contains_key(&name.to_lowercase())) {
             continue;
         }
-        let Some(value) = value else {
+        if value.is_none() || (name.contains('.') && !text.is_empty()) {
             found.settings.insert(format!("the configured {name}"), hidden(&text));
+        }
+        let Some(value) = value else {
             custom.extend(name.contains('.').then_some(name));
             continue;
         };

@@ -138,7 +138,8 @@ pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &
             None => messages.push_str(&format!("{line} ")),
         }
     }
-    if !backup.wait().map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?.success() {
+    if !backup.wait().map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?.success() || omits_data(&messages)
+    {
         return Err(error(one_line(&messages)));
     }
     linked_files(instance)?.iter().try_for_each(|(name, target)| instance.owner.link(&fresh.join(name), target))?;
@@ -160,6 +161,11 @@ pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &
     })
 }
 
+/// pg_basebackup skips a link with only a warning, which is in the server's language.
+fn omits_data(messages: &str) -> bool {
+    ["./base", "./global", "./pg_xact", "/PG_"].iter().any(|path| messages.contains(path))
+}
+
 /// Parses a progress line of pg_basebackup.
 fn percent(line: &str) -> Option<u8> {
     line.split_once(" kB (")?.1.split_once('%')?.0.parse().ok()
@@ -167,6 +173,12 @@ fn percent(line: &str) -> Option<u8> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_clone_may_skip_a_linked_configuration_but_no_data() {
+        assert!(super::omits_data("WARNING:  skipping special file \"./base/20000\""));
+        assert!(!super::omits_data("WARNING:  skipping special file \"./postgresql.conf\""));
+    }
+
     #[test]
     fn progress_lines_are_told_from_errors() {
         assert_eq!(super::percent(" 9876/23000 kB (42%), 0/1 tablespace"), Some(42));
