@@ -40,6 +40,9 @@ _hotspare() {
             hotspare,doctor)
                 cmd="hotspare__subcmd__doctor"
                 ;;
+            hotspare,drift)
+                cmd="hotspare__subcmd__drift"
+                ;;
             hotspare,drill)
                 cmd="hotspare__subcmd__drill"
                 ;;
@@ -57,6 +60,9 @@ _hotspare() {
                 ;;
             hotspare,help)
                 cmd="hotspare__subcmd__help"
+                ;;
+            hotspare,hostname)
+                cmd="hotspare__subcmd__hostname"
                 ;;
             hotspare,install)
                 cmd="hotspare__subcmd__install"
@@ -93,6 +99,9 @@ _hotspare() {
                 ;;
             hotspare,reconcile)
                 cmd="hotspare__subcmd__reconcile"
+                ;;
+            hotspare,rehearse)
+                cmd="hotspare__subcmd__rehearse"
                 ;;
             hotspare,remove-node)
                 cmd="hotspare__subcmd__remove__subcmd__node"
@@ -196,6 +205,9 @@ _hotspare() {
             hotspare__subcmd__help,doctor)
                 cmd="hotspare__subcmd__help__subcmd__doctor"
                 ;;
+            hotspare__subcmd__help,drift)
+                cmd="hotspare__subcmd__help__subcmd__drift"
+                ;;
             hotspare__subcmd__help,drill)
                 cmd="hotspare__subcmd__help__subcmd__drill"
                 ;;
@@ -213,6 +225,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,help)
                 cmd="hotspare__subcmd__help__subcmd__help"
+                ;;
+            hotspare__subcmd__help,hostname)
+                cmd="hotspare__subcmd__help__subcmd__hostname"
                 ;;
             hotspare__subcmd__help,install)
                 cmd="hotspare__subcmd__help__subcmd__install"
@@ -249,6 +264,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,reconcile)
                 cmd="hotspare__subcmd__help__subcmd__reconcile"
+                ;;
+            hotspare__subcmd__help,rehearse)
+                cmd="hotspare__subcmd__help__subcmd__rehearse"
                 ;;
             hotspare__subcmd__help,remove-node)
                 cmd="hotspare__subcmd__help__subcmd__remove__subcmd__node"
@@ -301,6 +319,12 @@ _hotspare() {
             hotspare__subcmd__help__subcmd__explain,timing)
                 cmd="hotspare__subcmd__help__subcmd__explain__subcmd__timing"
                 ;;
+            hotspare__subcmd__help__subcmd__hostname,exec)
+                cmd="hotspare__subcmd__help__subcmd__hostname__subcmd__exec"
+                ;;
+            hotspare__subcmd__help__subcmd__hostname,serve)
+                cmd="hotspare__subcmd__help__subcmd__hostname__subcmd__serve"
+                ;;
             hotspare__subcmd__help__subcmd__volume,add)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__add"
                 ;;
@@ -333,6 +357,24 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help__subcmd__what__subcmd__if,switchover)
                 cmd="hotspare__subcmd__help__subcmd__what__subcmd__if__subcmd__switchover"
+                ;;
+            hotspare__subcmd__hostname,exec)
+                cmd="hotspare__subcmd__hostname__subcmd__exec"
+                ;;
+            hotspare__subcmd__hostname,help)
+                cmd="hotspare__subcmd__hostname__subcmd__help"
+                ;;
+            hotspare__subcmd__hostname,serve)
+                cmd="hotspare__subcmd__hostname__subcmd__serve"
+                ;;
+            hotspare__subcmd__hostname__subcmd__help,exec)
+                cmd="hotspare__subcmd__hostname__subcmd__help__subcmd__exec"
+                ;;
+            hotspare__subcmd__hostname__subcmd__help,help)
+                cmd="hotspare__subcmd__hostname__subcmd__help__subcmd__help"
+                ;;
+            hotspare__subcmd__hostname__subcmd__help,serve)
+                cmd="hotspare__subcmd__hostname__subcmd__help__subcmd__serve"
                 ;;
             hotspare__subcmd__volume,add)
                 cmd="hotspare__subcmd__volume__subcmd__add"
@@ -395,7 +437,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill drift rehearse control-bus keep hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -668,6 +710,32 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__drift)
+            opts="-h --group --copy-from --accept --dry-run --yes --every --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                --copy-from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --every)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__drill)
             opts="-h --client --dry-run --yes --notify --list --json --help switchover power link daemon disk $(hotspare names groups 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -831,7 +899,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill drift rehearse control-bus keep hostname reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1012,6 +1080,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__drift)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__drill)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1099,6 +1181,48 @@ _hotspare() {
         hotspare__subcmd__help__subcmd__help)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__hostname)
+            opts="serve exec"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__hostname__subcmd__exec)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__hostname__subcmd__serve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -1265,6 +1389,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__reconcile)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__rehearse)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1600,6 +1738,104 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__hostname)
+            opts="-h --help serve exec help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__exec)
+            opts="-h --argv0 --sigpipe --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__help)
+            opts="serve exec help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__help__subcmd__exec)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__help__subcmd__serve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__hostname__subcmd__serve)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__install)
             opts="-h --remove --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -1780,6 +2016,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__rehearse)
+            opts="-h --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__remove__subcmd__node)
             opts="-h --yes --help $(hotspare names nodes 2>/dev/null)"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -1851,7 +2101,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --data --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --group --hostname --addresses-first --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1886,6 +2136,14 @@ _hotspare() {
                     return 0
                     ;;
                 --name)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                --hostname)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1981,7 +2239,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__add)
-            opts="-h --group --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --yes --data --help"
+            opts="-h --group --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --yes --data --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
