@@ -5,6 +5,7 @@
 
 use crate::fragments::{Files, header};
 use crate::membership;
+use crate::unit_files::UnitFiles;
 use hotspare_config::{Config, Group};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +29,7 @@ pub fn restricted(directory: &Path, config: &Config, me: &str) -> BTreeSet<Strin
 }
 
 /// Renders the drop-ins, except for the units that `generated` gates.
-pub(crate) fn render(config: &Config, me: &str, generated: &Files) -> Files {
+pub(crate) fn render(config: &Config, me: &str, generated: &Files, unit_files: &UnitFiles) -> Files {
     let mut units = restricted(Path::new(DIRECTORY), config, me);
     let groups = foreign_groups(config, me);
     // A separate /var is mounted after the generators have run, but before systemd tests the condition.
@@ -36,7 +37,8 @@ pub(crate) fn render(config: &Config, me: &str, generated: &Files) -> Files {
         units.extend(groups.iter().flat_map(|group| group.units.clone()));
         units.extend(membership::gated(&groups).into_values().flat_map(|members| members.into_keys()));
     }
-    units.retain(|unit| !generated.contains_key(&format!("{unit}.d/50-hotspare.conf")));
+    let gated: Vec<&str> = generated.keys().filter_map(|file| file.strip_suffix(".d/50-hotspare.conf")).collect();
+    units.retain(|unit| gated.iter().all(|gated| unit_files.resolve_alias(gated) != unit_files.resolve_alias(unit)));
     let header = header("This unit may be running on another node. Delete the file below to let it start here");
     let text = |unit| format!("{header}[Unit]\nConditionPathExists=!{DIRECTORY}/{unit}\n");
     units.iter().map(|unit| (format!("{unit}.d/50-hotspare-former.conf"), text(unit))).collect()

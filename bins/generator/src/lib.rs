@@ -102,7 +102,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         ));
     }
     if let (Some(found), Some(me)) = (&found, me) {
-        files.extend(former::render(&found.config, &me.name, &files));
+        files.extend(former::render(&found.config, &me.name, &files, &unit_files));
     }
     write(&args.normal, &files).map(|()| Exit::Done)
 }

@@ -100,4 +100,11 @@ with subtest("a unit that has run outside all groups stops when other nodes may 
     release = "rm /var/lib/hotspare-gate/gated/nginx.service"
     t.assertIn(release, alpha.succeed("hotspare apply; systemctl start nginx"))
     alpha.fail("systemctl is-active nginx")
+    alpha.succeed("systemctl add-wants other.service nginx.service")
+    alpha.wait_until_succeeds("grep 'other.service needs nginx.service' /run/hotspare-gate/default.ungated")
     alpha.succeed(f"{release}; systemctl start nginx; systemctl is-active nginx")
+
+with subtest("a former name of a gated unit does not block it"):
+    alpha.succeed("ln -s other.service /etc/systemd/system/alias.service; touch /var/lib/hotspare-gate/gated/alias.service")
+    t.assertNotIn("alias.service", alpha.succeed("hotspare apply"))
+    t.assertNotIn("former", alpha.get_unit_property("other.service", "DropInPaths"))

@@ -66,36 +66,49 @@ fn record(unit: &str) -> PathBuf {
 }
 
 fn is_gated(unit: &str) -> bool {
-    Path::new(&format!("/run/systemd/generator/{unit}.d/50-hotspare.conf")).exists()
+    // Only systemd knows all aliases.
+    has_generated(unit, "50-hotspare.conf") || property(unit, "DropInPaths").contains("/50-hotspare.conf")
 }
 
-/// Returns whether a gated unit starts `unit`, directly or through other units that are not targets.
-fn is_used_here(unit: &str) -> bool {
+fn has_generated(unit: &str, drop_in: &str) -> bool {
+    Path::new(&format!("/run/systemd/generator/{unit}.d/{drop_in}")).exists()
+}
+
+/// Returns the names of `unit` and of all units that start it, except through the targets of a boot.
+fn users_of(unit: &str) -> Vec<String> {
+    let properties = format!("Names,{}", membership::PULLED_IN_BY.join(","));
     let mut users = vec![unit.to_owned()];
     let mut next = 0;
     while let Some(unit) = users.get(next) {
-        for user in property(unit, &membership::PULLED_IN_BY.join(",")).split_whitespace() {
-            if is_gated(user) {
-                return true;
-            }
-            if !user.ends_with(".target") && !users.iter().any(|known| known == user) {
+        for user in property(unit, &properties).split_whitespace() {
+            let is_boot = ["sysinit.target", "basic.target", "multi-user.target"].contains(&user);
+            if !is_boot && !users.iter().any(|known| known == user) {
                 users.push(user.to_owned());
             }
         }
         next += 1;
     }
-    false
+    users
 }
 
-/// Stops and names the units that the generator blocks. One that has become a shared dependency of a local group is
-/// released instead, unless another group lists it.
-pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
+/// Describes the blocked units that one of `units` would start. Those that another group lists are meant to run there.
+pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec<String> {
     let foreign = former::foreign_groups(config, me);
+    let mut blocked = former::restricted(Path::new(former::DIRECTORY), config, me);
+    blocked.retain(|unit| {
+        has_generated(unit, "50-hotspare-former.conf") && !foreign.iter().any(|it| it.units.contains(unit))
+    });
+    let describe = |unit: &String| {
+        let user = users_of(unit).into_iter().find(|user| units.contains(&user))?;
+        let release = format!("rm {}; systemctl daemon-reload", shell_quote(record(unit).display()));
+        Some(format!("{user} needs {unit}, which is blocked here (list it in a group, or: {release})"))
+    };
+    blocked.iter().filter_map(describe).collect()
+}
+
+/// Stops and names the units that the generator blocks.
+pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
     for unit in former::restricted(Path::new(former::DIRECTORY), config, me).iter().filter(|unit| !is_gated(unit)) {
-        if !foreign.iter().any(|group| group.units.contains(unit)) && is_used_here(unit) {
-            let _ = std::fs::remove_file(record(unit));
-            continue;
-        }
         let path = shell_quote(record(unit).display());
         say!("{unit} is blocked here, because it may be running on another node. To undo: rm {path}");
         if is_running(unit) {

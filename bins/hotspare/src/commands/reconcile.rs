@@ -27,7 +27,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
         retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
         retire::release_mount_points(&groups)?;
     } else if is_active(&config) {
-        let loaded = gate_members(&groups)?;
+        let loaded = gate_members(&config, &me.name, &groups)?;
         protect_mount_points(&loaded, &groups)?;
         test_changed_fences(&config)?;
         if retire::record_units(&groups, &loaded)? {
@@ -78,7 +78,7 @@ fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
 }
 
 /// Gates newly discovered members, publishes the remaining problems, and returns the units as they are then loaded.
-fn gate_members(groups: &[&Group]) -> Result<LoadedUnits, Failure> {
+fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUnits, Failure> {
     let mut loaded = LoadedUnits::prefetch(groups);
     let members = membership::resolve(&loaded, groups);
     let saved = membership::read_discovered();
@@ -100,7 +100,14 @@ fn gate_members(groups: &[&Group]) -> Result<LoadedUnits, Failure> {
         loaded = LoadedUnits::prefetch(groups);
     }
     for group in groups {
-        publish(group, &problems(&loaded, group, &members[&group.name]))?;
+        let members = &members[&group.name];
+        let replica = group.replica.iter().map(|replica| &replica.unit);
+        let units: Vec<_> =
+            group.units.iter().chain(members.keys()).chain(&group.standby_units).chain(replica).collect();
+        publish(
+            group,
+            &[problems(&loaded, group, members), retire::blocked_dependencies(config, me, &units)].concat(),
+        )?;
     }
     result.map(|()| loaded)
 }
