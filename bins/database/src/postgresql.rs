@@ -53,6 +53,8 @@ pub struct Postgresql {
     link: Option<IpAddr>,
     parameters: parameters::Cache,
     takeover: Option<archive::Takeover>,
+    /// When the server loaded the configuration with which it last offered TLS.
+    tls_loaded_at: String,
 }
 
 /// Returns the name of a node's replication slot.
@@ -87,6 +89,7 @@ impl Postgresql {
             link: None,
             parameters: parameters::Cache::default(),
             takeover: None,
+            tls_loaded_at: String::new(),
         })
     }
 

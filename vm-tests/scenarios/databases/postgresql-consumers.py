@@ -4,7 +4,7 @@
 # lab-slow: yes
 import situations
 from replicated import TIMEOUT, await_status, logged
-from replicated_postgresql import PROGRAMS, SETTINGS, Postgresql, sql
+from replicated_postgresql import PROGRAMS, SETTINGS, Postgresql, await_sql, sql
 
 db = Postgresql([alpha, beta, witness], client)
 for node in (alpha, beta):
@@ -58,6 +58,13 @@ with subtest("a custom parameter, a value that the administrator's role hides, a
     beta.succeed("fallocate -l 4000K /srv/small/ballast")
     await_status(witness, "/srv/small/extra is full")
     beta.succeed("rm /srv/small/ballast")
+
+with subtest("a standby that could not load its key is reported"):
+    beta.succeed(f"echo 'ssl = off' > {SETTINGS}/conf.d/tls.conf; systemctl reload {db.UNIT}")
+    await_sql(beta, "current_setting('ssl') = 'off'")
+    beta.succeed(f"printf 'ssl = on\\nssl_key_file = missing\\n' > {SETTINGS}/conf.d/tls.conf; systemctl reload {db.UNIT}")
+    await_status(witness, "the server offers no TLS")
+    beta.succeed(f"rm {SETTINGS}/conf.d/tls.conf")
 
 with subtest("a standby whose restart hangs in the stop is killed, and needs no clone"):
     checkpointer = sql(beta, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")

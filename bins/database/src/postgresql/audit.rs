@@ -2,9 +2,11 @@
 
 use super::{Postgresql, archive, array, consumers, inspect};
 use crate::Result;
-use crate::adapter::{Role, finding};
+use crate::adapter::{LOGIN_TIMEOUT, Role, finding};
 use crate::cluster::Cluster;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 /// Setting `lc_time` fails for a locale that is not installed, as opening a database with that locale would.
 const MISSING_LOCALE: &str = "SET hotspare.missing = ''; DO $$ DECLARE name text; BEGIN \
@@ -35,6 +37,7 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
         let text = format!("the configured {name} is not in effect (restart PostgreSQL, on the primary first)");
         found.push(Reason::new(Cause::Notice, text));
     }
+    found.extend(missing_tls(server)?);
     if server.holds(IS_FULL)? {
         found.push(finding("all connections are in use (close some, or raise max_connections)"));
     }
@@ -71,4 +74,30 @@ fn namesakes(server: &mut Postgresql, cluster: &Cluster) -> Result<Vec<Reason>> 
     ))?;
     let describe = |name| finding(format!("another replica has the name of {name} (change its application_name)"));
     Ok(names.lines().map(describe).collect())
+}
+
+/// Reports a server that shows `ssl = on`, although its reload could not use the key or the certificate. The server logs
+/// a handshake that is abandoned, so a successful test is repeated only after a reload.
+fn missing_tls(server: &mut Postgresql) -> Result<Option<Reason>> {
+    const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+    let row = server.query(
+        "SELECT pg_conf_load_time(), 'localhost:' || current_setting('port') WHERE current_setting('ssl') = 'on';",
+    )?;
+    let Some((loaded_at, address)) = row.split_once('|').filter(|(at, _)| *at != server.tls_loaded_at) else {
+        return Ok(None);
+    };
+    let mut answer = [0];
+    let asked = TcpStream::connect(address).and_then(|mut socket| {
+        socket.set_read_timeout(Some(LOGIN_TIMEOUT))?;
+        socket.write_all(&SSL_REQUEST)?;
+        socket.read_exact(&mut answer)
+    });
+    Ok(match asked {
+        Ok(()) if answer == *b"S" => {
+            server.tls_loaded_at = loaded_at.into();
+            None
+        }
+        Ok(()) => Some(finding("ssl is on, but the server offers no TLS (see its log, correct the files, and reload)")),
+        Err(cause) => Some(finding(format!("cannot test TLS on {address}: {cause} (make it listen there)"))),
+    })
 }

@@ -1,7 +1,7 @@
 //! Checks whether `hotspare setup` can manage an instance.
 
 use super::instance::{Instance, PRIVATE};
-use super::{ORIGIN, Postgresql, consumers, fields, number, parameters};
+use super::{ORIGIN, Postgresql, consumers, fields, number, parameters, repair};
 use crate::Result;
 use crate::adapter::Settings;
 use crate::cluster::{Cluster, Peer};
@@ -110,7 +110,8 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
         });
     }
     let base = instance.data.join("base");
-    for link in instance.owner.list(&base)?.iter().map(|name| base.join(name)).filter(|path| path.is_symlink()) {
+    let databases = instance.owner.list(&base)?.into_iter().map(|name| base.join(name));
+    for link in databases.chain(repair::DATA.map(|name| instance.data.join(name))).filter(|path| path.is_symlink()) {
         if !link.ends_with(PRIVATE) {
             found.problems.push(format!("a clone would omit the link {}; use a tablespace", link.display()));
         }

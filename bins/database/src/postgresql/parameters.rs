@@ -107,7 +107,7 @@ pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_manag
         if !is_compared(&name) || (!is_managed && cloned.contains_key(&name.to_lowercase())) {
             continue;
         }
-        if value.is_none() || (name.contains('.') && !text.is_empty()) {
+        if value.is_none() || name.contains('.') {
             found.settings.insert(format!("the configured {name}"), hidden(&text));
         }
         let Some(value) = value else {

@@ -12,6 +12,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+/// The directories that must not be links or contain any.
+pub const DATA: [&str; 3] = ["base", "global", "pg_xact"];
 /// The room for two WAL segments of the default size.
 const WAL_BYTES_MIN: u64 = 32 << 20;
 
@@ -163,7 +165,8 @@ pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &
 
 /// pg_basebackup skips a link with only a warning, which is in the server's language.
 fn omits_data(messages: &str) -> bool {
-    ["./base", "./global", "./pg_xact", "/PG_"].iter().any(|path| messages.contains(path))
+    let mut paths = messages.split(|it: char| !it.is_ascii_alphanumeric() && !"./_-".contains(it));
+    paths.any(|path| path.contains("/PG_") || DATA.iter().any(|name| Path::new(path).starts_with(format!("./{name}"))))
 }
 
 /// Parses a progress line of pg_basebackup.
@@ -174,9 +177,9 @@ fn percent(line: &str) -> Option<u8> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_clone_may_skip_a_linked_configuration_but_no_data() {
+    fn a_clone_may_skip_other_links_but_no_data() {
         assert!(super::omits_data("WARNING:  skipping special file \"./base/20000\""));
-        assert!(!super::omits_data("WARNING:  skipping special file \"./postgresql.conf\""));
+        assert!(!super::omits_data("WARNING:  skipping special file \"./basebackups\""));
     }
 
     #[test]
