@@ -97,6 +97,7 @@ impl Dialer {
                 continue;
             }
             let Some(links) = self.measurements() else { continue };
+            self.chooser.record_skipped(now, &links[..*link]);
             let Some(next) = self.chooser.choose(now, *link, &links) else { continue };
             let moved = self.connect_link(next).and_then(|socket| {
                 self.announce_move(&links[*link], &links[next])?;

@@ -57,6 +57,13 @@ impl LinkChooser {
         (0..links.len()).filter(|index| *index != current && is_good(&links[*index])).find(is_better)
     }
 
+    /// Records the links that a reconnect has passed over, so that replication returns to them too.
+    pub fn record_skipped(&mut self, now: Duration, links: &[LinkStatus]) {
+        for link in links {
+            self.left.entry(link.link.clone()).or_insert((now, 0));
+        }
+    }
+
     pub fn record_move(&mut self, now: Duration, from: &LinkStatus) {
         self.left.insert(from.link.clone(), (now, from.quality.map_or(0, cost)));
     }
@@ -128,6 +135,17 @@ mod tests {
         let links = links([LOSSY, GOOD]);
         chooser.record_failure(Duration::ZERO, &links[1]);
         assert_eq!([MEMORY / 2, MEMORY].map(|now| chooser.choose(now, 0, &links)), [None, Some(1)]);
+    }
+
+    #[test]
+    fn replication_returns_to_a_link_that_a_reconnect_skipped() {
+        let mut chooser = LinkChooser::default();
+        let links = links([GOOD, GOOD]);
+        let choices = [Duration::ZERO, MEMORY / 2, MEMORY].map(|now| {
+            chooser.record_skipped(now, &links[..1]);
+            chooser.choose(now, 1, &links)
+        });
+        assert_eq!(choices, [None, None, Some(0)]);
     }
 
     #[test]
