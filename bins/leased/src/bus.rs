@@ -58,6 +58,8 @@ pub struct WatchedGroup {
     pub name: String,
     /// The target of the primary role.
     pub target: String,
+    /// That of the group which this one follows.
+    pub followed_target: Option<String>,
     pub standby: Vec<String>,
     /// The configured `standby-unit`s.
     pub standby_units: Vec<String>,

@@ -326,6 +326,8 @@ impl Daemon {
                 group: *id,
                 name,
                 target: run.config.unit_name("cluster-primary", "target"),
+                followed_target: (run.config.follows.as_ref())
+                    .and_then(|name| Some(self.config.group(name)?.unit_name("cluster-primary", "target"))),
                 standby,
                 units: run.units_that_may_fail(),
                 standby_units: run.config.standby_units.clone(),

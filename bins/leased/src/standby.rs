@@ -160,6 +160,7 @@ mod tests {
             group: GroupId(1),
             name: "one".into(),
             target: "cluster-primary.target".into(),
+            followed_target: None,
             standby: vec!["cluster-yield.path".into()],
             units: Vec::new(),
             standby_units: Vec::new(),

@@ -44,6 +44,8 @@ struct Dependencies {
     after: Vec<String>,
     /// The unit belongs to a primary role, so its state is left over from an earlier lease term.
     is_member: bool,
+    /// That role is of a group that may fail over to another node.
+    is_foreign: bool,
 }
 
 struct UnitState {
@@ -92,7 +94,8 @@ impl StartGraph {
     }
 
     /// Updates all states. Once the dependencies are known, this takes one call.
-    async fn refresh(&mut self, manager: &ManagerProxy<'_>, target: &str) -> zbus::Result<()> {
+    async fn refresh(&mut self, manager: &ManagerProxy<'_>, item: &WatchedGroup) -> zbus::Result<()> {
+        let target = &item.target;
         let mut queried = BTreeSet::new();
         loop {
             let required = self.required(target);
@@ -119,7 +122,7 @@ impl StartGraph {
                 return Ok(());
             }
             for unit in new {
-                let dependencies = query_dependencies(manager, &unit, target).await?;
+                let dependencies = query_dependencies(manager, &unit, item).await?;
                 self.dependencies.insert(unit, dependencies);
             }
         }
@@ -140,6 +143,9 @@ impl StartGraph {
         });
         let starting = required.iter().filter(|unit| !self.is_active(unit));
         let mut requisites = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.requisites);
+        let foreign = requisites.clone().find(|unit| self.dependencies.get(*unit).is_some_and(|it| it.is_foreign));
+        let foreign =
+            foreign.map(|unit| format!("the group requires {unit}, but lacks `follows` for that unit's group"));
         let stopped =
             requisites.find(|unit| !self.is_active(unit) && !self.is_member(unit) && !required.contains(unit.as_str()));
         let stopped = stopped.map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
@@ -153,15 +159,15 @@ impl StartGraph {
         let unchecked = (!is_scheduled || !completes).then(|| {
             format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
         });
-        broken.or(stopped).or(stuck).or(unchecked)
+        broken.or(foreign).or(stopped).or(stuck).or(unchecked)
     }
 }
 
-async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, target: &str) -> zbus::Result<Dependencies> {
+async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, item: &WatchedGroup) -> zbus::Result<Dependencies> {
     let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(name).await?);
     let unit = unit.cache_properties(CacheProperties::No).build().await?;
     let mut required = unit.binds_to().await?;
-    if name == target {
+    if name == item.target {
         // The target only wants the group's units, and none of them waits for it.
         required.extend(unit.wants().await?);
         return Ok(Dependencies { required, is_member: true, ..Dependencies::default() });
@@ -170,14 +176,22 @@ async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, target: &str
     if [".socket", ".timer", ".path"].iter().any(|kind| name.ends_with(kind)) {
         required.extend(unit.triggers().await?);
     }
-    let is_member = unit.part_of().await?.iter().any(|whole| whole.starts_with("cluster-primary"));
+    let role = unit.part_of().await?.into_iter().find(|whole| whole.starts_with("cluster-primary"));
+    let is_member = role.is_some();
+    let is_foreign = role != item.followed_target && role.is_some_and(|role| role != item.target);
     if is_member && name.ends_with(".target") {
         let wanted = [unit.wants().await?, unit.inner().get_property::<Vec<String>>("Upholds").await?].concat();
         let states = manager.list_units_by_names(&wanted.iter().map(String::as_str).collect::<Vec<_>>()).await?;
         // A target may want a unit that is not installed.
         required.extend(states.into_iter().filter(|(_, _, load, ..)| load != "not-found").map(|(name, ..)| name));
     }
-    Ok(Dependencies { required, requisites: unit.requisite().await?, after: unit.after().await?, is_member })
+    Ok(Dependencies {
+        required,
+        requisites: unit.requisite().await?,
+        after: unit.after().await?,
+        is_member,
+        is_foreign,
+    })
 }
 
 /// Creates a file, as the trigger and the gate do. The health monitor cannot report a full /run, where its findings are.
@@ -234,7 +248,7 @@ pub async fn follow(
             graph.dependencies.clear();
             next_poll = next_poll.min(tokio::time::Instant::now() + interval / 5);
         }
-        graph.refresh(&manager, &item.target).await?;
+        graph.refresh(&manager, &item).await?;
         problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
             .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
         start_check.poll(&item.name);
@@ -262,7 +276,7 @@ mod tests {
         ] {
             graph.dependencies.insert(
                 name.into(),
-                Dependencies { required: words(required), after: words(after), is_member, requisites: Vec::new() },
+                Dependencies { required: words(required), after: words(after), is_member, ..Dependencies::default() },
             );
             graph.states.insert(name.into(), UnitState { load: "loaded".into(), active: active.into(), job: None });
         }

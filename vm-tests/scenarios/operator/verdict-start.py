@@ -89,5 +89,11 @@ with subtest("systemd hangs"):
         os.kill(beta.leader, signal.SIGCONT)
     wait_until_ok()
 
-alpha.crash()
-beta.wait_for_unit("cluster-up.service", timeout=60)
+with subtest("a fault that the running service does not notice counts after a switchover"):
+    alpha.succeed("echo nonsense > /etc/nginx/conf.d/broken.conf", "systemctl start hotspare-doctor.service", "hotspare switchover")
+    expect_fault("alpha: nginx.service: cannot start")
+    alpha.succeed("rm /etc/nginx/conf.d/broken.conf")
+    wait_until_ok()
+
+beta.crash()
+alpha.wait_for_unit("cluster-up.service", timeout=60)

@@ -64,13 +64,12 @@ fn check_groups(config: &Config, me: &Node, groups: &[&Group], tests_configurati
             report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
             continue;
         }
-        let (seen, found) = if runs_here(name) {
-            Default::default()
-        } else {
-            find_problems(config, group, &members[name], &me.name, &loaded, tests_configuration, report)
-        };
+        let (seen, found) =
+            find_problems(config, group, &members[name], &me.name, &loaded, tests_configuration, report);
         for finding in seen.iter().chain(&found) {
-            report.bad("start", format!("{}; {}", finding.describe(), finding.next));
+            let text = format!("{}; {}", finding.describe(), finding.next);
+            // The findings of a primary count from the moment that it becomes a standby.
+            if runs_here(name) { report.warn("start", text) } else { report.bad("start", text) }
         }
         if seen.is_empty() && found.is_empty() {
             report
@@ -94,7 +93,8 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     atomic_file::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
-/// Returns `roots` and the inactive services that they require or trigger, or that a target of the group wants.
+/// Returns `roots` and the services that they require or trigger, or that a target of the group wants, unless those
+/// run outside the group.
 fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Members) -> Vec<String> {
     let mut units = roots.to_vec();
     let mut next = 0;
@@ -106,7 +106,7 @@ fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Me
         {
             if !units.contains(&other)
                 && !other.ends_with(".slice")
-                && graph.values(&other, "ActiveState") != ["active"]
+                && (members.contains_key(&other) || graph.values(&other, "ActiveState") != ["active"])
             {
                 units.push(other);
             }

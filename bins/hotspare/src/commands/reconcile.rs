@@ -20,25 +20,30 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
     hotspare_local::strays::reconcile_request().clear();
     let Some(config) = node::config() else { return Ok(Exit::Done) };
     let Ok(me) = identity::this_node(&config, None) else { return Ok(Exit::Done) };
-    let groups: Vec<Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).map(as_generated).collect();
-    let groups: Vec<&Group> = groups.iter().collect();
-    if remove {
-        retire::block_former_units(&config, &me.name)?.iter().for_each(|line| say!("hotspare: {line}"));
-        retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
-        retire::release_mount_points(&groups)?;
-    } else if is_active(&config) {
-        let loaded = gate_members(&config, &me.name, &groups)?;
-        protect_mount_points(&loaded, &groups)?;
-        test_changed_fences(&config)?;
-        if retire::record_units(&groups, &loaded)? {
-            systemctl(&["daemon-reload"])?;
-        }
-        retire::stop_former_units(&config, &me.name)?;
-    }
-    crate::remote::firewall::boot_file::repair();
+    let result = reconcile(&config, me, remove);
     if !remove {
         crate::checks::start::check_pending(&config, me);
     }
+    result
+}
+
+fn reconcile(config: &Config, me: &Node, remove: bool) -> Result<Exit, Failure> {
+    let groups: Vec<Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).map(as_generated).collect();
+    let groups: Vec<&Group> = groups.iter().collect();
+    if remove {
+        retire::block_former_units(config, &me.name)?.iter().for_each(|line| say!("hotspare: {line}"));
+        retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
+        retire::release_mount_points(&groups)?;
+    } else if is_active(config) {
+        let loaded = gate_members(config, &me.name, &groups)?;
+        protect_mount_points(&loaded, &groups)?;
+        test_changed_fences(config)?;
+        if retire::record_units(&groups, &loaded)? {
+            systemctl(&["daemon-reload"])?;
+        }
+        retire::stop_former_units(config, &me.name)?;
+    }
+    crate::remote::firewall::boot_file::repair();
     Ok(Exit::Done)
 }
 
