@@ -78,6 +78,9 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     let how = if matches!(outcome, HoldOutcome::Lost) { GateExit::Expired } else { GateExit::Stopped };
     kill_all();
     connection::send_proof(group, StopProof { incarnation_id, how });
+    if matches!(outcome, HoldOutcome::ReleaseRequested) && supervisor.is_some() {
+        eprintln!("warning: released {group} on request; the command was interrupted");
+    }
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),

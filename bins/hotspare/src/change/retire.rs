@@ -74,15 +74,17 @@ fn has_generated(unit: &str, drop_in: &str) -> bool {
     Path::new(&format!("/run/systemd/generator/{unit}.d/{drop_in}")).exists()
 }
 
-/// Returns the names of `unit` and of all units that start it, except through the targets of a boot.
-fn users_of(unit: &str) -> Vec<String> {
-    let properties = format!("Names,{}", membership::PULLED_IN_BY.join(","));
+/// Returns the names of `unit` and of all units that start it, except through the targets of a boot or the units
+/// that `foreign` lists.
+fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
+    let properties = format!("Names,TriggeredBy,{}", membership::PULLED_IN_BY.join(","));
     let mut users = vec![unit.to_owned()];
     let mut next = 0;
     while let Some(unit) = users.get(next) {
         for user in property(unit, &properties).split_whitespace() {
             let is_boot = ["sysinit.target", "basic.target", "multi-user.target"].contains(&user);
-            if !is_boot && !users.iter().any(|known| known == user) {
+            let is_foreign = foreign.iter().flat_map(|group| &group.units).any(|listed| listed == user);
+            if !is_boot && (!is_foreign || is_gated(user)) && !users.iter().any(|known| known == user) {
                 users.push(user.to_owned());
             }
         }
@@ -99,9 +101,12 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
         has_generated(unit, "50-hotspare-former.conf") && !foreign.iter().any(|it| it.units.contains(unit))
     });
     let describe = |unit: &String| {
-        let user = users_of(unit).into_iter().find(|user| units.contains(&user))?;
+        let user = users_of(unit, &foreign).into_iter().find(|user| units.contains(&user))?;
         let release = format!("rm {}; systemctl daemon-reload", shell_quote(record(unit).display()));
-        Some(format!("{user} needs {unit}, which is blocked here (list it in a group, or: {release})"))
+        Some(format!(
+            "{user} needs {unit}, which is blocked because it may run on another node (list it in the group that \
+             includes it; only if there is none: {release})"
+        ))
     };
     blocked.iter().filter_map(describe).collect()
 }
@@ -110,7 +115,10 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
 pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
     for unit in former::restricted(Path::new(former::DIRECTORY), config, me).iter().filter(|unit| !is_gated(unit)) {
         let path = shell_quote(record(unit).display());
-        say!("{unit} is blocked here, because it may be running on another node. To undo: rm {path}");
+        say!(
+            "{unit} is blocked here, because it may be running on another node. To undo: rm {path}; systemctl \
+             daemon-reload"
+        );
         if is_running(unit) {
             systemctl(&["stop", "--", unit])?;
         }
