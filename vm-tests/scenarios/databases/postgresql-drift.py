@@ -110,6 +110,7 @@ with subtest("a server that does not start is cloned only once"):
     t.assertEqual(logged(alpha, "cloning"), 1)
     t.assertEqual(sql(alpha, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'own'"), "1")
     sql(beta, "SELECT pg_drop_replication_slot('own')")  # it has no consumer, and the clone lacks its WAL
+    await_sql(alpha, "count(*) = 0 FROM pg_replication_slots WHERE slot_name = 'own'")
 
 with subtest("a primary that answers but does not complete its writes keeps its standby, which takes over"):
     lock = psql("BEGIN; SELECT FROM hotspare.stamp FOR UPDATE; SELECT pg_sleep(600)", "postgres")

@@ -45,7 +45,18 @@ fn parse(rows: &str) -> Result<Vec<Slot>> {
 }
 
 fn remember<'a>(server: &Postgresql, slots: impl Iterator<Item = &'a Slot>) -> Result<()> {
+    let _lock = server.instance.lock()?;
     server.instance.write_private(FILE, &slots.map(|slot| format!("{}\n", slot.name)).collect::<String>())
+}
+
+/// Adds a slot to the list, so that [`on_standby`] drops it when the primary no longer has it.
+fn remember_copy(server: &Postgresql, name: &str) -> Result<()> {
+    let _lock = server.instance.lock()?;
+    let known = server.instance.read_private(FILE)?;
+    if known.lines().any(|line| line == name) {
+        return Ok(());
+    }
+    server.instance.write_private(FILE, &format!("{known}{name}\n"))
 }
 
 /// Describes the logical slots that do not survive a failover.
@@ -99,6 +110,7 @@ fn unsynchronized(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<String
 
 fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result<()> {
     for Slot { name, position, .. } in wanted.iter().filter(|slot| !slot.logical) {
+        remember_copy(server, name)?;
         server.query(&format!(include_str!("mirror.sql"), name = name, position = position))?;
     }
     Ok(())
@@ -134,16 +146,7 @@ pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result<()> 
     if server.holds("EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")?
         && let Some(rows) = cluster.peers.iter().find_map(|peer| server.instance.ask(cluster, peer, SELECT).ok())
     {
-        let wanted = parse(&rows)?;
-        // `on_standby` drops the listed slots that the primary no longer has.
-        let mut known = server.instance.read_private(FILE)?;
-        for slot in wanted.iter().filter(|slot| !slot.logical) {
-            if !known.lines().any(|name| name == slot.name) {
-                known.extend([slot.name.as_str(), "\n"]);
-            }
-        }
-        server.instance.write_private(FILE, &known)?;
-        mirror(server, &wanted)?;
+        mirror(server, &parse(&rows)?)?;
     }
     Ok(())
 }

@@ -2,13 +2,14 @@
 //!
 //! The monitor would report that only after several seconds, in which the status would be OK.
 
-use crate::adapter::{Adapter, Observation, Role, finding, last_resort};
+use crate::adapter::{Adapter, Observation, Role, last_resort};
 use crate::cluster::{Cluster, Reporter};
 use hotspare_local::replica::ReplicaRecord;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A subscriber can be down for good, and a primary that hangs fails over only to a standby without restrictions.
+/// After this time, only the monitor reports what is missing.
 const RESTRICTION_MAX: Duration = Duration::from_secs(120);
 
 pub struct ConsumerCheck {
@@ -50,10 +51,10 @@ impl ConsumerCheck {
         let missing = adapter
             .missing_for_consumers(cluster, primary)
             .unwrap_or_else(|failure| Some(last_resort(Role::Detached, failure.message)));
+        let missing = missing.filter(|_| self.joined_at.elapsed() < RESTRICTION_MAX);
         self.checked = subject;
         self.stream.clone_from(&seen.stream);
         self.retry_at = missing.is_some().then(|| Instant::now() + INTERVAL);
-        let missing = missing.map(|it| if self.joined_at.elapsed() < RESTRICTION_MAX { it } else { finding(it.text) });
         self.reporter.send(missing.into_iter().collect());
     }
 }
