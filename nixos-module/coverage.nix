@@ -94,6 +94,7 @@ let
       inherit (groups.${name}) binds derived expected;
       inherit (expected) members;
       hasStorage = topology.mountPointsOf group != [ ];
+      mounts = topology.mountPointsOf group ++ lib.attrNames binds;
       stateOption = "${option}.state.${
         lib.strings.escapeNixString (lib.head (group.modules ++ namesFor group.services))
       }";
@@ -175,7 +176,6 @@ let
         job:
         let
           sources = map normalize (state.backupSourcesOf job);
-          mounts = topology.mountPointsOf group ++ lib.attrNames binds;
           isReached =
             path:
             lib.any (
@@ -267,15 +267,15 @@ let
       If you provide them on every node, as with secrets, or they hold no data, add: ${exclude paths}'')
     ++
       ifAny
-        (filter (path: !isWithinAny (filter (lib.hasPrefix "/") group.exclude) path) (
-          state.localMountsIn (topology.mountPointsOf group ++ lib.attrNames binds)
+        (filter (path: !isWithinAny (filter (isWithinAny (state.withAliases mounts)) group.exclude) path) (
+          state.localMountsIn mounts
         ))
         (paths: ''
           ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
           Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
-    ++ ifAny (state.bootMountsFrom (topology.mountPointsOf group ++ lib.attrNames binds)) (paths: ''
+    ++ ifAny (state.bootMountsFrom mounts) (paths: ''
       ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
-      Remove these entries from fileSystems. Use the original path, or `binds` of the volume.'')
+      Remove these entries from fileSystems or systemd.mounts. Use the original path, or `binds` of the volume.'')
     ++ ifAny namedVolumes (volumes: ''
       ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
       Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')

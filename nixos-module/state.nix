@@ -68,7 +68,11 @@ let
         )
       })
       layout=(${escapeShellArgs groups.${name}.derived.layout})
-      services=(${escapeShellArgs groups.${name}.derived.members.services})
+      services=(${
+        escapeShellArgs (
+          lib.filter inventory.isService (lib.unique (groups.${name}.expected.units ++ group.services))
+        )
+      })
       accounts=(${
         escapeShellArgs (
           accounts "passwd" "users" cfg.derived.${name}.uids

@@ -70,7 +70,7 @@ check_links() {
     local destination tree
     [ -d "$1" ] && [ "${import_from:-$host}" = "$host" ] || return 0
     # The links in a container's root do not refer to the host.
-    [[ ! $1/ =~ ^/var/lib/(containers|docker|incus|machines|nixos-containers)/ ]] || return 0
+    local guests='.*/var/lib/((machines|nixos-containers)/[^/]+|(containers|docker|incus)/(.*/)?(diff|merged|rootfs|_data|vfs/dir|subvolumes))/.+'
     while IFS= read -r -d '' destination; do
         for tree in "${directories[@]}" "${directories[@]/#\/var\/lib\/private//var/lib}" "${link_targets[@]}"; do
             # Disks hold data, unlike the rest of these two trees.
@@ -79,7 +79,7 @@ check_links() {
         done
         refuse "a symbolic link in $1 on $host leads to $destination, which is not replicated" \
             "Add its directory to $option.state. If each node may have its own, add: $option.exclude = [ \"$destination\" ];"
-    done < <(find "$1" -type l -exec realpath -mz {} + -lname '/*' -printf '%l\0' | sort -zu)
+    done < <(find "$1" -regextype posix-extended -regex "$guests" -prune -o -type l -exec realpath -mz {} + -lname '/*' -printf '%l\0' | sort -zu)
 }
 
 check() {

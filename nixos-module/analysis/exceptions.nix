@@ -61,6 +61,12 @@ let
       )
     ) containers;
   hostPathOf = mount: if mount.hostPath == null then mount.mountPoint else mount.hostPath;
+  machines = map (name: "${lib.removeSuffix ".service" name}.service") (
+    lib.filter (lib.hasPrefix "systemd-nspawn@") (
+      inventory.workloads
+      ++ concatAttrs (_: group: group.services ++ group.modules) services.hotspare.groups
+    )
+  );
 
   baseModules = [
     "(config|hardware|misc|programs|security|system|tasks|testing)/.*"
@@ -187,7 +193,7 @@ rec {
         )
       )
     ) (config.containers or { })
-    // lib.genAttrs (lib.filter (lib.hasPrefix "systemd-nspawn@") inventory.workloads) (
+    // lib.genAttrs machines (
       unit:
       let
         machine = inventory.instanceOf unit;

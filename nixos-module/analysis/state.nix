@@ -40,6 +40,23 @@ let
       lib.toLower text
     );
 
+  # Adds the names by which services with DynamicUser= know their directories.
+  withAliases =
+    paths: paths ++ map (lib.replaceStrings [ "/var/lib/private/" ] [ "/var/lib/" ]) paths;
+  mounts =
+    map (it: {
+      where = normalize it.where;
+      what = toString it.what;
+      type = it.type or "";
+      isEnabled = overlap inventory.bootTargets (it.wantedBy or [ ] ++ it.requiredBy or [ ]);
+    }) (config.systemd.mounts or [ ])
+    ++ lib.mapAttrsToList (_: it: {
+      where = normalize it.mountPoint;
+      what = toString (it.device or "");
+      type = it.fsType or "";
+      isEnabled = !elem "noauto" (it.options or [ ]);
+    }) config.fileSystems;
+
   beforeColon = concatMap (value: lib.take 1 (splitOn ":" value));
   stateDirectories =
     unit: map (name: "/var/lib/${name}") (beforeColon (setting "StateDirectory" unit));
@@ -103,37 +120,27 @@ in
     hostTrees
     isConfined
     isShared
+    withAliases
     ;
 
-  # The entries of `fileSystems` whose source is within these directories.
+  # The mount points that get a part of these directories at boot.
   bootMountsFrom =
     directories:
-    map (it: it.mountPoint) (
-      filter (
-        it: isWithinAny directories (toString (it.device or "")) && !elem "noauto" (it.options or [ ])
-      ) (lib.attrValues config.fileSystems)
+    map (it: it.where) (
+      filter (it: it.isEnabled && isWithinAny (withAliases directories) it.what) mounts
     );
 
   # The mount points within these directories that have storage of the node itself.
   localMountsIn =
     directories:
-    map (it: normalize it.where) (
-      filter
-        (
-          it:
-          isWithinAny directories (normalize it.where)
-          && !isWithinAny (directories ++ networkMounts) (toString it.what)
-          && !isNetworkType (it.type or "")
-          && !matches "tmpfs|ramfs" (it.type or "")
-        )
-        (
-          config.systemd.mounts or [ ]
-          ++ lib.mapAttrsToList (_: it: {
-            where = it.mountPoint;
-            what = it.device or "";
-            type = it.fsType or "";
-          }) config.fileSystems
-        )
+    map (it: it.where) (
+      filter (
+        it:
+        isWithinAny (withAliases directories) it.where
+        && !isWithinAny (withAliases directories ++ networkMounts) it.what
+        && !isNetworkType it.type
+        && !matches "tmpfs|ramfs" it.type
+      ) mounts
     );
 
   # Tests whether a job archives the dumps that these units write to the local disk, which are outdated on a standby.

@@ -230,9 +230,11 @@ in
   "a file system below a volume's mount point is reported" =
     contains "mounted on /srv/hotspare/data/fast, so"
       (
-        messages (withModule {
-          fileSystems."/srv/hotspare/data/fast" = { };
-        })
+        messages (
+          withGroup { exclude = [ "/srv" ]; } {
+            fileSystems."/srv/hotspare/data/fast" = { };
+          }
+        )
       );
   "state without modules is refused" = contains "no effect without `modules`" (
     messages (
@@ -243,4 +245,27 @@ in
       } { }
     )
   );
+  "a machine that only the group starts has its root reported" =
+    contains "refer to /var/lib/machines/shop, which"
+      (
+        messages (
+          withGroup { services = [ "systemd-nspawn@shop.service" ]; } {
+            systemd.services."systemd-nspawn@".environment.A = "b";
+          }
+        )
+      );
+  "a bind of the state at boot is reported" =
+    contains "/export/index would be mounted from its state"
+      (
+        messages (withModule {
+          options.systemd.mounts = lib.mkOption { type = lib.types.listOf lib.types.unspecified; };
+          config.systemd.mounts = [
+            {
+              what = "/var/lib/notes-index";
+              where = "/export/index";
+              wantedBy = [ "multi-user.target" ];
+            }
+          ];
+        })
+      );
 }
