@@ -25,6 +25,12 @@ pub fn hidden_unless_simple(value: &str) -> String {
     if is_switch || value.parse::<f64>().is_ok() { value.into() } else { hidden(value) }
 }
 
+/// Returns the setting for a file with TLS certificates or keys. Its path may differ, but all nodes need the file.
+pub fn tls_file(name: &str, path: &str) -> Option<(String, String)> {
+    let patterns = ["ssl_*_file", "ssl_ca*", "ssl_crl*", "tls-*-file", "tls-*-dir"];
+    matches_any(name, patterns).then(|| (name.into(), if path.is_empty() { "empty" } else { "set" }.into()))
+}
+
 /// Takes from `other` the settings that `own` has too. A newer minor version can have more.
 pub fn common(own: &Settings, other: &Settings) -> Settings {
     own.iter().map(|(name, value)| (name.clone(), other.get(name).unwrap_or(value).clone())).collect()
@@ -68,6 +74,14 @@ mod tests {
     fn a_hidden_value_is_compared_to_its_last_character_and_not_shown() {
         let found = compare(&[("a", &hidden("secret1"))], &[("a", &hidden("secret2"))]);
         assert_eq!(found, ["a is not the same as on beta"]);
+    }
+
+    #[test]
+    fn a_tls_file_may_have_another_path_but_not_none() {
+        for name in ["ssl_ca_file", "ssl_crl", "tls-ca-cert-file"] {
+            assert_eq!(tls_file(name, "/a"), tls_file(name, "/b"));
+            assert_ne!(tls_file(name, "/a"), tls_file(name, ""));
+        }
     }
 
     #[test]

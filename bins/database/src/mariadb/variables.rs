@@ -3,7 +3,7 @@
 use super::client::Values;
 use super::options::START_OPTIONS;
 use crate::adapter::Settings;
-use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any};
+use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
 
 pub const PLUGINS: &str = "the list of plugins";
 pub const ACCOUNTS: &str = "the list of remote accounts";
@@ -40,6 +40,7 @@ pub fn settings(variables: &Values) -> Settings {
     let show = |name, value| if matches_any(name, SECRETS) { hidden(value) } else { hidden_unless_simple(value) };
     let compared = variables.iter().filter(|(name, _)| is_compared(name));
     let mut settings: Settings = compared.map(|(name, value)| (name.into(), show(name, value))).collect();
+    settings.extend(variables.iter().filter_map(|(name, path)| tls_file(name, path)));
     let series: Vec<String> = version(variables).iter().take(2).map(u32::to_string).collect();
     settings.insert(MAJOR_VERSION.into(), series.join("."));
     // The server keeps the abbreviation from its start, which changes with daylight saving time. The offset replaces it.

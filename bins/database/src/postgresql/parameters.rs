@@ -6,7 +6,7 @@
 use super::instance::{AUTO_CONF, Instance};
 use super::limits::LIMITS;
 use super::{START_SETTINGS, conf, overrides};
-use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any};
+use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
 use crate::{Result, process};
 use hotspare_daemon::Exit;
 use hotspare_local::replica::Inspection;
@@ -104,7 +104,11 @@ pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_manag
     let cloned = conf::settings(&instance.owner.read(&instance.data.join(AUTO_CONF))?);
     let mut custom = Vec::new();
     for (name, Parameter { value, text, unit, may_differ }) in parse(&answer)? {
-        if !is_compared(&name) || (!is_managed && cloned.contains_key(&name.to_lowercase())) {
+        if !is_managed && cloned.contains_key(&name.to_lowercase()) {
+            continue;
+        }
+        if !is_compared(&name) {
+            found.settings.extend(tls_file(&name, value.as_ref().unwrap_or(&text)));
             continue;
         }
         if value.is_none() || name.contains('.') {

@@ -4,7 +4,7 @@ use super::START_SETTINGS;
 use super::resp::Connection;
 use crate::Result;
 use crate::adapter::Settings;
-use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any};
+use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
 
 pub const PASSWORD: &str = "requirepass";
 /// The parameters that may differ, by line: paths, names, logging, hardware, and those that the adapter sets.
@@ -22,7 +22,11 @@ fn is_compared(name: &str) -> bool {
 /// Reads the settings through a connection of the default user.
 pub fn read(connection: &mut Connection) -> Result<Settings> {
     let mut settings = Settings::new();
-    for pair in connection.call(&["CONFIG", "GET", "*"])?.chunks_exact(2).filter(|pair| is_compared(&pair[0])) {
+    for pair in connection.call(&["CONFIG", "GET", "*"])?.chunks_exact(2) {
+        if !is_compared(&pair[0]) {
+            settings.extend(tls_file(&pair[0], &pair[1]));
+            continue;
+        }
         let show = if pair[0] == PASSWORD { hidden } else { hidden_unless_simple };
         settings.insert(pair[0].clone(), show(&pair[1]));
     }
