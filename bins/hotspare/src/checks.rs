@@ -19,9 +19,9 @@ mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_generator::membership::{self, MembersByGroup};
-use hotspare_generator::mounts;
+use hotspare_generator::membership::{self, Members, MembersByGroup};
 use hotspare_generator::unit_files::UnitFiles;
+use hotspare_generator::{former, mounts};
 use properties::LoadedUnits;
 use std::path::Path;
 
@@ -134,9 +134,32 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), F
             }
         }
     }
+    let is_moved = |group: &&Group| {
+        is_new(group)
+            || before.and_then(|it| it.group(&group.name)).is_some_and(|old| old.candidates != group.candidates)
+    };
+    if let Some(me) = me.filter(|me| !former::foreign_groups(config, &me.name).is_empty())
+        && config.groups_of(&me.name).next().is_some()
+        && config.groups.iter().any(|group| is_moved(&group))
+    {
+        let local: Vec<&Group> = config.groups_of(&me.name).collect();
+        for (group, members) in membership::resolve(&LoadedUnits::prefetch(&local), &local) {
+            shared_members(config, &me.name, &group, &members).into_iter().for_each(|text| report.bad("unit", text));
+        }
+    }
     report.texts(Grade::Warn).iter().for_each(|text| say!("note: {text}"));
     let refused = report.texts(Grade::Bad);
     if refused.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, refused.join("\nhotspare: "))) }
+}
+
+/// Describes the implicit `members` of a local group that a group of other nodes lists. Both groups would run them.
+pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members) -> Vec<String> {
+    let listed =
+        former::foreign_groups(config, me).into_iter().flat_map(|it| it.units.iter().map(|unit| (unit, &it.name)));
+    let describe = |(unit, other)| {
+        format!("{unit} can run twice: group {other} lists it, and {group} includes it here (remove that dependency)")
+    };
+    listed.filter(|(unit, _)| members.contains_key(*unit)).map(describe).collect()
 }
 
 /// Runs all checks except the start check.

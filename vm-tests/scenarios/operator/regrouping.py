@@ -108,3 +108,11 @@ with subtest("a former name of a gated unit does not block it"):
     alpha.succeed("ln -s other.service /etc/systemd/system/alias.service; touch /var/lib/hotspare-gate/gated/alias.service")
     t.assertNotIn("alias.service", alpha.succeed("hotspare apply"))
     t.assertNotIn("former", alpha.get_unit_property("other.service", "DropInPaths"))
+
+with subtest("an implicit member does not also join a group of other nodes"):
+    alpha.copy_text("/etc/systemd/system/part.service", "[Unit]\nRequires=other.service\n[Service]\nExecStart=sleep infinity\n")
+    alpha.succeed("systemctl add-wants multi-user.target part.service")
+    alpha.copy_text(FILE, current.replace("unknown.target", "part.service"))
+    t.assertIn("part.service can run twice", alpha.fail("hotspare apply 2>&1"))
+    alpha.succeed("systemctl daemon-reload; systemctl restart hotspare-leased")
+    alpha.wait_until_succeeds("grep 'part.service can run twice' /run/hotspare-gate/default.ungated")

@@ -97,12 +97,16 @@ fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
 pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec<String> {
     let foreign = former::foreign_groups(config, me);
     let mut blocked = former::restricted(Path::new(former::DIRECTORY), config, me);
-    blocked.retain(|unit| {
-        has_generated(unit, "50-hotspare-former.conf") && !foreign.iter().any(|it| it.units.contains(unit))
-    });
+    blocked.retain(|unit| has_generated(unit, "50-hotspare-former.conf"));
+    // A node that has left and returned still has its drop-ins.
+    let entries = std::fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".d")?.to_owned()));
+    blocked.extend(names.filter(|unit| drop_in(unit).exists() && !is_gated(unit)));
+    blocked.retain(|unit| !foreign.iter().any(|it| it.units.contains(unit)));
     let describe = |unit: &String| {
         let user = users_of(unit, &foreign).into_iter().find(|user| units.contains(&user))?;
-        let release = format!("rm {}; systemctl daemon-reload", shell_quote(record(unit).display()));
+        let file = if drop_in(unit).exists() { drop_in(unit) } else { record(unit) };
+        let release = format!("rm {}; systemctl daemon-reload", shell_quote(file.display()));
         Some(format!(
             "{user} needs {unit}, which is blocked because it may run on another node (list it in the group that \
              includes it; only if there is none: {release})"

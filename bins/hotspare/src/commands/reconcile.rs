@@ -109,10 +109,10 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
         let replica = group.replica.iter().map(|replica| &replica.unit);
         let units: Vec<_> =
             group.units.iter().chain(members.keys()).chain(&group.standby_units).chain(replica).collect();
-        publish(
-            group,
-            &[problems(&loaded, group, members), retire::blocked_dependencies(config, me, &units)].concat(),
-        )?;
+        let mut found = problems(&loaded, group, members);
+        found.extend(crate::checks::shared_members(config, me, &group.name, members));
+        found.extend(retire::blocked_dependencies(config, me, &units));
+        publish(group, &found)?;
     }
     result.map(|()| loaded)
 }
