@@ -10,7 +10,7 @@ db = Mariadb([alpha, beta, witness], client)
 with subtest("setup refuses socket activation"):
     t.assertIn("systemctl disable --now mariadb.socket", alpha.fail(f"{db.setup} --witness witness"))
     for node in (alpha, beta):
-        node.succeed("systemctl disable --now mariadb.socket mariadb-extra.socket; systemctl restart mariadb")
+        node.succeed("systemctl disable --now mariadb.socket; systemctl restart mariadb")
 situations.start(db)
 t.assertEqual([sql(node, "SELECT LEFT(@@version, 5)") for node in (alpha, beta)], ["10.11", "10.11"])
 situations.upgrade(db, f"{ARCHIVES}/*.deb")
