@@ -473,6 +473,7 @@ impl GroupDriver {
         self.unhealthy = health.problem;
         self.eligibility.health_monitor = health.monitor;
         self.eligibility.is_unchecked = health.is_unchecked;
+        self.eligibility.start_problem = health.start_problem;
         self.uplink()
     }
 

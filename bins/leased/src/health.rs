@@ -3,7 +3,7 @@
 use crate::bus::GroupEvent;
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_local::health::{FINDINGS_FILE, Finding, STALE_AFTER, bad_for, read, start_findings};
+use hotspare_local::health::{FINDINGS_FILE, Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -24,6 +24,13 @@ pub struct NodeHealth {
     pub monitor: Option<Reason>,
     /// The start check has not finished since the boot.
     pub is_unchecked: bool,
+    /// What the start check has found, in either role. This never moves a group.
+    pub start_problem: Option<String>,
+}
+
+/// Describes the first finding of the last start check, even if `group` runs here.
+pub fn start_problem(group: &str) -> Option<String> {
+    start_check_files(group).iter().find_map(|file| Some(read(file).ok()?.first()?.describe()))
 }
 
 /// Returns whether the start check of `group` has finished since the boot.
@@ -67,7 +74,7 @@ impl MonitorFile<'_> {
             Some(_) => Reason::new(Cause::Unhealthy, Finding::hung_monitor().describe()),
             None => Reason::new(Cause::Notice, "node health is not monitored (systemctl status hotspare-health)"),
         });
-        NodeHealth { problem, monitor, is_unchecked: false }
+        NodeHealth { problem, monitor, ..NodeHealth::default() }
     }
 }
 
@@ -81,7 +88,11 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
         for (id, name) in &groups {
             // The check writes its marker after its findings, so they are read in the opposite order.
             let is_unchecked = !is_checked(name);
-            let health = NodeHealth { is_unchecked, ..file.health(name, now, start_findings) };
+            let health = NodeHealth {
+                is_unchecked,
+                start_problem: start_problem(name),
+                ..file.health(name, now, start_findings)
+            };
             let last = reported.entry(*id).or_default();
             if *last != health {
                 last.clone_from(&health);

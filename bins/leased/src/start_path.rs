@@ -68,12 +68,17 @@ impl StartGraph {
         self.states.get(unit).is_some_and(|state| state.active == "active")
     }
 
-    /// Returns `target` and everything that it requires. An active unit needs nothing more.
+    /// Members count even while they run, so that a primary's result is valid as soon as it becomes a standby.
+    fn would_start(&self, unit: &str) -> bool {
+        !self.is_active(unit) || self.is_member(unit)
+    }
+
+    /// Returns `target` and everything that its start requires.
     fn required<'a>(&'a self, target: &'a str) -> BTreeSet<&'a str> {
         let mut found = BTreeSet::new();
         let mut pending = vec![target];
         while let Some(unit) = pending.pop() {
-            if found.insert(unit) && !self.is_active(unit) {
+            if found.insert(unit) && self.would_start(unit) {
                 pending.extend(self.dependencies.get(unit).iter().flat_map(|it| &it.required).map(String::as_str));
             }
         }
@@ -82,7 +87,7 @@ impl StartGraph {
 
     /// Returns the other units for whose jobs the `required` ones would wait.
     fn awaited(&self, required: &BTreeSet<&str>) -> BTreeSet<&str> {
-        let starting = required.iter().filter(|unit| !self.is_active(unit));
+        let starting = required.iter().filter(|unit| self.would_start(unit));
         let after = starting
             .filter_map(|unit| self.dependencies.get(*unit))
             .flat_map(|it| it.after.iter().chain(&it.requisites));
@@ -114,7 +119,7 @@ impl StartGraph {
                 }
                 continue;
             }
-            let is_new = |unit: &&str| !self.is_active(unit) && !self.dependencies.contains_key(*unit);
+            let is_new = |unit: &&str| !unit.ends_with(".slice") && !self.dependencies.contains_key(*unit);
             let requisites = self.dependencies.values().flat_map(|it| &it.requisites).map(String::as_str);
             let new: Vec<String> =
                 self.required(target).into_iter().chain(requisites).filter(is_new).map(str::to_owned).collect();
@@ -141,7 +146,7 @@ impl StartGraph {
             };
             Some(format!("the group requires {unit}, which {cause} (systemctl status {unit})"))
         });
-        let starting = required.iter().filter(|unit| !self.is_active(unit));
+        let starting = required.iter().filter(|unit| self.would_start(unit));
         let mut requisites = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.requisites);
         let foreign = requisites.clone().find(|unit| self.dependencies.get(*unit).is_some_and(|it| it.is_foreign));
         let foreign =
@@ -210,7 +215,7 @@ struct StartCheck {
 impl StartCheck {
     /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
     fn poll(&mut self, group: &str) {
-        let has_passed = crate::health::is_checked(group) && hotspare_local::health::start_findings(group).is_empty();
+        let has_passed = crate::health::is_checked(group) && crate::health::start_problem(group).is_none();
         self.pending_polls = if has_passed { 0 } else { self.pending_polls.saturating_add(1) };
         if self.pending_polls > 1 && self.pending_polls.is_power_of_two() {
             crate::strays::request_reconcile();
@@ -264,9 +269,9 @@ mod tests {
         let mut graph = StartGraph::default();
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
         for (name, active, required, after, is_member) in [
-            ("role", "inactive", "gate app", "", true),
+            ("role", "active", "gate app", "", true),
             ("gate", "failed", "", "", true),
-            ("app", "inactive", "mount docker", "gate online", true),
+            ("app", "active", "mount docker", "gate online", true),
             ("mount", "inactive", "key", "", false),
             ("docker", "active", "containerd", "containerd", false),
             ("followed", "inactive", "", "", true),

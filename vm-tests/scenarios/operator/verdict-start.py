@@ -89,8 +89,11 @@ with subtest("systemd hangs"):
         os.kill(beta.leader, signal.SIGCONT)
     wait_until_ok()
 
-with subtest("a fault that the running service does not notice counts after a switchover"):
-    alpha.succeed("echo nonsense > /etc/nginx/conf.d/broken.conf", "systemctl start hotspare-doctor.service", "hotspare switchover")
+with subtest("a fault that the running service does not notice counts before and after a switchover"):
+    alpha.succeed("echo nonsense > /etc/nginx/conf.d/broken.conf", "systemctl start hotspare-doctor.service")
+    beta.wait_until_succeeds("(hotspare status || true) | grep 'reason: nginx.service: cannot start'")
+    alpha.succeed("hotspare switchover")
+    alpha.fail("hotspare status")
     expect_fault("alpha: nginx.service: cannot start")
     alpha.succeed("rm /etc/nginx/conf.d/broken.conf")
     wait_until_ok()

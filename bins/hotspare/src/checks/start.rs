@@ -68,7 +68,6 @@ fn check_groups(config: &Config, me: &Node, groups: &[&Group], tests_configurati
             find_problems(config, group, &members[name], &me.name, &loaded, tests_configuration, report);
         for finding in seen.iter().chain(&found) {
             let text = format!("{}; {}", finding.describe(), finding.next);
-            // The findings of a primary count from the moment that it becomes a standby.
             if runs_here(name) { report.warn("start", text) } else { report.bad("start", text) }
         }
         if seen.is_empty() && found.is_empty() {
@@ -142,9 +141,12 @@ fn find_problems(
             // A target may want a unit that is not installed.
             seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
         } else if !(is_dependency && settings.is_conditional) {
+            // A running unit shows that the mounted storage has been initialised.
+            let is_active = |unit: &str| loaded.get(unit).get("ActiveState") == "active";
+            let hidden =
+                mounts.iter().filter(|mount| !(tests_configuration && is_active(unit) && is_active(&mount.unit())));
             // Dependencies often prepare files for each other in /run.
-            let places =
-                mounts.iter().map(|mount| mount.mount_point.clone()).chain(is_dependency.then(|| "/run".into()));
+            let places = hidden.map(|mount| mount.mount_point.clone()).chain(is_dependency.then(|| "/run".into()));
             let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
             let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {

@@ -41,6 +41,7 @@ pub struct Eligibility {
     pub health_monitor: Option<Reason>,
     /// The start check has not finished since the boot.
     pub is_unchecked: bool,
+    pub start_problem: Option<String>,
     /// `None` until systemd has answered, which a standby also needs for its prerequisites.
     start: Option<StartEvidence>,
     pub margins: LeaseMargins,
@@ -143,6 +144,9 @@ impl GroupDriver {
             let effect =
                 if self.config.health_moves { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
             reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
+        } else if let Some(text) = &self.eligibility.start_problem {
+            // Only the primary sees the files on the group's storage, which its successor needs too.
+            reasons.push(Reason::new(Cause::StartBlocked, text));
         }
         if self.eligibility.is_unchecked
             && status.standby

@@ -63,7 +63,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::LinkQuality => "check the cable, switch port and interface errors (ip -s link)".into(),
             Cause::SlowDisk => "check the disk, or replace it (see `hotspare volume replace-disk --help`)".into(),
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
-            Cause::StartBlocked => format!("on {name}, check `systemctl --failed` and `systemctl list-jobs`"),
+            Cause::StartBlocked => format!("on {name}, run `hotspare doctor`, and check `systemctl list-jobs`"),
             Cause::ClonedMachine => "power off the cloned machine".into(),
             _ => return None,
         })
