@@ -58,9 +58,10 @@ with subtest("a site on the primary only is reported, and fails the rehearsal"):
 with subtest("a copy brings links, directories, owners and modes, and keeps backups"):
     alpha.succeed("mkdir -m 750 /etc/keys; echo new > /etc/keys/2; chmod 640 /etc/keys/2; chown shop /etc/keys/2; ln -s ../keys/2 /etc/nginx/key")
     beta.succeed("echo old > /etc/nginx/key; mkdir /etc/nginx/extra; echo extra > /etc/nginx/extra/file; chmod 600 /etc/nginx/mime.types")
-    witness.succeed("hotspare drift /etc/nginx --copy-from alpha --dry-run")
+    copy = f"hotspare drift {SITE} /etc/keys/2 /etc/nginx/key /etc/nginx/mime.types /etc/nginx/extra /etc/nginx/extra/file --copy-from alpha"
+    witness.succeed(f"{copy} --dry-run")
     beta.fail(f"test -e {SITE}")
-    log.info(witness.succeed("hotspare drift /etc/nginx --copy-from alpha", "hotspare drift"))
+    log.info(witness.succeed(copy, "hotspare drift"))
     t.assertEqual(beta.succeed("cat /etc/nginx/key; stat -Lc '%U %a' /etc/nginx/key /etc/keys"), "new\nshop 640\nroot 750\n")
     t.assertEqual(beta.succeed("cd /var/lib/hotspare-footprint/backup/etc/nginx; cat key.* extra/file.*"), "old\nextra\n")
     clears("differs from")
@@ -68,14 +69,18 @@ with subtest("a copy brings links, directories, owners and modes, and keeps back
 
 with subtest("a renewed certificate is copied with its link, and the old one stays"):
     alpha.succeed("echo renewed > /etc/keys/3; ln -sf ../keys/3 /etc/nginx/key")
-    witness.succeed("hotspare drift /etc/nginx/key --copy-from alpha", "hotspare drift")
+    t.assertIn("/etc/keys/3 differs too", witness.fail("hotspare drift /etc/nginx/key --copy-from alpha"))
+    witness.succeed("hotspare drift /etc/keys/3 /etc/nginx/key --copy-from alpha", "hotspare drift")
     t.assertEqual(beta.succeed("cat /etc/nginx/key /etc/keys/2"), "renewed\nnew\n")
 
 with subtest("host keys and links to missing files are not copied"):
     alpha.succeed("touch /etc/ssh/ssh_host_test_key /opt/shop; ln -s /opt/shop /etc/keys/link")
-    t.assertIn("identifies its machine", witness.fail("hotspare drift /etc/ssh --copy-from alpha"))
+    t.assertIn("name it to copy it", witness.fail("hotspare drift /etc/ssh --copy-from alpha"))
     t.assertIn("/opt/shop, which is not compared", witness.fail("hotspare drift /etc/keys/link"))
     t.assertIn("does not exist on this node", witness.fail("hotspare drift /etc/keys/link --copy-from alpha"))
+    beta.succeed("chmod 755 /etc/keys")
+    t.assertIn("the directory /etc/keys differs", witness.fail("hotspare drift /etc/keys/3 --copy-from alpha"))
+    beta.succeed("chmod 750 /etc/keys")
 
 with subtest("an accepted difference is reported again when the file changes"):
     beta.succeed(f"echo '# beta' >> {SITE}")

@@ -18,7 +18,7 @@ def check(node, page, mounted):
 
 
 with subtest("a directory with the keys for a login is refused"):
-    beta.succeed("useradd anna; install -D /dev/null /home/anna/.ssh/authorized_keys")
+    beta.succeed("useradd anna; install -o anna -D /dev/null /home/anna/.ssh/authorized_keys")
     refuse(alpha, f"{BOTH} --data /home", "would lose /home/anna/.ssh/authorized_keys")
 
 with subtest("a service that fails on the volume gets both directories back"):

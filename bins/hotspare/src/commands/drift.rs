@@ -222,19 +222,24 @@ impl<'a> Comparison<'a> {
                 |path| format!("{path} has an ACL or is managed by another tool; change it manually, or accept it");
             return Err(preflight_error(&skipped.iter().map(describe).collect::<Vec<_>>()));
         }
-        let is_named = |path: &str| self.args.paths.iter().any(|it| it == Path::new(path));
-        if let Some(path) = paths.iter().find(|path| places::is_identity(path) && !is_named(path)) {
-            return Err(preflight_error(&[format!(
-                "{path} identifies its machine; name each file that you want to copy"
-            )]));
-        }
         // The former target of a link may have other users.
         paths.retain(|path| {
             wanted.contains_key(*path) || self.args.paths.iter().any(|it| Path::new(path).starts_with(it))
         });
-        // Files follow their directories, and links their targets. Removals come last, from the inside out.
+        let position = |path: &str| self.args.paths.iter().position(|it| it == Path::new(path));
+        let problem = |path: &&String| match wanted.get(*path).filter(|it| it.content == Content::Directory) {
+            Some(new) => (self.entries.values().any(|it| it.get(*path).is_some_and(|old| old != new)))
+                .then(|| format!("the directory {path} differs; change its owner and mode manually, or accept it")),
+            None => position(path).is_none().then(|| format!("{path} differs too; name it to copy it, or accept it")),
+        };
+        let problems: Vec<String> = paths.iter().filter_map(problem).collect();
+        if !problems.is_empty() {
+            return Err(preflight_error(&problems));
+        }
+        // Files follow their directories, and links follow in the given order. Removals come last, from the inside out.
         paths.sort_by_key(|path| match wanted.get(*path) {
-            Some(entry) => usize::from(matches!(entry.content, Content::Link(_))),
+            Some(Entry { content: Content::Link(_), .. }) => 1 + position(path).unwrap_or_default(),
+            Some(_) => 0,
             None => usize::MAX - path.len(),
         });
         let mut plan = String::new();
@@ -264,7 +269,9 @@ impl<'a> Comparison<'a> {
             say!("{}: there is nothing to copy", self.group.name);
         } else if self.args.confirmation.approve(&plan)? {
             for (node, step) in steps {
-                if let Some(backup) = step.call::<Option<String>>(node, &self.group.name)? {
+                let help = "The copy is incomplete. Correct the cause and repeat it, with each link after its target.";
+                let result = step.call::<Option<String>>(node, &self.group.name);
+                if let Some(backup) = result.map_err(|it| Failure::new(it.exit, format!("{}\n{help}", it.message)))? {
                     say!("{node}: the previous file is kept as {backup}");
                 }
             }

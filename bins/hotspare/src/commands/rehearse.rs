@@ -137,10 +137,9 @@ impl Rehearsal<'_> {
         let missing =
             expected.listeners.difference(&found.listeners).map(|it| format!("\n  It does not listen on {it}."));
         let extra = found.listeners.difference(&expected.listeners).map(|it| format!("\n  It also listens on {it}."));
-        let created = found
-            .directories
-            .difference(&expected.directories)
-            .map(|it| format!("\n  It has created {it}; move that away before you rehearse again."));
+        let created = found.directories.difference(&expected.directories).map(|it| {
+            format!("\n  It has created {it}; unless a client did that, move it away before you rehearse again.")
+        });
         let differences: String = missing.chain(extra).chain(created).collect();
         if !differences.is_empty() {
             let help =

@@ -82,14 +82,19 @@ impl Learned {
         Ok(Footprint { roots, data, accepted, limitation: self.limitation.clone() })
     }
 
-    /// The kernel reports the target of a link, so the links to an opened file are added, as for a renewed certificate.
+    /// The kernel reports the target of a link, so the links to an opened file or its directories are added.
     fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
-        let is_opened = |real: PathBuf| real.to_str().is_some_and(|real| self.opened.contains(real));
+        let is_opened = |real: PathBuf| {
+            places::is_configuration(&real) && self.opened.iter().any(|it| Path::new(it).starts_with(&real))
+        };
         let links = survey
             .links
             .iter()
             .filter(|link| !self.opened.is_empty() && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened));
-        links.map(|link| link.display().to_string()).chain(self.opened.iter().cloned()).map(|path| (path, 1)).collect()
+        links
+            .map(|link| (link.display().to_string(), 0))
+            .chain(self.opened.iter().map(|path| (path.clone(), 1)))
+            .collect()
     }
 }
 
@@ -135,6 +140,6 @@ mod tests {
         let mut learned = Learned::default();
         learned.record(&Accesses { opened, ..Accesses::default() }, &LocalScope::default());
         let roots = learned.roots(&LocalScope::default(), &Survey { links: links.to_vec(), ..Survey::default() });
-        assert_eq!(roots, [("/etc/example/cert2.pem".into(), 1), (links[0].display().to_string(), 1)].into());
+        assert_eq!(roots, [("/etc/example/cert2.pem".into(), 1), (links[0].display().to_string(), 0)].into());
     }
 }

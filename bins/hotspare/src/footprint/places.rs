@@ -8,9 +8,6 @@ pub const PASSWD: &str = "/etc/passwd";
 /// Entries of /etc that describe the machine, and that many programs read.
 const MACHINE_SPECIFIC: &str = "adjtime crypttab fstab group gshadow hostname hosts hotspare ld.so.cache machine-id \
     machine-info mtab resolv.conf shadow static subgid subuid";
-/// Prefixes in /etc of files that usually describe the machine, but that a service may need to be the same everywhere.
-const IDENTITY: &str = "NetworkManager/ group- gshadow- iscsi/initiatorname krb5.keytab lvm/ mdadm/ netplan/ network/ \
-    nvme/host passwd- shadow- ssh/ssh_host_ systemd/network/";
 const UNIT_DIRECTORIES: [&str; 3] = ["/usr/lib/systemd", "/usr/local/lib/systemd", "/lib/systemd"];
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/lib/systemd", "/var/lib/php/sessions"];
 const TRANSIENT_DIRECTORIES: [&str; 9] =
@@ -39,10 +36,6 @@ pub fn is_configuration(path: &Path) -> bool {
 
 pub fn is_compared(path: &Path) -> bool {
     is_configuration(path) || UNIT_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
-}
-
-pub fn is_identity(path: &str) -> bool {
-    path.strip_prefix("/etc/").is_some_and(|rest| IDENTITY.split(' ').any(|prefix| rest.starts_with(prefix)))
 }
 
 pub fn can_copy(path: &Path) -> bool {

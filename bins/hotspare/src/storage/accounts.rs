@@ -54,6 +54,7 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
         let is_known = |id: u32| process::output("getent", &[database.name, &id.to_string()]).is_some();
         for (name, change) in database.plan(database.read()?, &wanted.collect(), is_known)? {
             database.ensure_unused(&name, change.from, &running)?;
+            database.ensure_unused(&name, change.to, &running)?;
             steps.push((database, name, change));
         }
     }
@@ -81,8 +82,10 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
             return Err(refuse(&user.dir, "is its home and is not entirely local"));
         }
         let paths = change.find(root, &scope)?;
-        if let Some(path) = paths.iter().find(|path| !belongs_to_account(path, name, &data)) {
-            return Err(refuse(path, "has that id and may belong to a container or a backup"));
+        // The account would also gain the files that have the new id already.
+        let gained = IdChange { from: change.to, to: change.from, ..*change }.find(root, &scope)?;
+        if let Some(path) = paths.iter().chain(&gained).find(|path| !belongs_to_account(path, name, &data)) {
+            return Err(refuse(path, "has that id or the new one, and may belong to a container or a backup"));
         }
         let places: BTreeSet<String> =
             paths.iter().map(|path| format!(" {}", path.iter().take(4).collect::<PathBuf>().display())).collect();
@@ -175,7 +178,7 @@ impl Database {
             {
                 let unit = cgroup.rsplit('/').next().unwrap_or_default();
                 return Err(refusal(format!(
-                    "the {} of {} {name} has to change, but {description} uses it; stop {unit} until this command has finished",
+                    "the {} of {} {name} has to change, but {description} uses {id}; stop {unit} until this command has finished",
                     self.label, self.noun
                 )));
             }

@@ -47,9 +47,8 @@ fn inspect_directory(local: &LocalVolume, dir: &str, source: bool, facts: &mut D
     if let Some(mount) = mounts_under(dir)?.first() {
         return reject(format!("{mount} is a mount point\nChoose a subdirectory, or unmount it."));
     }
-    if let Some(keys) = login_keys(&writers::read("/etc/passwd"))
-        .find(|keys| Path::new(keys).starts_with(dir) && Path::new(keys).exists())
-    {
+    let search = [dir, "-ignore_readdir_race", "-maxdepth", "4", "-path", "*/.ssh/authorized_keys", "-uid", "+999"];
+    if let Some(keys) = process::run("find", &search)?.lines().next() {
         return reject(format!(
             "a standby would lose {keys}\nChoose a subdirectory, or move the keys and set AuthorizedKeysFile in sshd_config."
         ));
@@ -70,14 +69,6 @@ fn inspect_directory(local: &LocalVolume, dir: &str, source: bool, facts: &mut D
         facts.accounts.extend([Account::User(user.into()), Account::Group(group.into())]);
     }
     Ok(())
-}
-
-/// Returns the paths of the SSH keys with which people can log in.
-fn login_keys(passwd: &str) -> impl Iterator<Item = String> {
-    passwd.lines().filter_map(|line| {
-        let [_, _, uid, _, _, home, _] = line.split(':').collect::<Vec<_>>()[..] else { return None };
-        (uid.parse::<u32>().ok()? >= 1000).then(|| format!("{home}/.ssh/authorized_keys"))
-    })
 }
 
 /// Lists the mount points at or below `dir`.
