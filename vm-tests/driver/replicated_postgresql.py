@@ -53,7 +53,7 @@ class Postgresql(Database):
 
     def make_replica(self, node: Nspawn, primary: Nspawn) -> None:
         for candidate in self.candidates:
-            candidate.succeed(f"echo 'host replication postgres 192.0.2.{node.number}/32 trust' >> {SETTINGS}/pg_hba.conf; systemctl reload {self.UNIT}")
+            candidate.succeed(f"echo 'host replication postgres 192.0.2.{node.number}/32 trust' >> {SETTINGS}/pg_hba.conf; systemctl try-reload-or-restart {self.UNIT}")
         backup = f"runuser -u postgres -- pg_basebackup -h {primary.name} -R -c fast -D {self.DATA}"
         node.succeed(f"systemctl stop {self.UNIT}; rm -r {self.DATA}; cd /; {backup}; systemctl start {self.UNIT}")
 
