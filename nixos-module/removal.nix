@@ -71,6 +71,11 @@ let
             trap 'ln -sf /etc/static/my.cnf /etc/my.cnf' EXIT
             ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n!includedir /etc/my.cnf.d\n"} /etc/my.cnf
           fi
+          ${lib.optionalString config.services.postgresql.enable ''
+            # NixOS would run initialScript again on a clone that was never promoted.
+            data=${lib.escapeShellArg (toString config.services.postgresql.dataDir)}
+            [ ! -e "$data/backup_label.old" ] || rm -f "$data/.first_startup"
+          ''}
           hotspare-database release "$unit"
           # The restart has stopped the services that require the database.
           systemctl start --no-block multi-user.target

@@ -10,7 +10,7 @@
 let
   cfg = config.services.hotspare;
   inherit (config.services) mysql postgresql redis;
-  inherit (import ./util.nix lib) extendEach select;
+  inherit (import ./util.nix lib) extendEach;
   inherit (import ./topology.nix { inherit config lib; }) concatLocalGroups host;
 
   groupsWith =
@@ -65,7 +65,11 @@ in
   options.systemd.services = extendEach (
     { name, ... }: {
       preStart = lib.mkIf (name == "postgresql-setup" && manages "postgresql" "postgresql.service") (
-        forgetFirstStart "postgresql" "${postgresql.dataDir}/.first_startup"
+        # backup_label.old identifies a clone even if `first` has changed since.
+        ''
+          ${forgetFirstStart "postgresql" "${postgresql.dataDir}/.first_startup"}
+          [ ! -e "${postgresql.dataDir}/backup_label.old" ] || rm -f "${postgresql.dataDir}/.first_startup"
+        ''
       );
     }
   );
@@ -77,16 +81,21 @@ in
         description = "MySQL Setup Scripts";
         after = [ "mysql.service" ];
         preStart = forgetFirstStart "mariadb" "${mysql.dataDir}/mysql_init";
-        script = lib.concatStringsSep "\n" (
-          select "postStart" (hotspareAnalysis.inventory.definitionsOf "mysql.service")
+        script = lib.mkMerge (
+          builtins.catAttrs "postStart" (hotspareAnalysis.inventory.definitionsOf "mysql.service")
         );
         inherit (config.systemd.services.mysql) path;
-        serviceConfig = {
-          Type = "oneshot";
-          RemainAfterExit = true;
-          User = mysql.user;
-          Group = mysql.group;
-        };
+        environment = removeAttrs config.systemd.services.mysql.environment [ "PATH" ];
+        serviceConfig =
+          lib.filterAttrs (
+            key: _: builtins.match "Environment.*|.*Credential.*" key != null
+          ) config.systemd.services.mysql.serviceConfig
+          // {
+            Type = "oneshot";
+            RemainAfterExit = true;
+            User = mysql.user;
+            Group = mysql.group;
+          };
       };
     };
 

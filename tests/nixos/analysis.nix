@@ -31,12 +31,18 @@ let
         users.users.notes.uid = 400;
         users.groups.notes.gid = 400;
       };
-  mariadb = on "beta" {
-    replica = {
-      service = "mysql.service";
-      adapter = "mariadb";
-    };
-  } { services.mysql.enable = true; };
+  mariadb =
+    on "beta"
+      {
+        replica = {
+          service = "mysql.service";
+          adapter = "mariadb";
+        };
+      }
+      {
+        services.mysql.enable = true;
+        systemd.services.mysql.postStart = lib.mkAfter "fill them";
+      };
 in
 {
   "a module brings its units, database, state and IDs" = expect {
@@ -443,7 +449,7 @@ in
   "a standby without a resolver is reported" = contains "cannot resolve names" (
     messages (on "alpha" { services = [ "bind.service" ]; } { networking.nameservers = [ "::1" ]; })
   );
-  "MariaDB's setup moves out of the server's unit" = expect [ "" "create databases" ] (
+  "MariaDB's setup moves out of the server's unit" = expect [ "" "create databases\nfill them" ] (
     with mariadb.systemd.services;
     [
       mysql.postStart
