@@ -55,7 +55,7 @@ let
     let
       option = "services.hotspare.groups.${name}";
       inherit (groups.${name}) binds derived root;
-      bootMounts = lib.mapAttrsToList (_: it: it.mountPoint) config.fileSystems;
+      inherit (state) bootMounts;
       addStorage =
         if group.replica != null then
           "A group with a replica cannot have a volume. Move these modules to a group with a volume and `follows = \"${name}\"`."
@@ -73,7 +73,7 @@ let
       To give each node its own copy instead, add: ${option}.exclude = ${nixList paths};'')
     ++ ifAny (filter (isWithinAny (lib.attrNames binds)) bootMounts) (paths: ''
       ${option} would hide the file systems at ${commas paths}.
-      Move their data and remove them from fileSystems, or add: ${option}.exclude = ${
+      Move their data and remove them from fileSystems or systemd.mounts, or add: ${option}.exclude = ${
         nixList (filter (path: lib.any (isWithin path) paths) (lib.attrNames binds))
       };'')
     ++ optional (group.importFrom != null && !elem group.importFrom group.candidates) ''

@@ -41,8 +41,7 @@ let
     );
 
   checkedGroups =
-    lib.attrNames topology.moduleGroups
-    ++ namesWhere (group: group.services != [ ] && topology.hasData group) topology.localGroups;
+    lib.attrNames topology.moduleGroups ++ namesWhere topology.hasData topology.localGroups;
   unitsOf = name: group: groups.${name}.expected.units ++ group.services ++ replicaUnitsOf group;
   grouped = topology.concatLocalGroups unitsOf ++ concatAttrs (_: it: it.derived.units) groups;
   placed =

@@ -51,5 +51,6 @@ in
       )
       ''
         services.hotspare.groups runs this node's DNS resolver only on the primary, so a standby cannot resolve names.
-        Set networking.nameservers to the group's address and another server, and leave networking.resolvconf.useLocalResolver off.'';
+        Set networking.nameservers to the group's address and another server, and leave networking.resolvconf.useLocalResolver off.
+        With BIND, also set services.bind.forwarders, which defaults to that list.'';
 }

@@ -70,7 +70,7 @@ check_links() {
     local destination tree
     [ -d "$1" ] && [ "${import_from:-$host}" = "$host" ] || return 0
     # The links in a container's root do not refer to the host.
-    local guests='.*/var/lib/((machines|nixos-containers)/[^/]+|(containers|docker|incus)/(.*/)?(diff|merged|rootfs|_data|vfs/dir|subvolumes))/.+'
+    local guests='.*/var/lib/((machines|nixos-containers)/[^/]+|(containers|docker|incus)/(.*/)?(diff|merged|rootfs|_data|vfs/dir|subvolumes|snapshots/[0-9]+/fs))/.+'
     while IFS= read -r -d '' destination; do
         for tree in "${directories[@]}" "${directories[@]/#\/var\/lib\/private//var/lib}" "${link_targets[@]}"; do
             # Disks hold data, unlike the rest of these two trees.

@@ -197,10 +197,16 @@ rec {
       unit:
       let
         machine = inventory.instanceOf unit;
+        fieldsOf =
+          key: map (splitOn ":") (lib.toList (config.systemd.nspawn.${machine}.filesConfig.${key} or [ ]));
+        # The last of three or more fields is the destination, and a plus sign stands for the machine's root.
+        layersOf = fields: lib.take (if lib.length fields > 2 then lib.length fields - 1 else 2) fields;
       in
-      [ "/var/lib/machines/${machine}" ]
-      ++ lib.concatMap (bind: lib.take 1 (splitOn ":" bind)) (
-        lib.toList (config.systemd.nspawn.${machine}.filesConfig.Bind or [ ])
+      lib.filter (lib.hasPrefix "/") (
+        [ "/var/lib/machines/${machine}" ]
+        ++ lib.concatMap (lib.take 1) (fieldsOf "Bind" ++ fieldsOf "BindReadOnly")
+        ++ lib.concatMap layersOf (fieldsOf "Overlay" ++ fieldsOf "OverlayReadOnly")
+        ++ map (user: config.users.users.${user}.home or "/home/${user}") (words (fieldsOf "BindUser"))
       )
     )
     // {

@@ -48,13 +48,13 @@ let
       where = normalize it.where;
       what = toString it.what;
       type = it.type or "";
-      isEnabled = overlap inventory.bootTargets (it.wantedBy or [ ] ++ it.requiredBy or [ ]);
+      isEnabled = lib.any exceptions.isInfrastructure (it.wantedBy or [ ] ++ it.requiredBy or [ ]);
     }) (config.systemd.mounts or [ ])
     ++ lib.mapAttrsToList (_: it: {
       where = normalize it.mountPoint;
       what = toString (it.device or "");
       type = it.fsType or "";
-      isEnabled = !elem "noauto" (it.options or [ ]);
+      isEnabled = !elem "noauto" (it.options or [ ]) || elem "x-systemd.automount" it.options;
     }) config.fileSystems;
 
   beforeColon = concatMap (value: lib.take 1 (splitOn ":" value));
@@ -123,6 +123,7 @@ in
     withAliases
     ;
 
+  bootMounts = map (it: it.where) (filter (it: it.isEnabled) mounts);
   # The mount points that get a part of these directories at boot.
   bootMountsFrom =
     directories:

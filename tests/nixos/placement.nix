@@ -268,4 +268,7 @@ in
           ];
         })
       );
+  "an application beside a replica is reported" = contains ''modules = [ "notes" ];'' (
+    messages (on "alpha" { replica.service = "postgresql.service"; } { })
+  );
 }

@@ -282,7 +282,7 @@ pkgs: {
     ];
     state = [ "mosquitto" ];
     messages = [
-      "refer to /srv/shop, /var/lib/machines/shop, which"
+      "refer to /srv/base, /srv/shop, /srv/upper, /var/lib/machines/shop, which"
       "/export/mqtt would be mounted from its state"
     ];
     config = {
@@ -292,7 +292,10 @@ pkgs: {
         fsType = "none";
         options = [ "bind" ];
       };
-      systemd.nspawn.shop.filesConfig.Bind = "/srv/shop:/data";
+      systemd.nspawn.shop.filesConfig = {
+        Bind = "/srv/shop:/data";
+        Overlay = "/srv/base:/srv/upper:/app";
+      };
       systemd.services."systemd-nspawn@shop" = {
         wantedBy = [ "machines.target" ];
         overrideStrategy = "asDropin";
