@@ -61,6 +61,14 @@ jobs:
           enable_kvm: true
       - run: nix flake check --print-build-logs --no-write-lock-file
 
+  proof:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: make proof
+
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
