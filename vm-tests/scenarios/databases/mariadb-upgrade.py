@@ -3,7 +3,7 @@
 # lab-slow: yes
 import situations
 from layers import ARCHIVES
-from replicated_mariadb import Mariadb, sql
+from replicated_mariadb import OPTIONS, Mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 
@@ -13,6 +13,8 @@ with subtest("setup refuses socket activation"):
         node.succeed("systemctl disable --now mariadb.socket; systemctl restart mariadb")
 situations.start(db)
 t.assertEqual([sql(node, "SELECT LEFT(@@version, 5)") for node in (alpha, beta)], ["10.11", "10.11"])
+for node in (alpha, beta):
+    node.succeed(f"echo skip-ssl >> {OPTIONS}")
 situations.upgrade(db, f"{ARCHIVES}/*.deb")
 t.assertEqual([sql(node, "SELECT LEFT(@@version, 4)") for node in (alpha, beta)], ["11.8", "11.8"])
 db.switch_to(alpha)

@@ -80,7 +80,11 @@ impl Mariadb {
         if state.text("logged").is_empty() && position.count() > 0 {
             self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
         }
-        let tls = if self.instance.option("require-secure-transport") == "TRUE" { ", master_ssl = 1" } else { "" };
+        let tls = match ["require-secure-transport", "ssl"].map(|name| self.instance.option(name)) {
+            ["TRUE", _] => ", master_ssl = 1",
+            [_, "FALSE"] => ", master_ssl = 0",
+            _ => "",
+        };
         self.query(&format!(
             "SET GLOBAL gtid_slave_pos = '{position}'; \
              CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \

@@ -138,6 +138,8 @@ impl Instance {
             "--port",
             self.option("port"),
         ]);
+        // Since MariaDB 11.4, a client insists on TLS by default.
+        command.args((self.option("ssl") == "FALSE").then_some("--skip-ssl"));
         command
     }
 
