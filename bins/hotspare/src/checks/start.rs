@@ -147,7 +147,9 @@ fn find_problems(
                 mounts.iter().filter(|mount| !(tests_configuration && is_active(unit) && is_active(&mount.unit())));
             // Dependencies often prepare files for each other in /run.
             let places = hidden.map(|mount| mount.mount_point.clone()).chain(is_dependency.then(|| "/run".into()));
-            let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
+            let mut managed = settings.managed_directories.clone();
+            managed.retain(|directory| directory.starts_with("/run/") || !(tests_configuration && is_active(unit)));
+            let primary_only: Vec<String> = places.chain(managed).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
             let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
                 if !tests_configuration {

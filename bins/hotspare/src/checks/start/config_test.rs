@@ -74,7 +74,8 @@ fn test_command(command: &[String], settings: &StartSettings) -> Option<Vec<Stri
 /// Returns the most relevant error line, or `None` if the test passed or could not run.
 fn error_line(ended: &Output) -> Option<String> {
     let message = [&ended.stderr[..], b"\n", &ended.stdout].concat();
-    let message = String::from_utf8_lossy(&message).into_owned();
+    // Apache gives the cause on the line after the position.
+    let message = String::from_utf8_lossy(&message).replace(".conf:\n", ".conf: ");
     match ended.status.code() {
         Some(0 | 126 | 127) => return None,
         Some(124) => return Some(format!("the configuration test timed out after {TIMEOUT} s")),

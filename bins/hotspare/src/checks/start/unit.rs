@@ -151,7 +151,7 @@ impl StartSettings {
             path.is_absolute()
                 && !path.exists()
                 && !is_primary_only(path)
-                && !path.to_string_lossy().contains(['*', '?', '['])
+                && !path.to_string_lossy().contains(['*', '?', '[', '%'])
         };
         let programs = self.commands.iter().filter_map(|command| command.first());
         let mut programs = programs.filter(|program| program.starts_with('/') && !is_primary_only(Path::new(program)));
@@ -250,6 +250,7 @@ mod tests {
             ("WorkingDirectory=/nowhere\n", "", "/nowhere does not exist"),
             ("WorkingDirectory=!/nowhere\n", "", ""),
             ("WorkingDirectory=/nowhere\nRootDirectory=/srv/tree\n", "", ""),
+            ("", "LoadCredential=key:/nowhere/%i.key\n", ""),
             ("", "LoadCredential=key:/nowhere/key\n", "/nowhere/key does not exist"),
             ("", "LoadCredential=key:/nowhere/key\nSetCredential=key:none\n", ""),
         ] {
