@@ -27,7 +27,7 @@ pub fn hidden_unless_simple(value: &str) -> String {
 
 /// Returns the setting for a file with TLS certificates or keys. Its path may differ, but all nodes need the file.
 pub fn tls_file(name: &str, path: &str) -> Option<(String, String)> {
-    let patterns = ["ssl_*_file", "ssl_ca*", "ssl_crl*", "tls-*-file", "tls-*-dir"];
+    let patterns = ["ssl_*_file", "ssl_ca*", "ssl_crl*", "ssl_cert", "ssl_key", "tls-*-file", "tls-*-dir"];
     matches_any(name, patterns).then(|| (name.into(), if path.is_empty() { "empty" } else { "set" }.into()))
 }
 
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_tls_file_may_have_another_path_but_not_none() {
-        for name in ["ssl_ca_file", "ssl_crl", "tls-ca-cert-file"] {
+        for name in ["ssl_ca_file", "ssl_crl", "ssl_cert", "tls-ca-cert-file"] {
             assert_eq!(tls_file(name, "/a"), tls_file(name, "/b"));
             assert_ne!(tls_file(name, "/a"), tls_file(name, ""));
         }

@@ -38,7 +38,7 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
     // The system's option files can exclude tables from backups. The program asks the server for all that it needs,
     // and `--prepare` reads only the option file in the backup.
     backup.arg(format!("--defaults-file={}", credentials.display()));
-    backup.args(["--backup", "--stream=xbstream", "--host=localhost", "--open-files-limit=500000"]);
+    backup.args(["--backup", "--stream=xbstream", "--host=localhost", "--skip-ssl", "--open-files-limit=500000"]);
     backup.arg(format!("--socket={}", instance.option("socket"))).arg("--target-dir").arg(std::env::temp_dir());
     let mut admin = Client::open(instance.admin_client(), LOCAL_TIMEOUT)?;
     if !admin.query("SELECT @@rpl_semi_sync_master_enabled AS waits;")?.is_on("waits") {

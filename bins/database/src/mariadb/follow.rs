@@ -80,16 +80,12 @@ impl Mariadb {
         if state.text("logged").is_empty() && position.count() > 0 {
             self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
         }
-        let tls = match ["require-secure-transport", "ssl"].map(|name| self.instance.option(name)) {
-            ["TRUE", _] => ", master_ssl = 1",
-            [_, "FALSE"] => ", master_ssl = 0",
-            _ => "",
-        };
+        let tls = u8::from(self.instance.option("ssl") != "FALSE");
         self.query(&format!(
             "SET GLOBAL gtid_slave_pos = '{position}'; \
              CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
-             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0{tls}; \
-             START SLAVE;",
+             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0, \
+             master_ssl = {tls}; START SLAVE;",
             self.instance.option("port"),
             primary.account,
             password(primary)
