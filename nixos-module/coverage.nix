@@ -55,7 +55,8 @@ let
     let
       option = "services.hotspare.groups.${name}";
       inherit (groups.${name}) binds derived root;
-      inherit (state) bootMounts;
+      bootMounts = map (it: it.where) (state.mountsBeside groups.${name}.expected.units);
+      bound = state.withAliases (lib.attrNames binds);
       addStorage =
         if group.replica != null then
           "A group with a replica cannot have a volume. Move these modules to a group with a volume and `follows = \"${name}\"`."
@@ -71,10 +72,10 @@ let
       ${option} has no volume for the state in ${commas paths}.
       ${addStorage}
       To give each node its own copy instead, add: ${option}.exclude = ${nixList paths};'')
-    ++ ifAny (filter (isWithinAny (lib.attrNames binds)) bootMounts) (paths: ''
+    ++ ifAny (filter (isWithinAny bound) bootMounts) (paths: ''
       ${option} would hide the file systems at ${commas paths}.
       Move their data and remove them from fileSystems or systemd.mounts, or add: ${option}.exclude = ${
-        nixList (filter (path: lib.any (isWithin path) paths) (lib.attrNames binds))
+        nixList (filter (path: lib.any (isWithin path) paths) bound)
       };'')
     ++ optional (group.importFrom != null && !elem group.importFrom group.candidates) ''
       ${option}.importFrom is not a candidate of the group.
@@ -125,6 +126,10 @@ let
         if topology.hasData group || group.modules != [ ] then expected.uncertain else expected.writable;
       namedVolumes = subtractLists group.exclude (
         sortedSet (map (volume: "volume:${volume}") (concatMap exceptions.namedVolumesOf members.services))
+      );
+
+      earlyBinds = map (it: it.where) (
+        filter (it: isWithinAny (state.withAliases mounts) it.what) (state.mountsBeside expected.units)
       );
 
       isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
@@ -273,7 +278,7 @@ let
         (paths: ''
           ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
           Move the data and remove these entries from fileSystems or systemd.mounts. If each node may have its own, add: ${exclude paths}'')
-    ++ ifAny (state.bootMountsFrom mounts) (paths: ''
+    ++ ifAny earlyBinds (paths: ''
       ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
       Remove these entries from fileSystems or systemd.mounts. Use the original path, or `binds` of the volume.'')
     ++ ifAny namedVolumes (volumes: ''

@@ -54,7 +54,11 @@ let
 
   unplacedWarning =
     let
-      option = optionOf (lib.head checkedGroups);
+      name = lib.head (filter (it: cfg.groups.${it}.replica == null) checkedGroups ++ checkedGroups);
+      option = optionOf name;
+      replicaNote =
+        lib.optionalString (cfg.groups.${name}.replica != null)
+          "\nIf they store files, add them to a second group with a volume and `follows = \"${name}\"` instead.";
       defined = filter inventory.exists unplaced;
       opaque = subtractLists defined unplaced;
       additions =
@@ -64,7 +68,7 @@ let
     optional (checkedGroups != [ ] && unplaced != [ ]) ''
       services.hotspare: these units are in no group: ${commas unplaced}.
       Each node runs them with its own data and certificates, and a standby has neither the data nor the address of a group.
-      To make them fail over, add: ${toString additions}
+      To make them fail over, add: ${toString additions}${replicaNote}
       To keep them on every node, add: ${option}.exclude = ${exclusions grouped unplaced};'';
 
   leadersOf = name: closure (it: filter lib.isString [ (cfg.groups.${it}.follows or null) ]) [ name ];
@@ -72,14 +76,16 @@ let
   colocationWarning =
     name: group: otherName: other:
     let
-      inherit (groups.${name}) derived expected;
+      inherit (groups.${name}) expected;
       units = subtractLists (expected.excluded ++ expected.units) (
         filter (unit: lib.elem unit inventory.workloads) (sortedSet (unitsOf otherName other))
       );
-      isNeeded = overlap derived.members.needs units;
+      isNeeded = overlap expected.members.needs units;
+      mayBeNeeded = lib.elem name checkedGroups && !isApart;
       isApart = avoids group otherName || avoids other name;
     in
-    optional (!overlap (leadersOf name) (leadersOf otherName) && units != [ ] && (isNeeded || !isApart))
+    optional
+      (!overlap (leadersOf name) (leadersOf otherName) && units != [ ] && (isNeeded || mayBeNeeded))
       ''
         ${optionOf name} ${
           if isNeeded then "needs" else "may need"
@@ -90,8 +96,8 @@ in
 {
   warnings = lib.mkIf cfg.enable (
     unplacedWarning
-    ++ concatAttrs (
-      name: group: topology.concatLocalGroups (colocationWarning name group)
-    ) topology.moduleGroups
+    ++ concatAttrs (name: group: topology.concatLocalGroups (colocationWarning name group)) (
+      lib.filterAttrs (_: group: group.modules ++ group.services != [ ]) topology.localGroups
+    )
   );
 }

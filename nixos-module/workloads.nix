@@ -80,6 +80,9 @@ let
         )
       }"
     )
+    ++ each (lib.filter inventory.isService services) (
+      _: "After=${toString (groups.${toString group.follows}.setupUnits or [ ])}"
+    )
     # hotspare-generator cannot know the instances that are started on demand.
     ++ each (lib.filter inventory.isService derived.members.templates) (_: ''
       ConditionPathExists=${gateFile name}

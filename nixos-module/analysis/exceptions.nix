@@ -204,8 +204,12 @@ rec {
       in
       lib.filter (lib.hasPrefix "/") (
         [ "/var/lib/machines/${machine}" ]
-        ++ lib.concatMap (lib.take 1) (fieldsOf "Bind" ++ fieldsOf "BindReadOnly")
-        ++ lib.concatMap layersOf (fieldsOf "Overlay" ++ fieldsOf "OverlayReadOnly")
+        ++ lib.concatMap (lib.take 1) (fieldsOf "Bind")
+        ++ lib.concatMap layersOf (fieldsOf "Overlay")
+        ++ lib.filter (path: !matches "/(etc|nix|usr)/.*" path) (
+          lib.concatMap (lib.take 1) (fieldsOf "BindReadOnly")
+          ++ lib.concatMap layersOf (fieldsOf "OverlayReadOnly")
+        )
         ++ map (user: config.users.users.${user}.home or "/home/${user}") (words (fieldsOf "BindUser"))
       )
     )

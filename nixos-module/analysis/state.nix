@@ -48,13 +48,15 @@ let
       where = normalize it.where;
       what = toString it.what;
       type = it.type or "";
-      isEnabled = lib.any exceptions.isInfrastructure (it.wantedBy or [ ] ++ it.requiredBy or [ ]);
+      isAutomatic = lib.any (other: other.where == it.where) (config.systemd.automounts or [ ]);
+      parents = it.wantedBy or [ ] ++ it.requiredBy or [ ];
     }) (config.systemd.mounts or [ ])
     ++ lib.mapAttrsToList (_: it: {
       where = normalize it.mountPoint;
       what = toString (it.device or "");
       type = it.fsType or "";
-      isEnabled = !elem "noauto" (it.options or [ ]) || elem "x-systemd.automount" it.options;
+      parents = [ ];
+      isAutomatic = !elem "noauto" (it.options or [ ]) || elem "x-systemd.automount" it.options;
     }) config.fileSystems;
 
   beforeColon = concatMap (value: lib.take 1 (splitOn ":" value));
@@ -123,13 +125,14 @@ in
     withAliases
     ;
 
-  bootMounts = map (it: it.where) (filter (it: it.isEnabled) mounts);
-  # The mount points that get a part of these directories at boot.
-  bootMountsFrom =
-    directories:
-    map (it: it.where) (
-      filter (it: it.isEnabled && isWithinAny (withAliases directories) it.what) mounts
-    );
+  # The mounts that something other than these units activates.
+  mountsBeside =
+    units:
+    filter (
+      it:
+      it.isAutomatic
+      || lib.any (parent: !elem parent units && !lib.hasPrefix "cluster-primary" parent) it.parents
+    ) mounts;
 
   # The mount points within these directories that have storage of the node itself.
   localMountsIn =

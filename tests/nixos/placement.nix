@@ -271,4 +271,14 @@ in
   "an application beside a replica is reported" = contains ''modules = [ "notes" ];'' (
     messages (on "alpha" { replica.service = "postgresql.service"; } { })
   );
+  "a listed service that needs another group is reported" =
+    contains "groups.web needs a service of the group default"
+      (
+        messages (
+          on "alpha" { replica.service = "postgresql.service"; } {
+            imports = [ secondGroup ];
+            systemd.services.nginx.requires = [ "postgresql.service" ];
+          }
+        )
+      );
 }
