@@ -64,8 +64,10 @@ let
         After=hotspare-unprotect.service postgresql.target ${toString replicas}
       ''
       ''
+        pending=
         for unit in ${lib.escapeShellArgs replicas}; do
-          [ "$(systemctl show -P LoadState "$unit")" = loaded ] || continue
+          # A later generation may enable the database again.
+          [ "$(systemctl show -P LoadState "$unit")" = loaded ] || { pending=1; continue; }
           if [ "$unit" = mysql.service ]; then
             # The adapter needs its options once more, to apply the logs that the server has received.
             trap 'ln -sf /etc/static/my.cnf /etc/my.cnf' EXIT
@@ -80,7 +82,7 @@ let
           # The restart has stopped the services that require the database.
           systemctl start --no-block multi-user.target
         done
-        rm -f ${toString (lib.attrNames links)}
+        [ -n "$pending" ] || rm -f ${toString (lib.attrNames links)}
       '';
 
   directory = "/etc/systemd/system.control";

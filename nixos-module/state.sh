@@ -79,7 +79,14 @@ check_links() {
         done
         refuse "a symbolic link in $1 on $host leads to $destination, which is not replicated" \
             "Add its directory to $option.state. If each node may have its own, add: $option.exclude = [ \"$destination\" ];"
-    done < <(find "$1" -regextype posix-extended -regex "$guests" -prune -o -type l -exec realpath -mz {} + -lname '/*' -printf '%l\0' | sort -zu)
+    done < <(
+        links=(find "$1" -regextype posix-extended -regex "$guests" -prune -o -type l)
+        {
+            "${links[@]}" -exec realpath -mz {} +
+            # The first hop may be a link that only this node has.
+            "${links[@]}" \( -lname '/*' -printf '%l\0' -o -printf '%h/%l\0' \) | xargs -0r realpath -msz
+        } | sort -zu
+    )
 }
 
 check() {
