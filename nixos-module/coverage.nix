@@ -77,6 +77,14 @@ let
       Move their data and remove them from fileSystems or systemd.mounts, or add: ${option}.exclude = ${
         nixList (filter (path: lib.any (isWithin path) paths) bound)
       };'')
+    ++
+      ifAny
+        (filter (
+          path: isWithinAny bound path || lib.any (isWithin path) bound
+        ) hotspareAnalysis.replicaDirectories)
+        (paths: ''
+          ${option} would mount its volume over the data of a replica in ${commas paths}.
+          Keep the group's state in other directories.'')
     ++ optional (group.importFrom != null && !elem group.importFrom group.candidates) ''
       ${option}.importFrom is not a candidate of the group.
       Set it to one of ${commas group.candidates}.''

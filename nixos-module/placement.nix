@@ -80,7 +80,12 @@ let
       units = subtractLists (expected.excluded ++ expected.units) (
         filter (unit: lib.elem unit inventory.workloads) (sortedSet (unitsOf otherName other))
       );
-      isNeeded = overlap expected.members.needs units;
+      isNeeded = overlap (closure (
+        unit:
+        lib.optionals (inventory.isTarget unit && !exceptions.isInfrastructure unit) (
+          inventory.pullsIn unit
+        )
+      ) expected.members.needs) units;
       mayBeNeeded = lib.elem name checkedGroups && !isApart;
       isApart = avoids group otherName || avoids other name;
     in

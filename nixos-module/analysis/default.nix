@@ -58,6 +58,19 @@ let
     unit: [ unit ] ++ concatMap inventory.unitsOf (inventory.moduleFilesOf unit)
   );
   replicaUnitsOf = group: withSiblings (lib.optional (group.replica != null) group.replica.service);
+  # A replica runs on every candidate, so its account and data belong to no group's state.
+  replicaUnits = topology.concatLocalGroups (_: replicaUnitsOf);
+  replicas = membership.find {
+    names = replicaUnits;
+    outside = lib.subtractLists replicaUnits inventory.concrete;
+  };
+  replicaDirectories =
+    lib.optionals (replicaUnits != [ ])
+      (state.find {
+        members = replicas;
+        added = [ ];
+        excluded = [ ];
+      }).directories;
 
   analyse =
     name: group: names:
@@ -72,9 +85,12 @@ let
         ++ concatMap inventory.triggeredBy excluded
         ++ lib.subtractLists (unitsNamed names) claimed
         ++ concatAttrs (_: other: other.standbyServices ++ replicaUnitsOf other) cfg.groups;
-      members = membership.find { inherit names outside; };
+      members = membership.find {
+        inherit names outside;
+        foreignUsers = replicas.users;
+      };
       found = state.find {
-        inherit members;
+        inherit members replicaDirectories;
         added = lib.concatLists (lib.attrValues group.state);
         excluded = excludedPaths;
         readsNixpkgs = group.modules != [ ];
@@ -142,6 +158,7 @@ in
       groups
       inventory
       membership
+      replicaDirectories
       replicaUnitsOf
       settings
       state

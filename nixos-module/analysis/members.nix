@@ -160,7 +160,11 @@ in
 
   # `outside` are the units at which the search stops.
   find =
-    { names, outside }:
+    {
+      names,
+      outside,
+      foreignUsers ? [ ],
+    }:
     let
       named = filter (it: it.units != [ ]) (map resolve names);
       admitted = filter (unit: exists unit && !elem unit outside);
@@ -175,7 +179,9 @@ in
         namesWhere (lib.any (it: elem it.file files && test it.values)) (accountDefinitions kind);
       users = sortedSet (
         declared "users" (values: select "group" values != [ ])
-        ++ inventory.accountKeys "users" (concatMap (inventory.rawSetting "User") services)
+        ++ lib.subtractLists foreignUsers (
+          inventory.accountKeys "users" (concatMap (inventory.rawSetting "User") services)
+        )
       );
     in
     {

@@ -125,13 +125,17 @@ in
     withAliases
     ;
 
-  # The mounts that something other than these units activates.
+  # The mounts that something other than these units activates. An enabled unit does so at boot, despite its gate.
   mountsBeside =
     units:
     filter (
       it:
       it.isAutomatic
-      || lib.any (parent: !elem parent units && !lib.hasPrefix "cluster-primary" parent) it.parents
+      || lib.any (
+        parent:
+        !elem parent (lib.subtractLists inventory.startedAtBoot units)
+        && !lib.hasPrefix "cluster-primary" parent
+      ) it.parents
     ) mounts;
 
   # The mount points within these directories that have storage of the node itself.
@@ -165,6 +169,7 @@ in
       added,
       excluded,
       mountPoints ? [ ],
+      replicaDirectories ? [ ],
       # Evaluating more than NixOS itself does must not break a configuration without `modules`.
       readsNixpkgs ? false,
     }:
@@ -252,7 +257,7 @@ in
       without = trees: outside (trees ++ [ "/var/backup" ]);
       # Excluding a parent directory ends its warning, but keeps the state below it.
       excludedState = filter (path: isWithinAny (map physical found) (physical path)) excluded;
-      wanted = without excludedState;
+      wanted = without (excludedState ++ replicaDirectories);
       directories = outermost (wanted found ++ map physical (map normalize added));
 
       # Unless a path is the destination of a backup job, it may hold the only copy.
@@ -290,13 +295,16 @@ in
       undecided =
         paths:
         filter (path: !elem path excluded) (
-          outside (directories ++ filter (path: !isShared path) excluded) paths
+          outside (directories ++ replicaDirectories ++ filter (path: !isShared path) excluded) paths
         );
       uncertain = undecided (without [ ] referred ++ originals);
       summarise =
         paths: sortedSet (filter isShared paths ++ outermost (filter (path: !isShared path) paths));
 
-      used = mountPoints ++ directories ++ filter (path: !isWithinAny excludedState path) found;
+      used =
+        mountPoints
+        ++ directories
+        ++ filter (path: !isWithinAny (excludedState ++ replicaDirectories) path) found;
       usesState =
         unit:
         lib.any (isWithinAny used) (accessedBy unit ++ mentionedBy unit ++ stateDirectories unit)

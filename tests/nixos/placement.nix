@@ -50,6 +50,21 @@ let
     lib.filter (it: lib.isString it && it != "") (
       builtins.split "[\" ]+" (lib.head (builtins.match ".*exclude = [[]([^]]*)].*" (messages config)))
     );
+  besideReplica =
+    changes:
+    withGroup (changes // { follows = "db"; }) {
+      services.hotspare.groups.db = {
+        candidates = [
+          "alpha"
+          "beta"
+        ];
+        replica.service = "postgresql.service";
+      };
+      systemd.services.notes-setup.serviceConfig = {
+        User = "postgres";
+        WorkingDirectory = "/var/lib/postgresql";
+      };
+    };
   secondGroup = {
     services.nginx.enable = true;
     services.hotspare.groups.web = {
@@ -277,8 +292,17 @@ in
         messages (
           on "alpha" { replica.service = "postgresql.service"; } {
             imports = [ secondGroup ];
-            systemd.services.nginx.requires = [ "postgresql.service" ];
+            systemd.services.nginx.requires = [ "postgresql.target" ];
           }
         )
       );
+  "a replica's data is not the state of its client" = expect [
+    "/var/lib/notes"
+    "/var/lib/private/notes-index"
+  ] ((derived (besideReplica { })).directories ++ (besideReplica { }).warnings);
+  "a volume cannot cover a replica" = contains "over the data of a replica" (
+    messages (besideReplica {
+      state.notes = [ "/var/lib/postgresql" ];
+    })
+  );
 }

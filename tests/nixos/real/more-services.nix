@@ -42,6 +42,29 @@
       database.createLocally = true;
     };
   };
+  miniflux-beside-replica = {
+    modules = [ "miniflux" ];
+    local = [ "postgresql.service" ];
+    config.services = {
+      miniflux = {
+        enable = true;
+        adminCredentialsFile = "/run/secrets/miniflux";
+      };
+      hotspare.groups = {
+        default.follows = "db";
+        db = {
+          candidates = [
+            "alpha"
+            "beta"
+          ];
+          replica = {
+            service = "postgresql.service";
+            adapter = "postgresql";
+          };
+        };
+      };
+    };
+  };
   netbox = {
     modules = [ "netbox" ];
     state = [
