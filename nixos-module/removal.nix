@@ -64,13 +64,24 @@ let
         After=hotspare-unprotect.service postgresql.target ${toString replicas}
       ''
       ''
+        drop_in=/run/systemd/system/mysql.service.d/zz-hotspare-release.conf
+        restore_mysql() {
+          [ -e $drop_in ] || return 0
+          ln -sf /etc/static/my.cnf /etc/my.cnf
+          rm $drop_in
+          systemctl daemon-reload
+        }
+        trap restore_mysql EXIT
         pending=
         for unit in ${lib.escapeShellArgs replicas}; do
           # A later generation may enable the database again.
           [ "$(systemctl show -P LoadState "$unit")" = loaded ] || { pending=1; continue; }
           if [ "$unit" = mysql.service ]; then
+            # The statements of ensureDatabases would take the GTIDs of transactions that are not applied yet.
+            mkdir -p "$(dirname $drop_in)"
+            printf '[Service]\nExecStartPost=\n' > $drop_in
+            systemctl daemon-reload
             # The adapter needs its options once more, to apply the logs that the server has received.
-            trap 'ln -sf /etc/static/my.cnf /etc/my.cnf' EXIT
             ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n!includedir /etc/my.cnf.d\n"} /etc/my.cnf
           fi
           ${lib.optionalString config.services.postgresql.enable ''
@@ -79,6 +90,7 @@ let
             [ ! -e "$data/backup_label.old" ] || rm -f "$data/.first_startup"
           ''}
           hotspare-database release "$unit"
+          restore_mysql
           # The restart has stopped the services that require the database.
           systemctl start --no-block multi-user.target
         done
