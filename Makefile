@@ -18,7 +18,7 @@ test: QUICK = 1
 test: SIM_BUILD = dev
 test: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
-test:    ## Run everything that CI runs, and print the time of each step
+test:    ## Run the main test suites, and print the time of each step
 	@vm-tests/tools.sh build
 	@env -u NAME -u SEED -u PROFILE .ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check & nix COMPILED=1' unit \
 		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
