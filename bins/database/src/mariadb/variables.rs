@@ -17,7 +17,7 @@ pub const SELECT: &str = "SHOW GLOBAL VARIABLES; SET time_zone = DEFAULT, group_
     FROM mysql.global_priv WHERE host NOT IN ('localhost', '') AND user NOT LIKE 'hotspare%';";
 
 /// The variables that may differ, by line: paths, names, logging, hardware, and the state of the replication.
-const LOCAL: &str = "*dir *_path *_file *_filename *_basename *socket ssl_ca* ssl_cert ssl_crl* ssl_key \
+const LOCAL: &str = "*dir *_dirs *_path *_file *_filename *_basename *socket ssl_ca* ssl_cert ssl_crl* ssl_key \
     hostname bind_address server_id server_uid report_* version* *_version wsrep_* \
     log_* general_log slow_query_log long_query_time min_examined_row_limit performance_schema* \
     *_buffer_size *_cache_size *_cache *_instances *_threads thread_pool_* innodb_buffer_pool_* innodb_io_capacity* \
