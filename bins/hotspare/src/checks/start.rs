@@ -182,7 +182,9 @@ fn find_problems(
         ));
     }
     let kernel = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
-    for mount in mounts.iter().filter(|mount| !kernel.split_whitespace().any(|kind| kind == mount.kind)) {
+    // Bind mounts have the type "none".
+    let is_supported = |kind: &str| kind == "none" || kernel.split_whitespace().any(|known| known == kind);
+    for mount in mounts.iter().filter(|mount| !is_supported(&mount.kind)) {
         if find_program("modinfo").is_none() {
             report.warn("start", format!("cannot check kernel support for {}: modinfo is not in PATH", mount.kind));
         } else if output("modinfo", &[&mount.kind]).is_none() {
