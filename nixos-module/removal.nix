@@ -49,6 +49,12 @@ let
       ''
       ''
         systemctl stop --no-block cluster-{check-,follow,uplink-}'*.service' cluster-{take,yield}'*.path'
+        ${lib.optionalString (lib.elem "mysql.service" replicas && config.services.mysql.enable) ''
+          # Clients must not write before hotspare-release has applied the received logs.
+          if [ -e /etc/static/my.cnf ] && [ -e ${lib.escapeShellArg "${config.services.mysql.dataDir}/hotspare.origin"} ]; then
+            ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n[mysqld]\nread_only\n"} /etc/my.cnf
+          fi
+        ''}
         hotspare-gate all --act unprotect
         for link in /var/lib/hotspare-gate/protected/*; do
           [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
