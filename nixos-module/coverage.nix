@@ -289,6 +289,11 @@ let
     ++ ifAny earlyBinds (paths: ''
       ${option}: ${commas paths} would be mounted from its state at boot, when the volume is not mounted.
       Remove these entries from fileSystems or systemd.mounts. Use the original path, or `binds` of the volume.'')
+    ++
+      ifAny (filter (isWithinAny (topology.mountPointsOf group)) hotspareAnalysis.replicaDirectories)
+        (paths: ''
+          ${option}: its storage would hide the data of a replica in ${commas paths}.
+          Mount it elsewhere.'')
     ++ ifAny namedVolumes (volumes: ''
       ${option}: the container engine keeps ${commas volumes} on each node, so a failover loses that data.
       Move the data to directories such as /var/lib/NAME and mount those instead. If each node may have its own, add: ${exclude volumes}'')

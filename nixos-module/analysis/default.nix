@@ -58,19 +58,14 @@ let
     unit: [ unit ] ++ concatMap inventory.unitsOf (inventory.moduleFilesOf unit)
   );
   replicaUnitsOf = group: withSiblings (lib.optional (group.replica != null) group.replica.service);
-  # A replica runs on every candidate, so its account and data belong to no group's state.
-  replicaUnits = topology.concatLocalGroups (_: replicaUnitsOf);
-  replicas = membership.find {
-    names = replicaUnits;
-    outside = lib.subtractLists replicaUnits inventory.concrete;
-  };
-  replicaDirectories =
-    lib.optionals (replicaUnits != [ ])
-      (state.find {
-        members = replicas;
-        added = [ ];
-        excluded = [ ];
-      }).directories;
+  # A replica runs on every candidate, so its data and the account whose home that is belong to no group's state.
+  replicas = topology.concatLocalGroups (
+    _: group: lib.optional (group.replica != null) group.replica.service
+  );
+  replicaDirectories = concatMap exceptions.replicatedBy (filter inventory.exists replicas);
+  replicaUsers = filter (key: isWithinAny replicaDirectories config.users.users.${key}.home) (
+    inventory.accountKeys "users" (concatMap (inventory.rawSetting "User") replicas)
+  );
 
   analyse =
     name: group: names:
@@ -87,7 +82,7 @@ let
         ++ concatAttrs (_: other: other.standbyServices ++ replicaUnitsOf other) cfg.groups;
       members = membership.find {
         inherit names outside;
-        foreignUsers = replicas.users;
+        foreignUsers = replicaUsers;
       };
       found = state.find {
         inherit members replicaDirectories;

@@ -107,6 +107,13 @@ rec {
   isDatabase = isDefinedIn "services/(databases|search|amqp)/.*";
   isContainer = name: writableVolumes ? ${name} || lib.hasPrefix "container@" name;
   isBackup = isDefinedIn "services/backup/.*";
+  # The directories that a database replicates itself.
+  replicatedBy =
+    name:
+    if matches "(postgresql|mysql)[.]service" name && services.${inventory.stemOf name}.enable then
+      [ (toString services.${inventory.stemOf name}.dataDir) ]
+    else
+      map (directory: "/var/lib/${directory}") (inventory.rawSetting "StateDirectory" name);
   # The settings that place a log which a database needs for crash recovery.
   isTransactionLog = matches "innodb.(log.group.home.dir|undo.directory)|aria.log.dir.path|log.bin";
   # Managers whose guests run in another control group, where the gate does not kill them.

@@ -62,7 +62,7 @@ let
       };
       systemd.services.notes-setup.serviceConfig = {
         User = "postgres";
-        WorkingDirectory = "/var/lib/postgresql";
+        WorkingDirectory = plain.services.postgresql.dataDir;
       };
     };
   secondGroup = {
@@ -305,4 +305,23 @@ in
       state.notes = [ "/var/lib/postgresql" ];
     })
   );
+  "an application keeps its home if a replica runs under its account" =
+    expect (derived plain).directories
+      (derived (
+        withGroup { follows = "db"; } {
+          services.hotspare.groups.db = {
+            candidates = [
+              "alpha"
+              "beta"
+            ];
+            replica.service = "cache.service";
+          };
+          systemd.services.cache = daemon {
+            serviceConfig = {
+              User = "notes";
+              StateDirectory = "cache";
+            };
+          };
+        }
+      )).directories;
 }
