@@ -79,9 +79,8 @@ impl Volume {
     /// does not start a new term.
     pub(crate) fn has_checkpoint(&self, noted: Checkpoint) -> bool {
         let (own, before) = (self.superblock.history.checkpoint, Epoch(self.superblock.min_epoch.0.saturating_sub(1)));
-        // After a quorum override, all terms have the same saturated epoch, so none is known to be earlier.
-        let is_earlier = noted <= Checkpoint::last_of(before) && noted < Checkpoint::at(Epoch(u64::MAX), 0);
-        if own == Checkpoint::default() { is_earlier } else { own >= noted }
+        let own = if own == Checkpoint::default() { Checkpoint::last_of(before) } else { own };
+        own >= noted
     }
 
     /// Sets the first checkpoint of a lease term. After a quorum override, epochs saturate, so `noted` can be higher.

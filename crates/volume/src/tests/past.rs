@@ -195,18 +195,3 @@ fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
         assert_eq!(harness.copies[&A].status().primary.is_some(), leads);
     }
 }
-
-#[test]
-fn an_image_from_before_an_upgrade_covers_no_term_after_a_quorum_override() {
-    let forced = Epoch((1 << 32) + 5);
-    for (noted, is_promoted) in [(Checkpoint::default(), true), (Checkpoint::at(forced, 100), false)] {
-        let mut harness = Harness::both();
-        let mut image = harness.image(A);
-        image.1.history = History::default();
-        image.1.min_epoch = forced;
-        harness.disconnect();
-        harness.restart(A, image);
-        harness.input(A, Input::Promote { epoch: forced.next(), generation: GENERATION, alone: false, noted });
-        assert_eq!(harness.copies[&A].status().primary.is_some(), is_promoted);
-    }
-}
