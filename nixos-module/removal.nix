@@ -20,6 +20,18 @@ let
   replicas = concatLocalGroups (
     _: group: lib.optional (group.replica.adapter or null != null) group.replica.service
   );
+  mysqlDropIn = "/run/systemd/system/mysql.service.d/zz-hotspare-release.conf";
+  # The adapter removes this file once it has applied the received logs.
+  mysqlMarker = lib.escapeShellArg (
+    lib.optionalString (
+      lib.elem "mysql.service" replicas && config.services.mysql.enable
+    ) "${config.services.mysql.dataDir}/hotspare.origin"
+  );
+  overrideMysql = format: ''
+    mkdir -p ${dirOf mysqlDropIn}
+    printf ${format} > ${mysqlDropIn}
+    systemctl daemon-reload
+  '';
   unitFile =
     name: directives: script:
     pkgs.writeText "${name}.service" ''
@@ -49,12 +61,10 @@ let
       ''
       ''
         systemctl stop --no-block cluster-{check-,follow,uplink-}'*.service' cluster-{take,yield}'*.path'
-        ${lib.optionalString (lib.elem "mysql.service" replicas && config.services.mysql.enable) ''
-          # Clients must not write before hotspare-release has applied the received logs.
-          if [ -e /etc/static/my.cnf ] && [ -e ${lib.escapeShellArg "${config.services.mysql.dataDir}/hotspare.origin"} ]; then
-            ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n[mysqld]\nread_only\n"} /etc/my.cnf
-          fi
-        ''}
+        # Clients must not write before hotspare-release has applied the received logs.
+        if [ -e ${mysqlMarker} ]; then
+          ${overrideMysql "'[Unit]\\nConditionPathExists=!%s\\n' ${mysqlMarker}"}
+        fi
         hotspare-gate all --act unprotect
         for link in /var/lib/hotspare-gate/protected/*; do
           [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
@@ -70,25 +80,22 @@ let
         After=hotspare-unprotect.service postgresql.target ${toString replicas}
       ''
       ''
-        drop_in=/run/systemd/system/mysql.service.d/zz-hotspare-release.conf
         restore_mysql() {
-          [ -e $drop_in ] || return 0
+          [ -e ${mysqlDropIn} ] && [ ! -e ${mysqlMarker} ] || return 0
           ln -sf /etc/static/my.cnf /etc/my.cnf
-          rm $drop_in
+          rm ${mysqlDropIn}
           systemctl daemon-reload
         }
         trap restore_mysql EXIT
-        pending=
+        pending= released=
         for unit in ${lib.escapeShellArgs replicas}; do
           # A later generation may enable the database again.
           [ "$(systemctl show -P LoadState "$unit")" = loaded ] || { pending=1; continue; }
           if [ "$unit" = mysql.service ]; then
-            # The statements of ensureDatabases would take the GTIDs of transactions that are not applied yet.
-            mkdir -p "$(dirname $drop_in)"
-            printf '[Service]\nExecStartPost=\n' > $drop_in
-            systemctl daemon-reload
             # The adapter needs its options once more, to apply the logs that the server has received.
             ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n!includedir /etc/my.cnf.d\n"} /etc/my.cnf
+            # The statements of ensureDatabases would take the GTIDs of transactions that are not applied yet.
+            ${overrideMysql "'[Service]\\nExecStartPost=\\n'"}
           fi
           ${lib.optionalString config.services.postgresql.enable ''
             # NixOS would run initialScript again on a clone that was never promoted.
@@ -97,9 +104,10 @@ let
           ''}
           hotspare-database release "$unit"
           restore_mysql
-          # The restart has stopped the services that require the database.
-          systemctl start --no-block multi-user.target
+          released=1
         done
+        # The restarts have stopped the services that require a database.
+        [ -z "$released" ] || systemctl start --no-block multi-user.target
         [ -n "$pending" ] || rm -f ${toString (lib.attrNames links)}
       '';
 

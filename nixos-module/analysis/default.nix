@@ -58,14 +58,14 @@ let
     unit: [ unit ] ++ concatMap inventory.unitsOf (inventory.moduleFilesOf unit)
   );
   replicaUnitsOf = group: withSiblings (lib.optional (group.replica != null) group.replica.service);
-  # A replica runs on every candidate, so its data and the account whose home that is belong to no group's state.
+  # A replica runs on every candidate, so its data and its own account belong to no group's state.
   replicas = topology.concatLocalGroups (
     _: group: lib.optional (group.replica != null) group.replica.service
   );
   replicaDirectories = concatMap exceptions.replicatedBy (filter inventory.exists replicas);
-  replicaUsers = filter (key: isWithinAny replicaDirectories config.users.users.${key}.home) (
-    inventory.accountKeys "users" (concatMap (inventory.rawSetting "User") replicas)
-  );
+  replicaUsers = filter (
+    key: key == "mysql" || isWithinAny replicaDirectories config.users.users.${key}.home
+  ) (inventory.accountKeys "users" (concatMap (inventory.rawSetting "User") replicas));
 
   analyse =
     name: group: names:
