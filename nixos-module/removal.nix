@@ -63,7 +63,7 @@ let
         systemctl stop --no-block cluster-{check-,follow,uplink-}'*.service' cluster-{take,yield}'*.path'
         # Clients must not write before hotspare-release has applied the received logs.
         if [ -e ${mysqlMarker} ]; then
-          ${overrideMysql "'[Unit]\\nConditionPathExists=!%s\\n' ${mysqlMarker}"}
+          ${overrideMysql "'[Unit]\\nConditionPathExists=|!%s\\nConditionPathExists=|/etc/systemd/system-generators/hotspare-generator\\n' ${mysqlMarker}"}
         fi
         hotspare-gate all --act unprotect
         for link in /var/lib/hotspare-gate/protected/*; do
