@@ -1,5 +1,6 @@
 # A standby that could not serve the user's own replica is reported: it lacks the replica's login rule, or the WAL of its slot.
 # So are custom parameters, extensions, a full tablespace and a replica with a candidate's name. A restart that hangs on a standby is ended.
+# A delay of the replay is removed, and a role from another server's dump gets its rights.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
 import situations
@@ -10,6 +11,7 @@ db = Postgresql([alpha, beta, witness], client)
 for node in (alpha, beta):
     node.succeed(f"echo 'include_if_exists own.conf' >> {SETTINGS}/pg_hba.conf")
 sql(alpha, "SELECT pg_create_physical_replication_slot('own', true)", "postgres")
+sql(alpha, "CREATE ROLE hotspare IN ROLE pg_checkpoint", "postgres")  # as `pg_dumpall --globals-only` copies it
 
 with subtest("setup refuses an unsuitable value on the command line, a linked database, and a custom parameter or an extension on one node"):
     library = "/usr/lib/postgresql/17/lib/own.so"
@@ -65,6 +67,13 @@ with subtest("a standby that could not load its key is reported"):
     beta.succeed(f"printf 'ssl = on\\nssl_key_file = missing\\n' > {SETTINGS}/conf.d/tls.conf; systemctl reload {db.UNIT}")
     await_status(witness, "the server offers no TLS")
     beta.succeed(f"rm {SETTINGS}/conf.d/tls.conf")
+
+with subtest("a delay that would hold up a promotion is removed"):
+    sql(beta, "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
+    sql(beta, "SELECT pg_reload_conf()")
+    beta.wait_until_succeeds("journalctl -u cluster-follow | grep 'resetting recovery_min_apply_delay'", timeout=TIMEOUT)
+    db.await_commits()
+    await_sql(beta, f"EXISTS (SELECT FROM orders WHERE id = {db.commits(client)[-1].number})")
 
 with subtest("a standby whose restart hangs in the stop is killed, and needs no clone"):
     checkpointer = sql(beta, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")

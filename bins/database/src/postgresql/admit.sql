@@ -5,6 +5,9 @@ DECLARE
 BEGIN
     IF to_regrole('hotspare') IS NULL THEN
         CREATE ROLE hotspare IN ROLE pg_checkpoint;
+    END IF;
+    -- `pg_dumpall --globals-only` copies the role to another server without these rights.
+    IF NOT has_function_privilege('hotspare', 'pg_read_binary_file(text)', 'EXECUTE') THEN
         GRANT CONNECT ON DATABASE postgres TO hotspare;
         GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO hotspare;

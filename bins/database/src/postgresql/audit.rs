@@ -2,7 +2,7 @@
 
 use super::{Postgresql, archive, array, consumers, inspect};
 use crate::Result;
-use crate::adapter::{LOGIN_TIMEOUT, Role, finding};
+use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort};
 use crate::cluster::Cluster;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use std::io::{Read, Write};
@@ -37,6 +37,7 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
         let text = format!("the configured {name} is not in effect (restart PostgreSQL, on the primary first)");
         found.push(Reason::new(Cause::Notice, text));
     }
+    found.extend(remove_apply_delay(server, role)?);
     found.extend(missing_tls(server)?);
     if server.holds(IS_FULL)? {
         found.push(finding("all connections are in use (close some, or raise max_connections)"));
@@ -61,6 +62,20 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
     }
     found.extend(archive::failure(server)?);
     Ok(found)
+}
+
+/// Resets a delay that was set after the start, because a promotion would wait for it. The finding is repeated, and
+/// therefore shown, only if that does not help.
+fn remove_apply_delay(server: &mut Postgresql, role: Role) -> Result<Option<Reason>> {
+    const NAME: &str = "recovery_min_apply_delay";
+    if server.holds(&format!("current_setting('{NAME}') = '0'"))? {
+        return Ok(None);
+    }
+    if server.instance.configure(&[(NAME, Some("0"))])? {
+        eprintln!("resetting {NAME}, which would delay a failover");
+    }
+    server.query("SELECT pg_reload_conf();")?;
+    Ok(Some(last_resort(role, format!("{NAME} would delay a failover (remove it from the server's command line)"))))
 }
 
 /// Reports the user's replicas and subscribers that PostgreSQL would take for a candidate.
