@@ -407,6 +407,7 @@ impl Adapter for Mariadb {
             let create = CREATE_STAMP_TABLE.replace("TABLE IF NOT EXISTS", "OR REPLACE TABLE");
             self.query(&format!("SET sql_log_bin = 1; {create} SET sql_log_bin = 0;"))?;
         }
+        self.query(&options::restore_wait_options())?;
         self.request_wait(wait)?;
         self.query("SET GLOBAL read_only = OFF;")?;
         self.serving = Some(Serving { wait: wait.clone(), standby: None, stamps: Stamps::open(&self.instance)? });

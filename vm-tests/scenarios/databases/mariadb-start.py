@@ -1,5 +1,5 @@
 # An existing MariaDB replica that has had a filter is cloned. One whose start takes long, as it does with crash recovery,
-# catches up without a clone.
+# catches up without a clone. A filter from `CHANGE MASTER` causes a clone, and a promotion undoes a timeout for commits.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import time
@@ -34,3 +34,14 @@ with subtest("the start takes longer than a running replica may go without progr
     beta.succeed(f"systemctl kill --kill-whom=main -s CONT {db.UNIT}")
     db.expect_protected(alpha)
     t.assertEqual(logged(beta, "cloning from"), clones)
+
+with subtest("a standby that ignores a replication domain is cloned"):
+    sql(beta, "STOP SLAVE; CHANGE MASTER TO IGNORE_DOMAIN_IDS = (9); START SLAVE")
+    sql(alpha, "SET gtid_domain_id = 9; INSERT INTO shop.orders VALUES (9)")
+    beta.wait_until_succeeds(holds("COUNT(*) FROM shop.orders WHERE id = 9"), timeout=TIMEOUT)
+    db.expect_protected(alpha)
+    t.assertEqual(logged(beta, "cloning from"), clones + 1)
+
+with subtest("a standby with other semi-synchronous settings becomes a primary that waits for its standby"):
+    sql(beta, "SET GLOBAL rpl_semi_sync_master_timeout = 1000, GLOBAL rpl_semi_sync_master_wait_no_slave = OFF")
+    db.switch_to(beta)

@@ -20,6 +20,9 @@ const FILTERS: [(&str, &str); 10] = [
     ("slave_skip_errors", "OFF"),
     ("slave_exec_mode", "STRICT"),
 ];
+/// The filters that only `CHANGE MASTER` sets, as `SHOW SLAVE STATUS` names them.
+const CONNECTION_FILTERS: [&str; 3] =
+    ["Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids", "Replicate_Ignore_Server_Ids"];
 /// The options that leave writes out of the binary log.
 const LOG_FILTERS: [&str; 2] = ["binlog_do_db", "binlog_ignore_db"];
 
@@ -30,10 +33,17 @@ pub const SELECT_MISCONFIGURED: &str = "SELECT CONCAT_WS(', ', \
     IF(@@relay_log_recovery, 'relay_log_recovery', NULL), IF(@@log_slave_updates, NULL, 'log_slave_updates'), \
     IF(@@gtid_strict_mode, NULL, 'gtid_strict_mode')) AS misconfigured;";
 
-/// Returns the statement whose result [`active_filter`] reads.
+/// Returns the statement that undoes a `SET GLOBAL` with which a commit would stop waiting for the standby.
+pub fn restore_wait_options() -> String {
+    let lines = START_OPTIONS.lines().filter(|line| line.starts_with("rpl_semi_sync_master_"));
+    let lines: Vec<&str> = lines.filter(|line| !line.contains("_enabled")).collect();
+    format!("SET GLOBAL {};", lines.join(", GLOBAL "))
+}
+
+/// Returns the statements whose result [`active_filter`] reads.
 pub fn select_filters() -> String {
     let columns = FILTERS.map(|(name, _)| format!("@@GLOBAL.{name} AS {name}"));
-    format!("SELECT {};", columns.join(", "))
+    format!("SHOW SLAVE STATUS; SELECT {};", columns.join(", "))
 }
 
 /// Returns a variable with which the running server skips replicated writes.
@@ -43,11 +53,12 @@ pub fn active_filter(variables: &Values) -> Option<&'static str> {
 
 /// Like [`active_filter`], but ignores the variables that skip a write only after a conflict.
 pub fn dropping_filter(variables: &Values) -> Option<&'static str> {
-    active_filters(variables).find(|name| name.starts_with("replicate_"))
+    active_filters(variables).find(|name| !name.starts_with("slave_"))
 }
 
 fn active_filters(variables: &Values) -> impl Iterator<Item = &'static str> {
-    FILTERS.into_iter().filter(|(name, harmless)| is_set(variables.text(name), harmless)).map(|(name, _)| name)
+    let known = FILTERS.into_iter().chain(CONNECTION_FILTERS.map(|name| (name, "")));
+    known.filter(|(name, harmless)| is_set(variables.text(name), harmless)).map(|(name, _)| name)
 }
 
 fn is_set(value: &str, harmless: &str) -> bool {
@@ -131,5 +142,22 @@ mod tests {
         let dropping = |text| dropping_filter(&Values::parse(text));
         assert_eq!(dropping("slave_skip_errors: 1062\nslave_exec_mode: IDEMPOTENT"), None);
         assert_eq!(dropping("slave_skip_errors: 1062\nreplicate_do_db: shop"), Some("replicate_do_db"));
+    }
+
+    #[test]
+    fn the_filters_of_a_connection_drop_writes() {
+        for name in ["Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids", "Replicate_Ignore_Server_Ids"] {
+            assert_eq!(dropping_filter(&Values::parse(&format!("{name}: 2, 3"))), Some(name));
+            assert_eq!(active_filter(&Values::parse(&format!("{name}: "))), None);
+        }
+    }
+
+    #[test]
+    fn a_promotion_restores_how_commits_wait_but_not_whether() {
+        assert_eq!(
+            restore_wait_options(),
+            "SET GLOBAL rpl_semi_sync_master_wait_point = AFTER_SYNC, GLOBAL rpl_semi_sync_master_wait_no_slave = ON, \
+             GLOBAL rpl_semi_sync_master_timeout = 315360000000;"
+        );
     }
 }

@@ -15,7 +15,7 @@ pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watc
     Ok(Watcher::start(cluster, peer, connect, |client| {
         let state = client.query(&format!(
             "{SELECT_STAMP} SELECT @@gtid_slave_pos AS applied, @@sync_relay_log AS syncs, \
-             @@slave_parallel_threads AS workers; SHOW SLAVE STATUS; \
+             @@slave_parallel_threads AS workers; \
              SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_slave_status'; {SELECT_MISCONFIGURED} {}",
             options::select_filters()
         ))?;

@@ -23,8 +23,8 @@ const LOCAL: &str = "*dir *_dirs *_path *_file *_filename *_basename *socket ssl
     *_buffer_size *_cache_size *_cache *_instances *_threads thread_pool_* innodb_buffer_pool_* innodb_io_capacity* \
     innodb_log_* innodb_*_aio innodb_open_files open_files_limit large_page* slave_parallel_workers \
     gtid_*_pos gtid_binlog_state gtid_domain_id auto_increment_offset relay_log* max_relay_log_size rpl_semi_sync_*";
-/// These match [`LOCAL`], but decide whether a client's statement succeeds.
-const NOT_LOCAL: [&str; 2] = ["log_bin_trust_function_creators", "max_binlog_*cache_size"];
+/// These match [`LOCAL`], but decide whether a client's login or statement succeeds.
+const NOT_LOCAL: [&str; 3] = ["log_bin_trust_function_creators", "max_binlog_*cache_size", "tls_version"];
 const SECRETS: [&str; 3] = ["*password", "*key", "*token"];
 
 fn is_compared(name: &str) -> bool {
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn everything_is_compared_that_is_not_local() {
         let compared = "sql_mode time_zone have_ssl max_allowed_packet log_bin_trust_function_creators new_variable";
-        assert!(compared.split(' ').all(is_compared));
+        assert!(compared.split(' ').all(is_compared) && is_compared("tls_version"));
         let local = "datadir read_only gtid_slave_pos innodb_buffer_pool_size log_bin rpl_semi_sync_master_enabled";
         assert!(!local.split(' ').any(is_compared));
     }
