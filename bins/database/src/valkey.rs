@@ -185,9 +185,8 @@ impl Adapter for Valkey {
         Ok(Some(PathBuf::from(settings.get("dir", ""))).into_iter().filter(|path| path.is_absolute()).collect())
     }
 
-    /// The server reserves no connection, so the login has shown that clients can connect.
-    fn audit(&mut self, _: &Cluster, _: Role) -> Result<Vec<Reason>> {
-        audit::audit(self)
+    fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
+        audit::audit(self, role)
     }
 
     /// The replication account must not read the configuration, so this continues as the default user.

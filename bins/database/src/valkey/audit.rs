@@ -3,7 +3,7 @@
 use super::resp::Fields;
 use super::{MIN_REPLICAS, Valkey, parameters};
 use crate::Result;
-use crate::adapter::finding;
+use crate::adapter::{Role, finding, last_resort};
 use hotspare_core::eligibility::Reason;
 
 const FULL_SYNCS_MAX: u64 = 3;
@@ -35,10 +35,19 @@ impl Counters {
     }
 }
 
-pub fn audit(server: &mut Valkey) -> Result<Vec<Reason>> {
-    let info = Fields::from_info(&server.call(&["INFO", "stats", "errorstats"])?);
+/// A login does not show this, because it takes the place of the monitor's previous connection.
+fn has_free_connection(info: &Fields) -> bool {
+    info.number("connected_clients") + info.number("connected_slaves") < info.number("maxclients")
+}
+
+pub fn audit(server: &mut Valkey, role: Role) -> Result<Vec<Reason>> {
+    let info = Fields::from_info(&server.call(&["INFO", "stats", "errorstats", "clients", "replication"])?);
     let has_standby = Fields::from_pairs(&server.call(&["CONFIG", "GET", MIN_REPLICAS])?).number(MIN_REPLICAS) == 1;
     let mut found = server.counters.update(&info, has_standby);
+    // A promotion needs a new connection, and the server reserves none.
+    if !has_free_connection(&info) {
+        found.push(last_resort(role, "all connections are in use (close some, or raise maxclients)".into()));
+    }
     let describe = |line| finding(format!("a parameter lacks the adapter's value (run: CONFIG SET {line})"));
     found.extend(server.with(parameters::changed)?.into_iter().map(describe));
     Ok(found)
@@ -47,6 +56,15 @@ pub fn audit(server: &mut Valkey) -> Result<Vec<Reason>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replicas_use_up_connections_too() {
+        let has_room = |replicas: u8| {
+            let info = format!("connected_clients:9\nmaxclients:10\nconnected_slaves:{replicas}");
+            has_free_connection(&Fields::from_info(&[info]))
+        };
+        assert!(has_room(0) && !has_room(1));
+    }
 
     #[test]
     fn only_counters_that_grow_are_reported() {
