@@ -349,6 +349,7 @@ impl ClusterVoter {
             groups: groups.collect(),
             config: Some(format!("{:016x}", self.config.digest)),
             duplicates: self.duplicates(now),
+            versions: identity::versions(&self.config, &self.me, [&self.clients, &self.peers]),
             config_differs: self.differences.nodes(now).map(|node| self.config.node_name(node).into()).collect(),
         }
     }

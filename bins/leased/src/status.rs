@@ -4,7 +4,7 @@ use crate::Daemon;
 use crate::bus::BusRequest;
 use crate::group::{self, GroupDriver};
 use hotspare_core::GroupId;
-use hotspare_daemon::notify;
+use hotspare_daemon::{identity, notify};
 use hotspare_local::NodeStatus;
 
 impl Daemon {
@@ -19,6 +19,7 @@ impl Daemon {
             config: format!("{:016x}", self.config.digest),
             paused: self.groups.values().any(GroupDriver::paused),
             fences: self.fence_lines(),
+            versions: identity::versions(&self.config, &self.me, [&self.voters, &self.peers]),
             groups,
         }
     }

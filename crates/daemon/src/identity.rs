@@ -6,7 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use hotspare_config::{Config, Node};
 use hotspare_core::machines::Boot;
 use hotspare_core::{NodeId, VoterList};
-use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service};
+use hotspare_wire::{Endpoint, HandshakeParameters, Key, Release, Service};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -163,6 +164,21 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
     }
     config.active_nodes().for_each(|node| endpoint.add_peer(node.id, node.key));
     endpoint
+}
+
+/// Returns the versions of `me` and of the nodes that have recently sent a packet to one of `endpoints`. A node whose
+/// daemons differ has the oldest of their versions.
+#[must_use]
+pub fn versions(config: &Config, me: &Node, endpoints: [&Endpoint; 2]) -> BTreeMap<String, Option<String>> {
+    let now = Duration::from_nanos(crate::clock::now().boot);
+    let mut oldest = BTreeMap::from([(me.id, Some(Release::CURRENT))]);
+    for (node, release) in endpoints.into_iter().flat_map(|endpoint| endpoint.releases(now)) {
+        oldest.entry(node).and_modify(|known| *known = release.min(*known)).or_insert(release);
+    }
+    let named = |(node, release): (NodeId, Option<Release>)| {
+        (config.node_name(node).to_owned(), release.as_ref().map(Release::to_string))
+    };
+    oldest.into_iter().map(named).collect()
 }
 
 /// Returns the configured voter list.

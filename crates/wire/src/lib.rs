@@ -22,6 +22,7 @@ mod fragments;
 pub mod reachability;
 mod records;
 pub mod register;
+mod release;
 pub mod replay;
 pub mod report;
 mod resources;
@@ -35,6 +36,7 @@ pub use connections::{Connection, ConnectionRange};
 pub use hotspare_core::bytes::Malformed;
 /// The path under which the first release exported the volume codec.
 pub use hotspare_volume::codec as volume;
+pub use release::Release;
 pub use report::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
 pub use resources::ResourceMessage;
 pub use session::{Endpoint, HandshakeParameters, Key, PublicKey, Service};

@@ -10,23 +10,26 @@
 //! authenticated.
 //!
 //! ```text
-//!  initiation payload  [timestamp 8][my index 4][boot 8][uptime 8]    release 8fb6170 sends no payload and ignores it
-//!  response payload    [my index 4][boot 8][uptime 8]                 releases up to 0ff8945 end after the index
+//!  initiation payload  [timestamp 8][my index 4][boot 8][uptime 8][version 6]
+//!  response payload    [my index 4][boot 8][uptime 8][version 6]
 //! ```
+//!
+//! Release 0.1.0 sends no payload, and releases up to 0.3.0 end it after the index. All ignore what follows.
 //!
 //! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
 //! public key, which outsiders do not know.
 
-mod boots;
 mod inbound;
+mod introduction;
 
 use crate::replay::ReplayWindow;
-use crate::{DATAGRAM_MAX, VERSION};
+use crate::{DATAGRAM_MAX, Release, VERSION};
 use blake2::digest::{FixedOutput, Mac, Update};
 use blake2::{Blake2s256, Blake2sMac, Digest, digest::consts::U16};
 use hotspare_core::machines::{Boot, Machines, Source, Standing};
 use hotspare_core::{NodeId, time::nanos};
 use inbound::{InboundSession, InboundSessions};
+use introduction::Introduction;
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -146,8 +149,7 @@ struct Session {
     replay: ReplayWindow,
     created: Duration,
     is_initiator: bool,
-    /// The boot that the peer named in the handshake.
-    boot: Option<Boot>,
+    introduction: Introduction,
 }
 
 /// A handshake that this endpoint has initiated and the peer has not answered.
@@ -176,6 +178,8 @@ struct Peer {
     machines: Machines,
     /// The decision on the latest packet.
     standing: Standing,
+    /// The version that sent the latest admitted packet.
+    release: Option<Release>,
 }
 
 impl Peer {
@@ -394,7 +398,7 @@ impl Endpoint {
         let mut payload = [0; 256];
         let length = state.read_message(signed.get(15..)?, &mut payload).ok()?;
         let (timestamp, remote) = parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
-        let boot = payload.get(12..length).and_then(|rest| boots::parse(now, rest));
+        let introduction = Introduction::parse(now, payload.get(12..length).unwrap_or_default());
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
         let local = self.fresh_index();
@@ -402,7 +406,7 @@ impl Endpoint {
         let length = state.write_message(&self.introduce(now, local), &mut noise).ok()?;
         let answer = [&[VERSION, 2], remote.to_be_bytes().as_slice(), &local.to_be_bytes(), &noise[..length]].concat();
         assert!(answer.len() <= datagram.len(), "a response must not be larger than its initiation");
-        let session = new_session(state, remote, now, false, boot)?;
+        let session = new_session(state, remote, now, false, introduction)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
         let gone = peer.inbound.insert(InboundSession { ephemeral, timestamp, answer: answer.clone(), local });
@@ -427,9 +431,9 @@ impl Endpoint {
         // On a forged response, snow restores the handshake state, so the real one is still accepted.
         let length = peer.handshake.as_mut()?.state.read_message(datagram.get(10..)?, &mut payload).ok()?;
         let remote = payload[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
-        let boot = payload.get(4..length).and_then(|rest| boots::parse(now, rest));
-        let session = new_session(peer.handshake.take()?.state, remote, now, true, boot)?;
-        peer.admit(now, boot, source(node), self.reply_timeout)?;
+        let introduction = Introduction::parse(now, payload.get(4..length).unwrap_or_default());
+        let session = new_session(peer.handshake.take()?.state, remote, now, true, introduction)?;
+        peer.admit(now, introduction, source(node), self.reply_timeout)?;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
         let mut waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
@@ -457,7 +461,7 @@ impl Endpoint {
         plain.truncate(length);
         let created = session.created;
         let peer = self.peers.get_mut(&node)?;
-        peer.admit(now, session.boot, source(node), self.reply_timeout)?;
+        peer.admit(now, session.introduction, source(node), self.reply_timeout)?;
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
@@ -509,10 +513,18 @@ fn new_session(
     remote: u32,
     created: Duration,
     is_initiator: bool,
-    boot: Option<Boot>,
+    introduction: Introduction,
 ) -> Option<Session> {
     let transport = state.into_stateless_transport_mode().ok()?;
-    Some(Session { transport, remote, next_counter: 0, replay: ReplayWindow::default(), created, is_initiator, boot })
+    Some(Session {
+        transport,
+        remote,
+        next_counter: 0,
+        replay: ReplayWindow::default(),
+        created,
+        is_initiator,
+        introduction,
+    })
 }
 
 fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {

@@ -247,14 +247,7 @@ mod tests {
             why: String::new(),
         };
         let groups = groups.iter().map(group).collect();
-        NodeStatus {
-            cluster: "shop".into(),
-            node: "alpha".into(),
-            config: String::new(),
-            paused: false,
-            groups,
-            fences: Vec::new(),
-        }
+        NodeStatus { cluster: "shop".into(), node: "alpha".into(), groups, ..NodeStatus::default() }
     }
 
     fn refused(text: &str, primary_for: &[&str]) -> String {

@@ -5,6 +5,7 @@ mod outage;
 mod reachability;
 mod running;
 pub mod takeover;
+mod versions;
 
 use super::group::{self, GroupState};
 use super::snapshot::Snapshot;
@@ -125,6 +126,7 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
         let text = format!("{lost} excluded from voting by an operator ({}); {action}", forced.reason);
         notes.push(Finding::new(Problem::Override, text));
     }
+    notes.extend(versions::assess(snapshot));
     // A candidate reports its critical findings for each group instead.
     let health =
         details.health.iter().flatten().filter(|found| snapshot.leased.is_err() || found.grade < health::Grade::Bad);

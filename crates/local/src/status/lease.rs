@@ -4,6 +4,7 @@ use crate::{reachability, replica};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::takeover::Evidence;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The lease client's status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -16,6 +17,9 @@ pub struct NodeStatus {
     /// The nodes that this node can fence.
     #[serde(default)]
     pub fences: Vec<FenceStatus>,
+    /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub versions: BTreeMap<String, Option<String>>,
 }
 
 /// The state of a node's fence devices.

@@ -7,6 +7,7 @@ use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Phase;
 use hotspare_core::takeover::Evidence;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -25,6 +26,9 @@ pub struct ClusterStatus {
     /// The nodes whose key a second machine is using.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub duplicates: Vec<DuplicateNode>,
+    /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub versions: BTreeMap<String, Option<String>>,
 }
 
 /// Two machines that run with the key of one node.

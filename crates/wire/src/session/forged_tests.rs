@@ -131,6 +131,6 @@ fn handshakes_of_the_first_release_are_accepted() {
     assert_eq!(answer[2..6], 7_u32.to_be_bytes());
     state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.
     let remote = u32::from_be_bytes(answer[6..10].try_into().unwrap());
-    let mut session = new_session(state, remote, ms(0), true, None).unwrap();
+    let mut session = new_session(state, remote, ms(0), true, Introduction::default()).unwrap();
     assert_eq!(b.receive(ms(1), &encrypt(&mut session, b"hello")).message, Some((A, b"hello".to_vec())));
 }

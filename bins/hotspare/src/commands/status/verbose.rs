@@ -183,6 +183,7 @@ mod tests {
                 tried_s: Some(7300),
                 wrong: Vec::new(),
             }],
+            ..NodeStatus::default()
         };
         let expected = "\
 cluster demo, seen from alpha

@@ -1,0 +1,67 @@
+//! Warns of an unfinished upgrade. Mixed versions work together, so this leaves the grade alone.
+
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::{Finding, Problem};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Describes the releases that do not report their version. Their voters lack the rules M1, M4, V9 and G2.
+const UNREPORTED: &str = "0.3.0 or earlier";
+
+pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
+    let of_lease_client = snapshot.leased.iter().flat_map(|status| &status.versions);
+    let of_arbiter = snapshot.voter().into_iter().flat_map(|status| &status.versions);
+    let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (node, version) in of_lease_client.chain(of_arbiter) {
+        nodes.entry(version.as_deref().unwrap_or(UNREPORTED)).or_default().insert(node);
+    }
+    let mut findings = Vec::new();
+    if nodes.len() > 1 {
+        let parts =
+            nodes.iter().map(|(version, names)| format!("{version} on {}", Vec::from_iter(names.clone()).join(", ")));
+        let text = format!("the nodes run different versions: {}", parts.collect::<Vec<_>>().join("; "));
+        findings.push(Finding::new(Problem::Warning, text));
+    }
+    let outdated = nodes.get(UNREPORTED).into_iter().flatten().filter(|node| snapshot.config.runs_voter(node));
+    findings.extend(outdated.map(|voter| {
+        let text = format!(
+            "the voter {voter} lacks safety fixes, such as the refusal of a cloned machine; upgrade hotspare on {voter}"
+        );
+        Finding::new(Problem::Warning, text).on(voter)
+    }));
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::state::assessment::assess;
+    use crate::state::tests::healthy;
+    use crate::state::verdict::Grade;
+
+    fn notes(of_lease_client: &[(&str, Option<&str>)], of_arbiter: &[(&str, Option<&str>)]) -> Vec<String> {
+        let owned = |(node, version): &(&str, Option<&str>)| ((*node).to_owned(), version.map(str::to_owned));
+        let mut snapshot = healthy();
+        snapshot.leased.as_mut().unwrap().versions = of_lease_client.iter().map(owned).collect();
+        snapshot.arbiter.as_mut().unwrap()[0].versions = of_arbiter.iter().map(owned).collect();
+        let verdict = assess(&snapshot);
+        assert_eq!(verdict.grade(), Grade::Protected);
+        verdict.notes()
+    }
+
+    #[test]
+    fn mixed_versions_and_outdated_voters_are_named() {
+        let current = [("alpha", Some("0.4.0")), ("beta", Some("0.4.0"))];
+        assert_eq!(notes(&current, &current), [""; 0]);
+        assert_eq!(
+            notes(&current, &[("witness", Some("0.5.0"))]),
+            ["warning  the nodes run different versions: 0.4.0 on alpha, beta; 0.5.0 on witness"]
+        );
+        assert_eq!(
+            notes(&[("witness", None)], &current),
+            [
+                "warning  the nodes run different versions: 0.3.0 or earlier on witness; 0.4.0 on alpha, beta",
+                "warning  the voter witness lacks safety fixes, such as the refusal of a cloned machine; upgrade \
+                 hotspare on witness"
+            ]
+        );
+    }
+}
