@@ -16,6 +16,7 @@ use args::Args;
 use cluster::{ClusterVoter, Outgoing};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
+use hotspare_daemon::reload::{keeps_key, reexec};
 use hotspare_daemon::{Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say};
 use hotspare_local::listener::ControlListener;
 use std::net::SocketAddr;
@@ -37,7 +38,7 @@ pub fn main() -> ExitCode {
         }
         journal::init();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters))
+        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters, &args))
     })
 }
 
@@ -82,7 +83,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     if clusters.is_empty() { Err(first.expect("at least one configuration failed to load")) } else { Ok(clusters) }
 }
 
-async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
+async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Failure> {
     let mut sockets = Vec::new();
     for cluster in &clusters {
         cluster.disk_test.start(&cluster.config);
@@ -102,6 +103,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     }
     let mut control = listen_for_status();
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
     let names: Vec<_> = clusters.iter().map(|cluster| cluster.config.cluster.as_str()).collect();
     let message = format!("voting in {}", names.join(", "));
     notify::ready(&message);
@@ -118,6 +120,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
         let arrived = tokio::select! {
             biased;
             _ = terminate.recv() => return Ok(Exit::Done),
+            _ = reload.recv() => return on_reload(args),
             received = any_datagram(&sockets, &mut buffer) => Some(received?),
             () = answer_status(control.as_mut(), &clusters) => None,
             rung = alarm.until(due) => rung.map(|()| None).map_err(Exit::OsErr.context("the timer failed"))?,
@@ -140,6 +143,12 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
         }
         notify::ping_watchdog();
     }
+}
+
+/// Handles SIGHUP. If re-executing would not load the configuration, the arbiter exits and systemd restarts it.
+fn on_reload(args: &Args) -> Result<Exit, Failure> {
+    let is_usable = |file: &PathBuf| matches!(keeps_key(file, args.node.as_deref()), Ok(true));
+    if args.config.iter().all(is_usable) { Err(reexec()) } else { Ok(Exit::Done) }
 }
 
 fn socket_of(sockets: &[(u16, UdpSockets)], cluster: &ClusterVoter) -> usize {

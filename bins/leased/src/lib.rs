@@ -46,12 +46,12 @@ use hotspare_core::message::FromVoter;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
+use hotspare_daemon::reload::{keeps_key, reexec};
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity, journal, notify, run, say};
 use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage, decode, encode};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -134,28 +134,15 @@ enum Shutdown {
     Reexec,
 }
 
-/// Handles SIGHUP. An invalid configuration is ignored. A changed key needs a restart, because systemd loads the
-/// credential.
+/// Handles SIGHUP. An invalid configuration is ignored.
 fn on_reload(args: &Args) -> Option<Shutdown> {
-    let loaded = hotspare_config::load(&args.config).map_err(Failure::from);
-    let key = loaded.and_then(|config| {
-        Ok(identity::load_key(&config, identity::this_node(&config, args.node.as_deref())?).is_ok())
-    });
-    match key {
+    match keeps_key(&args.config, args.node.as_deref()) {
         Ok(fits) => Some(if fits { Shutdown::Reexec } else { Shutdown::Exit }),
         Err(failure) => {
             tracing::error!("reload failed, keeping the active configuration: {}", failure.message);
             None
         }
     }
-}
-
-/// Re-executes the daemon. Returns only on failure, after which systemd restarts it.
-fn reexec() -> Failure {
-    journal::flush();
-    let mut words = std::env::args_os();
-    let program = words.next().unwrap_or_default();
-    Exit::OsErr.context("cannot re-execute the daemon")(std::process::Command::new(program).args(words).exec())
 }
 
 /// The state of the daemon.

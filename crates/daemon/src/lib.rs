@@ -20,6 +20,7 @@ pub mod machine;
 pub mod message_id;
 pub mod notify;
 pub mod permissions;
+pub mod reload;
 pub mod reset;
 pub mod resolver;
 pub mod routes;

@@ -71,9 +71,13 @@ def still(node) -> None:
 
 
 with subtest("a changed file is in force everywhere, or nowhere"):
+    arbiters = lambda: [node.get_unit_property("hotspare-arbiter.service", "InvocationID") for node in (alpha, beta, witness)]
+    before = arbiters()
     alpha.succeed(f"sed -i 's/^group .*/&\\n    hold-down \"5s\"/' {FILE}; hotspare push", timeout=120)
     for node in (beta, witness):
         node.succeed(f"grep hold-down {FILE}")
+        node.wait_until_succeeds("grep hold-down /etc/hotspare/last-good")
+    t.assertEqual(arbiters(), before, "a restart would cost a vote for as long as systemd takes")
     still(beta)
     alpha.succeed(f"sed -i 's/^cluster .*/cluster \"other\"/' {FILE}")
     status, said = alpha.execute("hotspare push 2>&1", timeout=120)

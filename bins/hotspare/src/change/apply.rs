@@ -11,7 +11,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const LEASED: &str = "hotspare-leased.service";
-/// How long hotspare-leased may take to reload the configuration.
+const ARBITER: &str = "hotspare-arbiter.service";
+/// How long a daemon may take to reload the configuration.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only for the next stage
@@ -52,30 +53,37 @@ fn find_removed_volume_in_use(config: &Config, dir: &Path) -> Option<String> {
     ))
 }
 
-/// Makes hotspare-leased re-execute itself, and returns whether it now runs with `digest`. A restart would wait for
-/// systemd, which can take longer than the lease on an overloaded host.
-fn reload_leased(
-    running_digest: Option<&str>,
-    digest: &str,
-    call: &impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> bool {
-    let is_current = |running_digest: &str| running_digest == digest;
-    match running_digest {
-        None => return false,
-        Some(running_digest) if is_current(running_digest) => return true,
-        Some(_) => {}
-    }
-    if systemctl(&["kill", "--signal=HUP", LEASED]).is_err() {
+/// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
+fn reload(unit: &str, has_loaded: impl Fn() -> bool) -> bool {
+    if systemctl(&["kill", "--signal=HUP", unit]).is_err() {
         return false;
     }
     let since = Instant::now();
     while since.elapsed() < RELOAD_TIMEOUT {
-        if matches!(call(&ControlRequest::Status), Ok(ControlReply::Status(status)) if is_current(&status.config)) {
+        if has_loaded() {
             return true;
         }
         std::thread::sleep(Duration::from_millis(20));
     }
     false
+}
+
+/// Makes a running arbiter load `config`, or stops it if this node no longer votes.
+fn apply_to_arbiter(config: &Config, me: &str, digest: &str) -> Result<(), Failure> {
+    let loaded = || {
+        let clusters = crate::local::control::arbiter_status().ok()?;
+        clusters.into_iter().find(|status| status.cluster == config.cluster)?.config
+    };
+    let verb = if !config.runs_voter(me) && permissions::other_cluster_files().is_empty() {
+        "stop"
+    } else if !config.runs_voter(me) || loaded().is_none_or(|loaded| loaded == digest) {
+        "try-restart" // There is no new digest that would confirm a reload.
+    } else if reload(ARBITER, || loaded().is_some_and(|loaded| loaded == digest)) {
+        "start" // It is already running; this saves the configuration as the last good one.
+    } else {
+        "restart"
+    };
+    systemctl(&[verb, ARBITER])
 }
 
 /// Checks whether the unit of an optional component is installed.
@@ -141,12 +149,13 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
             systemctl(&[verb, &unit])?;
         }
     }
-    // Restart the arbiter last, so that renewals do not wait for the other daemons.
+    // Reload the arbiter last, so that renewals do not wait for the other daemons.
     if is_installed("hotspare-heartbeat") {
         systemctl(&["try-restart", "hotspare-heartbeat.service"])?;
     }
-    let running_digest = running.as_ref().map(|status| status.config.as_str());
-    let verb = if reload_leased(running_digest, &format!("{:016x}", config.digest), &call) {
+    let digest = format!("{:016x}", config.digest);
+    let has_loaded = || matches!(call(&ControlRequest::Status), Ok(ControlReply::Status(it)) if it.config == digest);
+    let verb = if running.as_ref().is_some_and(|status| status.config == digest || reload(LEASED, has_loaded)) {
         "start" // It is already running; this starts the standby targets of new groups.
     } else {
         "try-restart"
@@ -157,8 +166,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     for group in config.groups_of(&me).filter(|group| !group.is_lock() && is_new(&group.name)) {
         systemctl(&["try-restart", &group.unit_name("hotspare-enter", "service")])?;
     }
-    let is_needed = config.runs_voter(&me) || !permissions::other_cluster_files().is_empty();
-    systemctl(&[if is_needed { "try-restart" } else { "stop" }, "hotspare-arbiter.service"])?;
+    apply_to_arbiter(&config, &me, &digest)?;
     let votes = crate::local::control::arbiter_status().unwrap_or_default();
     let mut states = votes.iter().flat_map(|status| &status.groups).map(|group| &group.state);
     if states.any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS)) {
@@ -167,7 +175,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     // The daemons fall back to the last valid configuration if their sandbox hides the file.
     let voter = crate::local::active::voter_status();
     let loaded = voter.as_ref().and_then(|status| status.config.as_deref());
-    if loaded.is_some_and(|digest| digest != format!("{:016x}", config.digest)) && !config.is_lost(&me) {
+    if loaded.is_some_and(|loaded| loaded != digest) && !config.is_lost(&me) {
         let help =
             "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events";
         return Err(Failure::new(Exit::Config, format!("the daemons have not loaded {PATH}\n{help}")));
