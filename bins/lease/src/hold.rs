@@ -17,6 +17,7 @@ use std::io::ErrorKind;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ enum HoldOutcome {
 
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
     nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.context("cannot become a subreaper"))?;
+    ensure_children_are_listed(Path::new("/proc"))?;
     let signals = signals()?;
     let (client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
     let mine = Incarnation { boot: number(&incarnation_id.boot)?, nonce: number(&incarnation_id.nonce)? };
@@ -289,6 +291,16 @@ fn reap() -> Vec<(Pid, i32)> {
     }
 }
 
+/// Refuses a system on which [`descendants`] would find nothing, which would make the stop proof false. The path also
+/// does not exist if `proc` belongs to another PID namespace.
+fn ensure_children_are_listed(proc: &Path) -> Result<(), Failure> {
+    let path = proc.join(format!("self/task/{}/children", Pid::this()));
+    std::fs::read(&path).map(drop).map_err(|error| {
+        let help = "Use a kernel with CONFIG_PROC_CHILDREN, and mount /proc in this PID namespace.";
+        Failure::new(Exit::OsErr, format!("cannot track the command's processes: {}: {error}\n{help}", path.display()))
+    })
+}
+
 /// Every process below this one. As a subreaper, this process inherits those whose parents are gone.
 fn descendants() -> Vec<Pid> {
     let children = |pid: i32| -> Vec<i32> {
@@ -322,5 +334,16 @@ fn kill_all() {
         }
         signal_all(&left, Signal::SIGKILL);
         std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_needs_the_list_of_child_processes() {
+        assert!(ensure_children_are_listed(Path::new("/proc")).is_ok());
+        assert!(ensure_children_are_listed(Path::new("/proc/sys")).is_err_and(|failure| failure.exit == Exit::OsErr));
     }
 }
