@@ -2,7 +2,7 @@
 
 use crate::change::apply::is_safe_voter_change;
 use crate::change::voters::{self, progress};
-use crate::local::active::{has_voter_mismatch, running_config, voter_status, voters_of};
+use crate::local::active::{has_voter_mismatch, running_config, voter_status, voter_status_of, voters_of};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
@@ -41,7 +41,12 @@ pub fn predict_as(
         return Ok(Exit::Done);
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
-    refused.extend(super::safeguards::refusals(&before, &after, status.as_ref(), voter_status().as_ref()));
+    refused.extend(super::safeguards::refusals(
+        &before,
+        &after,
+        status.as_ref(),
+        voter_status_of(&before.cluster).as_ref(),
+    ));
     refused.extend(premature_stage(&before, &after, &me));
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(check_volume_ports(file).err().map(|failure| failure.message));

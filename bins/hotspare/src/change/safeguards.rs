@@ -4,7 +4,7 @@ use super::distribute::preflight_error;
 use crate::local::{active, control};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::Failure;
-use hotspare_local::status::voter::ClusterStatus;
+use hotspare_local::status::voter::{ClusterStatus, VoterGroup};
 use hotspare_local::{GroupStatus, NodeStatus};
 use std::collections::BTreeSet;
 
@@ -19,7 +19,20 @@ pub fn refusals(
         let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
         let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its name\nKeep the name, \
                     or remove the volumes and replicas first.";
-        return Vec::from_iter((has_data(before) && has_data(after)).then(|| text.to_owned()));
+        if has_data(before) && has_data(after) {
+            return vec![text.to_owned()];
+        }
+        // The renamed cluster starts with empty registers once all voters have it, so each must be free of grants.
+        let grants = voter.into_iter().flat_map(|status| &status.groups);
+        let refusal = |group: &VoterGroup| {
+            Some(format!(
+                "cannot rename the cluster while {} holds the lease of {}: two nodes could be active\nRun `hotspare \
+                 pause`, stop all groups and locks, repeat the change, and run `hotspare resume`.",
+                group.record()?.holder.as_ref()?,
+                group.name
+            ))
+        };
+        return grants.filter_map(refusal).collect();
     }
     let mut lines = Vec::new();
     if after.era() < before.era() {
@@ -55,7 +68,7 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
         return Ok(());
     }
     let lease = control::status(control::call);
-    let problems = refusals(&before, after, lease.as_deref(), active::voter_status().as_ref());
+    let problems = refusals(&before, after, lease.as_deref(), active::voter_status_of(&before.cluster).as_ref());
     if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
 }
 
@@ -90,16 +103,17 @@ pub fn new_groups_with_moved_resources(active: &[Config], after: &Config) -> BTr
 mod tests {
     use super::*;
     use crate::change::edit::parse;
-    use hotspare_local::status::voter::{VoterGroup, VoterRecord, VotingState};
+    use hotspare_local::status::voter::{VoterRecord, VotingState};
 
     const THREE: &str = include_str!("../../../../kdl-examples/three-node.kdl");
     const VOLUME: &str = include_str!("../../../../kdl-examples/volume.kdl");
 
     #[test]
-    fn the_key_of_a_lease_holder_does_not_change() {
+    fn neither_the_holders_key_nor_the_cluster_name_changes_under_a_lease() {
         let before = parse(THREE).unwrap();
         let mut after = before.clone();
         after.nodes[0].key = [7; 32];
+        let renamed = Config { cluster: "other".into(), ..before.clone() };
         for (holder, is_refused) in [(Some("alpha"), true), (Some("beta"), false), (None, false)] {
             let state = VotingState::Voting(VoterRecord { holder: holder.map(Into::into), ..VoterRecord::default() });
             let group =
@@ -107,6 +121,7 @@ mod tests {
             let voter = ClusterStatus { groups: vec![group], ..ClusterStatus::default() };
             assert_eq!(!refusals(&before, &after, None, Some(&voter)).is_empty(), is_refused, "{holder:?}");
             assert!(refusals(&before, &before, None, Some(&voter)).is_empty());
+            assert_eq!(refusals(&before, &renamed, None, Some(&voter)).is_empty(), holder.is_none(), "{holder:?}");
         }
     }
 

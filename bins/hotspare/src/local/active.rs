@@ -42,9 +42,12 @@ pub fn decode(bytes: &[u8]) -> String {
 
 /// Returns the local arbiter's status for this node's own cluster.
 pub fn voter_status() -> Option<ClusterStatus> {
-    let clusters = super::control::arbiter_status().ok()?;
-    let name = super::node::config()?.cluster;
-    clusters.into_iter().find(|status| status.cluster == name)
+    voter_status_of(&super::node::config()?.cluster)
+}
+
+/// Returns the local arbiter's status for `cluster`, which an edit of the file may have renamed.
+pub fn voter_status_of(cluster: &str) -> Option<ClusterStatus> {
+    super::control::arbiter_status().ok()?.into_iter().find(|status| status.cluster == cluster)
 }
 
 /// Names the nodes that run with another configuration, from `known` and the status of the local voter.
