@@ -1,6 +1,6 @@
-//! Poison pill fencing: a message on the heartbeat disk makes the target reset itself. The proof is a disk heartbeat
-//! with a new boot ID. A node without power or with a hung kernel never provides it, so these cases need a further
-//! level.
+//! Poison pill fencing: a message on the heartbeat disk makes the target reset itself. The proof is that its disk
+//! heartbeats stop, and resume with a new boot ID. A node without power or with a hung kernel never provides it, so
+//! these cases need a further level.
 
 use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
@@ -9,7 +9,7 @@ use hotspare_daemon::disk::SharedDisk;
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill};
 use std::cell::Cell;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A running node writes a heartbeat within this many intervals, even on a slow disk.
 const MISSED_HEARTBEATS: u32 = 3;
@@ -24,13 +24,23 @@ pub struct PillDisk {
     interval: Duration,
     /// The boot ID that the pill was addressed to.
     target_boot: Cell<Option<u64>>,
+    /// The heartbeats have stopped since the pill was written.
+    has_stopped: Cell<bool>,
 }
 
 impl PillDisk {
     /// Returns `None` if the cluster has no heartbeat disk.
     pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<PillDisk> {
         let (path, interval) = (config.disk.clone()?, config.heartbeat.interval);
-        Some(PillDisk { path, cluster: config.disk_id(), me, node: node.id, interval, target_boot: Cell::new(None) })
+        Some(PillDisk {
+            path,
+            cluster: config.disk_id(),
+            me,
+            node: node.id,
+            interval,
+            target_boot: Cell::new(None),
+            has_stopped: Cell::new(false),
+        })
     }
 
     /// Opens the disk and returns it with the target's heartbeat block.
@@ -69,6 +79,7 @@ impl PillDisk {
         let pill = encode_pill(self.cluster, PoisonPill { node: self.node, boot, by: self.me });
         disk.write(block + 1, &pill).map_err(|error| format!("{}: {error}", self.path.display()))?;
         self.target_boot.set(Some(boot));
+        self.has_stopped.set(false);
         Ok(())
     }
 
@@ -81,16 +92,43 @@ impl PillDisk {
         moves.then_some(next.boot).ok_or_else(|| "the node is not writing heartbeats to the disk".into())
     }
 
+    /// Watches the target's slot briefly, and returns whether no machine writes to it.
+    fn await_silence(&self) -> Result<bool, String> {
+        let silence = self.interval * MISSED_HEARTBEATS;
+        let end = Instant::now() + silence;
+        let mut last = self.beat()?;
+        let mut changed = Instant::now();
+        while changed < end {
+            std::thread::sleep(self.interval / 5);
+            let is_overdue = changed.elapsed() >= silence;
+            let next = self.beat()?;
+            if next != last {
+                last = next;
+                changed = Instant::now();
+            } else if is_overdue {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns `Off` once the target has rebooted after the pill. Before a pill is written, returns `On` if its
     /// heartbeat advances.
     ///
     /// # Errors
-    /// Fails if the target has no current heartbeat.
+    /// Fails if the target has no current heartbeat, or if the boot ID changes without an interruption. A booted copy
+    /// of the node writes to the same slot, and may have taken the pill in its place.
     pub fn power(&self) -> Result<PowerState, String> {
-        match self.target_boot.get() {
-            Some(boot) if boot != self.beat()?.boot => Ok(PowerState::Off),
-            Some(_) => Ok(PowerState::On),
-            None => self.current_boot().map(|_| PowerState::On),
+        let Some(boot) = self.target_boot.get() else { return self.current_boot().map(|_| PowerState::On) };
+        if !self.has_stopped.get() {
+            self.has_stopped.set(self.await_silence()?);
+        }
+        if self.beat()?.boot == boot {
+            Ok(PowerState::On)
+        } else if self.has_stopped.get() {
+            Ok(PowerState::Off)
+        } else {
+            Err("the disk heartbeats have another boot ID but never stopped; a copy of the node may be running".into())
         }
     }
 }
@@ -107,8 +145,7 @@ mod tests {
         DiskHeartbeat { node: NodeId(2), boot, sequence, config: 0, hears: Vec::new() }
     }
 
-    #[test]
-    fn only_a_new_boot_id_proves_the_reset() {
+    fn blank_disk(interval: Duration) -> (tempfile::NamedTempFile, PillDisk) {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(BLOCKS * 4096).unwrap();
         let pill_disk = PillDisk {
@@ -116,9 +153,36 @@ mod tests {
             cluster: CLUSTER,
             me: NodeId(1),
             node: NodeId(2),
-            interval: Duration::from_millis(20),
+            interval,
             target_boot: Cell::new(None),
+            has_stopped: Cell::new(false),
         };
+        (file, pill_disk)
+    }
+
+    #[test]
+    fn a_second_machine_in_the_slot_proves_no_reset() {
+        let (file, pill_disk) = blank_disk(Duration::from_millis(500));
+        let disk = SharedDisk::open(file.path()).unwrap();
+        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
+        let write_beat = |sequence| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, &beat(sequence, 50))).unwrap();
+        // The copy has taken the pill, and the original keeps running.
+        pill_disk.target_boot.set(Some(49));
+        write_beat(0);
+        std::thread::scope(|scope| {
+            let reader = scope.spawn(move || pill_disk.power());
+            for sequence in (1..).take_while(|_| !reader.is_finished()) {
+                std::thread::sleep(Duration::from_millis(50));
+                write_beat(sequence);
+            }
+            let power = reader.join().unwrap();
+            assert!(power.is_err(), "{power:?}");
+        });
+    }
+
+    #[test]
+    fn only_a_new_boot_id_proves_the_reset() {
+        let (file, pill_disk) = blank_disk(Duration::from_millis(20));
         assert!(pill_disk.write_pill().unwrap_err().contains("format"), "the disk is not formatted");
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();

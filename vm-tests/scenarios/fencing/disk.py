@@ -51,6 +51,8 @@ with subtest("the holder is cut off: it takes the pill, resets itself, and its n
     lives = alpha.lives
     alpha.block()
     alpha.wait_for_shutdown(timeout=60)
+    # A container boots faster than the three heartbeats that the proof must miss.
+    beta.succeed("sleep 1")
     alpha.start()
     beta.wait_until_succeeds("journalctl -o cat | grep 'fenced alpha (proof: reset, level 1'", timeout=60)
     beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is fenced: its lease ends .* early'")
