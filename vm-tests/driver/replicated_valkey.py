@@ -34,6 +34,10 @@ class Valkey(Database):
         node.succeed(f"printf 'replicaof {primary.name} 6379\\nmasterauth secret\\n' >> {SETTINGS}; systemctl restart {self.UNIT}")
         node.wait_until_succeeds(f"{CLI} info | grep -cE 'master_link_status:up|aof_rewrite_in_progress:0' | grep -x 2")
 
+    def confine_data(self, node: Nspawn) -> str:
+        node.succeed(f"systemctl stop {self.UNIT}; mount -t tmpfs -o size=30M tmpfs {self.DATA}; chown valkey: {self.DATA}; systemctl start {self.UNIT}")
+        return self.DATA
+
     def pause_apply(self, standby: Nspawn) -> None:
         raise NotImplementedError("Valkey applies each write as it arrives")
 

@@ -10,6 +10,7 @@ mod members;
 
 use crate::adapter::{Adapter, Replication, Stamp, Wait, finding};
 use crate::cluster::{Cluster, LeaseClient, Reporter};
+use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
 use crate::{Result, error, select};
 use hotspare_core::eligibility::{Cause, Reason};
@@ -174,6 +175,8 @@ impl Primary {
             if !recorded && self.adapter.drain()? && seen.has_stamp(&self.record) {
                 if seen.writable && self.record.in_sync.len() > 1 {
                     self.ensure_writes_complete()?;
+                } else if self.ready && self.record.in_sync.len() > 1 {
+                    self.ensure_room_after_restart()?;
                 }
                 self.record(&[], self.record.stamp)?;
                 (recorded, progress.1) = (true, Instant::now());
@@ -217,6 +220,18 @@ impl Primary {
         if self.stamp_failed && self.cluster.has_successor() {
             self.adapter.test_write(&self.stamp(1))?;
             self.stamp_failed = false;
+        }
+        Ok(())
+    }
+
+    /// Fails over if the database has restarted on a full disk. Valkey exits at its next write, and by then its standby
+    /// would have left the in-sync set.
+    fn ensure_room_after_restart(&self) -> std::result::Result<(), Interruption> {
+        for directory in self.adapter.directories()? {
+            if is_full(&directory)? && self.cluster.has_successor() {
+                let text = format!("the file system of {} is full\nMake room on it.", directory.display());
+                return Err(Interruption::Fatal(error(format!("cannot promote {}: {text}", self.cluster.unit.0))));
+            }
         }
         Ok(())
     }

@@ -1,0 +1,19 @@
+# A full disk under Valkey is reported on the standby, and causes a failover on the primary. No confirmed write is lost.
+# A standby without a free connection for its promotion is reported.
+# lab-packages: valkey-server openssh-server
+# lab-slow: yes
+import situations
+from replicated import TIMEOUT, await_status
+from replicated_valkey import CLI, Valkey
+
+db = Valkey([alpha, beta, witness], client)
+situations.full_disks(db)
+
+with subtest("exhausted connections on the standby are reported"):
+    for node in (alpha, beta):
+        node.succeed(f"{CLI} config set maxclients 12")
+    alpha.succeed(f"systemd-run -q --unit=idle sh -c 'for n in $(seq 12); do sleep infinity | {CLI} & sleep 0.1; done; wait'")
+    await_status(beta, "all connections are in use")
+    db.await_commits()
+    alpha.succeed("systemctl stop idle")
+    beta.wait_until_succeeds("hotspare status", timeout=TIMEOUT)
