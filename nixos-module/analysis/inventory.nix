@@ -200,7 +200,12 @@ rec {
         namesWhere (it: sets "text" (customValues it) || sets "wantedBy" (customValues it)) (
           definitionsByName (options.systemd.units or { definitionsWithLocations = [ ]; })
         )
-        ++ words (select "wants" (concatMap customDefinitionsOf (filter isTarget concrete)));
+        ++ filter (name: !(rawUnits ? ${name}) && !lib.hasPrefix "cluster-" name) (
+          concatMap pulledInByUser (words "wants requires bindsTo upholds")
+        );
+      pulledInByUser =
+        key:
+        words (concatMap unwrap (lib.concatLists (select key (concatMap customDefinitionsOf concrete))));
     in
     filter (
       name:
@@ -211,7 +216,11 @@ rec {
 
   filesOf = name: sortedSet (concatMap (it: owners.${it}) (sourcesOf name));
   unitsOf = invert owners;
-  isInNixpkgs = lib.hasPrefix "${toString modulesPath}/";
+  # The units of modular services are the user's, although a file among the system's modules defines them.
+  isInNixpkgs =
+    file:
+    lib.hasPrefix "${toString modulesPath}/" file
+    && !lib.hasPrefix "${toString modulesPath}/system/service/" file;
   # Tests the location of a unit's module below nixos/modules.
   isDefinedIn =
     pattern: name:

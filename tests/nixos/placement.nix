@@ -81,6 +81,25 @@ in
     contains "in no group: blobs.service, copy.service, hotspare-backup.service, inbox.socket, nginx.service, packaged.service, podman-db.service, vm@web.service." (
       messages (withModule neighbours)
     );
+  "a package's unit that a service pulls in is reported" =
+    contains "in no group: index.socket, store.service."
+      (withUnit {
+        requires = [
+          "cluster-lease.service"
+          (lib.mkIf true "store.service")
+        ];
+        wants = [ "index.socket" ];
+      });
+  "a modular service is not part of the base system" = contains "in no group: shop.service." (
+    messages (
+      withModule (
+        { modulesPath, ... }: {
+          _file = "${modulesPath}/system/service/systemd/system.nix";
+          systemd.services.shop = daemon { };
+        }
+      )
+    )
+  );
   "the proposed exclusions end the warning" = expect "" (
     messages (withGroup { exclude = proposed (withModule neighbours); } neighbours)
   );

@@ -275,6 +275,25 @@ pkgs: {
       };
     };
   };
+  modular = {
+    modules = [ "shop" ];
+    state = [ "shop" ];
+    local = [ "wiki.service" ];
+    messages = [
+      "refer to /pool/orders, which"
+      "in no group: wiki.service."
+    ];
+    config.system.services = {
+      shop = {
+        process.argv = [
+          "/bin/shop"
+          "/pool/orders"
+        ];
+        systemd.service.serviceConfig.StateDirectory = "shop";
+      };
+      wiki.process.argv = [ "/bin/wiki" ];
+    };
+  };
   machine = {
     modules = [
       "mosquitto"

@@ -193,6 +193,7 @@ rec {
             else
               value;
           shorthand = removeAttrs module [
+            "_file"
             "imports"
             "options"
             "config"
@@ -200,6 +201,7 @@ rec {
         in
         rec {
           key = if isFile then toString source else "${parentKey}:${toString index}";
+          file = module._file or key;
           imports = module.imports or [ ];
           options = module.options or { };
           config =
@@ -219,7 +221,7 @@ rec {
       sections =
         name:
         map (module: {
-          file = module.key;
+          inherit (module) file;
           value = module.${name};
         }) loaded;
       tree = evalTree prefix (sections "options") (sections "config");
