@@ -23,6 +23,7 @@ let
   inherit (lib) escapeShellArg escapeShellArgs;
 
   statefulGroups = lib.filterAttrs (name: _: groups.${name}.root != null) moduleGroups;
+  records = "/var/lib/hotspare-gate/superseded";
   accounts =
     database: kind:
     concatAttrs (
@@ -36,6 +37,7 @@ let
         lib.makeBinPath [
           pkgs.coreutils
           pkgs.findutils
+          pkgs.gnugrep
           pkgs.util-linux
           config.systemd.package
         ]
@@ -53,7 +55,7 @@ let
           )
         )
       })
-      records=/var/lib/hotspare-gate/superseded/$group
+      records=${records}/$group
       state_version=${escapeShellArg config.system.stateVersion}
       directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})
       link_targets=(${
@@ -132,6 +134,19 @@ let
       })
     ];
 
+  # Without its group, a service can write to the local directories again, so they are no longer superseded.
+  forget = {
+    description = "Forget the local directories that former groups have replaced";
+    wantedBy = [ "multi-user.target" ];
+    unitConfig.ConditionDirectoryNotEmpty = records;
+    serviceConfig.Type = "oneshot";
+    script = ''
+      find ${records} -mindepth 1 -maxdepth 1 ${
+        lib.concatMapStrings (name: "! -name ${escapeShellArg name} ") (lib.attrNames statefulGroups)
+      }-exec rm -r {} +
+    '';
+  };
+
   # NixOS creates home directories during activation, when the volume is not mounted.
   mountPoints = concatLocalGroups (
     name: group: mountPointsOf group ++ lib.attrNames groups.${name}.binds
@@ -162,10 +177,9 @@ in
   config = lib.mkIf cfg.enable (
     lib.mkMerge [
       {
-        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups);
-        systemd.tmpfiles.rules = concatLocalGroups (
-          name: group: lib.optional (group.modules == [ ]) "R /var/lib/hotspare-gate/superseded/${name}"
-        );
+        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups) // {
+          hotspare-forget-groups = forget;
+        };
         systemd.tmpfiles.settings."00-hotspare-homes" = lib.listToAttrs (
           map homeRule (lib.filter (user: user.createHome) (lib.attrValues config.users.users))
         );

@@ -65,6 +65,19 @@ check_volume() {
             "Restore $option.stateVolume, or copy the data and then delete $records/.volume on all candidates."
 }
 
+# The local directory is outdated if another group has kept it on another volume.
+check_other_groups() {
+    local link other directory
+    for link in "${records%/*}"/*/:*; do
+        other=${link%/*}
+        directory=$(readlink "$link")
+        [[ $other != "$records" && ($1/ == "$directory"/* || $directory/ == "$1"/*) ]] || continue
+        [[ -s $other/.volume && $(< "$other/.volume") == "$volume" ]] ||
+            refuse "cannot move $directory from group ${other##*/} to group $group: its current data is not on the volume $volume" \
+                "Stop its service and save the data. Switch to a configuration without the service, restore the data to $directory on one node, and then add it to group $group with importFrom."
+    done
+}
+
 # An import copies a link, but not the data that it leads to.
 check_links() {
     local destination tree
@@ -90,10 +103,11 @@ check_links() {
 }
 
 check() {
-    local directory link changed=() active=
+    local directory link changed=() conflicts=() active=
     check_accounts
     check_volume
     [ ! -e /etc/hotspare/cluster.kdl ] || active=$(< /etc/hotspare/cluster.kdl)
+    [ ! -e "$records/.conflicts" ] || mapfile -t conflicts < "$records/.conflicts"
     for directory in "${explicit_mounts[@]}"; do
         if [[ $active != *"\"$directory\""* ]] && has_local_data "$directory"; then
             refuse "$directory on $host contains data that its new mount would hide, and only derived directories are imported" \
@@ -101,6 +115,7 @@ check() {
         fi
     done
     for directory in "${directories[@]}"; do
+        [ -L "$records/${directory//\//:}" ] || check_other_groups "$directory"
         if [ "$(realpath -m "$directory")" != "$directory" ] || [[ -e $directory && ! -d $directory ]]; then
             refuse "cannot mount the volume on $directory: it is a file, or its path contains a symbolic link" \
                 "Add it to $option.exclude, and add the real directory to $option.state."
@@ -108,6 +123,8 @@ check() {
             systemctl is-active -q "$target" || refuse "cannot mount the volume on $directory: another file system is mounted there" \
                 "Move its data into a plain directory, or add it to $option.exclude."
             continue
+        elif [ -z "$import_from" ] && contains "$directory" "${conflicts[@]}"; then
+            echo "hotspare: $directory on $host is kept, but the group will use the data on the volume"
         elif has_local_data "$directory"; then
             case $import_from in
             "") refuse "$directory on $host contains data that the volume of group $group would hide" \
@@ -145,6 +162,7 @@ supersede() {
     for directory in "${directories[@]}"; do
         record "$directory"
     done
+    rm -f "$records/.conflicts"
 }
 
 # Refuses to start a service on an empty directory while its data is in another. The arguments are the new directories.
@@ -234,6 +252,9 @@ prepare() {
         elif [ "$import_from" = "$host" ] && has_local_data "$directory"; then
             # The other nodes must not continue with the volume's data either.
             save conflict "$directory"
+            # After this refusal, removing importFrom chooses the volume's data.
+            mkdir -p "$records"
+            grep -sqxF "$directory" "$records/.conflicts" || echo "$directory" >> "$records/.conflicts"
             status=1
         fi
     done

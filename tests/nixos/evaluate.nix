@@ -22,6 +22,7 @@ let
     ]).config;
 in
 {
+  inherit withVolumeExample;
   example =
     file:
     lib.mapAttrs (

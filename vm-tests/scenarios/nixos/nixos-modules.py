@@ -17,6 +17,7 @@ WITHOUT_HOTSPARE = "{ lib, ... }: { services.hotspare.enable = lib.mkForce false
 IMPORT = '{ services.hotspare.groups.default.importFrom = "alpha"; }'
 CHANGED_SETUP = '{ services.notes = { enable = true; settings.theme = "dark"; }; }'
 MORE_STATE = '{ services.hotspare.groups.default.state.notes = [ "/srv/uploads" ]; }'
+RECORDS = "/var/lib/hotspare-gate/superseded"
 
 keys = testbed.generate_keys()
 (testbed.store.work / "flake").mkdir()
@@ -72,10 +73,14 @@ with subtest("the group starts with alpha's data, and the witness needs no servi
     t.assertIn(alpha.succeed("cat /run/hotspare/digest"), witness.wait_until_succeeds("hotspare status --json"))
 
 with subtest("a switch that changes only the setup unit restarts the service on the primary alone"):
+    beta.succeed(f"cp -a {RECORDS}/default {RECORDS}/former")
     switch_without_failover(changed, alpha, witness, beta)
     alpha.require_unit_state("notes.service")
     for node in (beta, witness):
         node.fail("systemctl is-active notes postgresql notes-index.timer")
+
+with subtest("that switch has removed the records of a former group"):
+    t.assertEqual(beta.succeed(f"ls {RECORDS}").split(), ["default"])
 
 with subtest("the primary refuses a directory that it could not mount"):
     t.assertIn("hotspare out", alpha.fail(switch_command(grown["alpha"])))
