@@ -56,6 +56,19 @@ with subtest("the service requires a unit that has failed, or whose program is m
     beta.succeed("cp /usr/bin/true /usr/local/bin/helper", "hotspare doctor --start")
     wait_until_ok()
 
+with subtest("the service lacks a program, a group or the directory of its output"):
+    for setting, fault in [
+        ("ExecStartPost=announce", "announce is not in systemd's search path"),
+        ("SupplementaryGroups=certificates", "unknown group certificates"),
+        ("LogsDirectory=site\nStandardOutput=append:/var/log/site/out", "/var/log/site does not exist"),
+    ]:
+        beta.copy_text(f"{UNITS}/nginx.service.d/more.conf", f"[Service]\n{setting}\n")
+        beta.succeed("systemctl daemon-reload")
+        t.assertIn(fault, beta.fail("hotspare doctor --start"))
+    expect_fault("/var/log/site does not exist")
+    beta.succeed("mkdir /var/log/site", "hotspare doctor --start")
+    wait_until_ok()
+
 with subtest("a required service keeps crashing"):
     set_helper("Requires", "false\\nRestart=on-failure\\nRestartSec=5")
     beta.succeed("systemctl start --no-block helper.service")

@@ -4,6 +4,10 @@ use hotspare_config::Config;
 use hotspare_daemon::identity;
 use std::path::{Path, PathBuf};
 
+/// Where systemd looks for a unit's programs. The last directory is the only one that it searches on NixOS.
+pub const SEARCH_PATH: [&str; 7] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/run/current-system/systemd/bin"];
+
 /// Searches PATH for a program.
 pub fn find_program(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?)

@@ -133,6 +133,8 @@ fn find_problems(
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     let essential = members.iter().filter(|(_, kind)| **kind == MemberKind::Essential).map(|(unit, _)| unit);
     let roots: Vec<String> = group.units.iter().chain(essential).cloned().collect();
+    let has_dynamic_users =
+        group.units.iter().chain(members.keys()).any(|unit| loaded.get(unit).get("DynamicUser") == "yes");
     for unit in &with_required_services(loaded, &roots, members) {
         let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
@@ -147,11 +149,16 @@ fn find_problems(
                 mounts.iter().filter(|mount| !(tests_configuration && is_active(unit) && is_active(&mount.unit())));
             // Dependencies often prepare files for each other in /run.
             let places = hidden.map(|mount| mount.mount_point.clone()).chain(is_dependency.then(|| "/run".into()));
+            let places: Vec<String> = places.collect();
             let mut managed = settings.managed_directories.clone();
             managed.retain(|directory| directory.starts_with("/run/") || !(tests_configuration && is_active(unit)));
-            let primary_only: Vec<String> = places.chain(managed).collect();
+            let primary_only: Vec<String> = places.iter().cloned().chain(managed).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
-            let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
+            let problem = settings.missing_prerequisite(unit, &is_primary_only);
+            let problem = problem.or_else(|| settings.missing_output_directory(&places));
+            // The group of a dynamic user exists only while its service runs.
+            let problem = problem.or_else(|| settings.unknown_supplementary_group().filter(|_| !has_dynamic_users));
+            let problem = problem.or_else(|| {
                 if !tests_configuration {
                     return None;
                 }
@@ -163,8 +170,6 @@ fn find_problems(
             found.extend(problem.map(|problem| bad(unit, problem)));
         }
     }
-    let has_dynamic_users =
-        group.units.iter().chain(members.keys()).any(|unit| loaded.get(unit).get("DynamicUser") == "yes");
     let others = helpers::problems(group, me, has_dynamic_users).into_iter().chain(storage::problems(group, me));
     found.extend(others.map(|(subject, problem)| bad(&subject, problem)));
     let components = components::missing(&Config { groups: vec![group.clone()], ..config.clone() }).into_iter();

@@ -1,6 +1,7 @@
 //! `hotspare hostname`: names the UTS namespaces of a group's services. [`hotspare_generator::hostname`] has the design.
 
 use crate::args::HostnameCommand;
+use crate::checks::components::SEARCH_PATH;
 use crate::local::slice;
 use hotspare_daemon::{Exit, Failure, atomic_file, notify};
 use hotspare_generator::hostname::directory;
@@ -18,9 +19,6 @@ use std::path::{Path, PathBuf};
 /// The helper's reply when it has set the name. Any reply other than these two is an error message.
 const DONE: &str = "done";
 const SHARED: &str = "the process is in the machine's UTS namespace";
-/// The last directory is the only one that systemd searches on NixOS.
-const SEARCH_PATH: [&str; 7] =
-    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/run/current-system/systemd/bin"];
 
 pub fn run(command: HostnameCommand) -> Result<Exit, Failure> {
     match command {

@@ -1,10 +1,12 @@
 //! Checks the prerequisites of a unit that systemd verifies only when starting it.
 
+use crate::checks::components::SEARCH_PATH;
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-pub const PROPERTIES: &str = "LoadState,LoadError,ExecStart,ExecStartPre,User,Group,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage,\
+pub const PROPERTIES: &str = "LoadState,LoadError,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecSearchPath,\
+    User,Group,SupplementaryGroups,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage,\
     RuntimeDirectory,StateDirectory,CacheDirectory,LogsDirectory";
 /// The directories that systemd creates when it starts a unit, with their base paths.
 const MANAGED: [(&str, &str); 4] = [
@@ -33,7 +35,12 @@ pub struct StartSettings {
     error: String,
     /// The start commands whose failure is fatal, with variables unexpanded.
     pub commands: Vec<Vec<String>>,
+    /// The programs of these commands, and of the others without which the unit does not start.
+    programs: Vec<String>,
+    /// `ExecSearchPath=`.
+    search_path: Vec<String>,
     owners: [String; 2],
+    supplementary_groups: Vec<String>,
     /// `DynamicUser=`: the user exists only while the unit runs.
     dynamic: bool,
     /// The variables available to the commands.
@@ -42,6 +49,8 @@ pub struct StartSettings {
     pub managed_directories: Vec<String>,
     files: Vec<String>,
     credentials: Vec<String>,
+    /// The files that receive standard output and standard error.
+    outputs: Vec<PathBuf>,
     directory: String,
     /// It has `RootDirectory=` or `RootImage=`.
     chrooted: bool,
@@ -59,8 +68,11 @@ impl StartSettings {
                 .collect::<Vec<_>>()
         };
         let one = |key: &str| all(key).into_iter().next_back().unwrap_or_default();
-        let commands =
-            ["ExecStartPre", "ExecStart"].iter().flat_map(|key| all(key)).filter_map(|line| command(&line)).collect();
+        let commands_of = |keys: [&'static str; 2]| keys.into_iter().flat_map(all).filter_map(|line| command(&line));
+        let commands: Vec<Vec<String>> = commands_of(["ExecStartPre", "ExecStart"]).collect();
+        let programs = commands.iter().cloned().chain(commands_of(["ExecCondition", "ExecStartPost"]));
+        let programs = programs.filter_map(|words| words.into_iter().next()).collect();
+        let words = |key: &str| one(key).split_whitespace().map(str::to_owned).collect();
         let files: Vec<String> = all("EnvironmentFiles")
             .iter()
             .filter_map(|line| Some(line.strip_suffix(" (ignore_errors=no)")?.to_owned()))
@@ -86,12 +98,16 @@ impl StartSettings {
             state: one("LoadState"),
             error: one("LoadError"),
             commands,
+            programs,
+            search_path: words("ExecSearchPath"),
             owners,
+            supplementary_groups: words("SupplementaryGroups"),
             dynamic,
             environment,
             managed_directories,
             files,
             credentials: credentials(text),
+            outputs: ["StandardOutput", "StandardError"].into_iter().filter_map(|key| output_file(text, key)).collect(),
             directory: one("WorkingDirectory"),
             is_conditional: text
                 .lines()
@@ -137,10 +153,7 @@ impl StartSettings {
         if is_unknown_user(user) {
             return Some(Problem::new(format!("unknown user {user}"), edit()));
         }
-        if !group.is_empty()
-            && group.parse::<u32>().is_err()
-            && nix::unistd::Group::from_name(group).is_ok_and(|found| found.is_none())
-        {
+        if is_unknown_group(group) {
             return Some(Problem::new(format!("unknown group {group}"), edit()));
         }
         if self.chrooted {
@@ -153,9 +166,13 @@ impl StartSettings {
                 && !is_primary_only(path)
                 && !path.to_string_lossy().contains(['*', '?', '[', '%'])
         };
-        let programs = self.commands.iter().filter_map(|command| command.first());
-        let mut programs = programs.filter(|program| program.starts_with('/') && !is_primary_only(Path::new(program)));
-        if let Some(problem) = programs.find_map(|program| check_program(program, &edit())) {
+        let check = |program: &String| match program.starts_with('/') {
+            true if is_primary_only(Path::new(program)) => None,
+            true => check_program(program, &edit()),
+            false => (!self.finds_program(program, is_primary_only))
+                .then(|| Problem::new(format!("{program} is not in systemd's search path"), edit())),
+        };
+        if let Some(problem) = self.programs.iter().find_map(check) {
             return Some(problem);
         }
         let directory = Some(&self.directory).filter(|directory| !directory.is_empty());
@@ -165,6 +182,44 @@ impl StartSettings {
             .next()
             .map(|path| Problem::new(format!("{path} does not exist"), format!("copy it from the primary; {}", edit())))
     }
+
+    /// Returns whether systemd could find a program that is named without its directory.
+    fn finds_program(&self, program: &str, is_primary_only: &dyn Fn(&Path) -> bool) -> bool {
+        let has_program = |directory: &str| check_program(&format!("{directory}/{program}"), "").is_none();
+        match self.search_path.as_slice() {
+            [] => SEARCH_PATH.into_iter().any(has_program),
+            own => own.iter().any(|directory| has_program(directory) || is_primary_only(Path::new(directory))),
+        }
+    }
+
+    /// Reports a supplementary group that does not exist.
+    pub fn unknown_supplementary_group(&self) -> Option<Problem> {
+        let group = self.supplementary_groups.iter().find(|group| is_unknown_group(group))?;
+        Some(Problem::new(format!("unknown group {group}"), "create the group".into()))
+    }
+
+    /// Reports an output file whose directory is missing, unless that is below `primary_only`. systemd opens the file
+    /// before it creates `LogsDirectory=` or runs any command.
+    pub fn missing_output_directory(&self, primary_only: &[String]) -> Option<Problem> {
+        let is_missing = |path: &&Path| !path.exists() && !primary_only.iter().any(|place| path.starts_with(place));
+        let directory = self.outputs.iter().filter_map(|file| file.parent()).find(is_missing)?.display();
+        let fix = format!("mkdir -p {}", hotspare_daemon::shell_quote(&directory));
+        Some(Problem::new(format!("the output directory {directory} does not exist"), fix))
+    }
+}
+
+fn is_unknown_group(group: &str) -> bool {
+    !group.is_empty()
+        && group.parse::<u32>().is_err()
+        && nix::unistd::Group::from_name(group).is_ok_and(|found| found.is_none())
+}
+
+/// Returns the file that the last assignment of `key` names, which `systemctl show` omits. Specifiers are not expanded,
+/// so they may appear only in the file's own name.
+fn output_file(text: &str, key: &str) -> Option<PathBuf> {
+    let value = text.lines().rev().find_map(|line| line.trim().strip_prefix(key)?.trim_start().strip_prefix('='))?;
+    let path = Path::new(["file:", "append:", "truncate:"].iter().find_map(|mode| value.trim().strip_prefix(mode))?);
+    (path.is_absolute() && !path.parent()?.to_string_lossy().contains('%')).then(|| path.into())
 }
 
 pub fn is_unknown_user(user: &str) -> bool {
@@ -221,6 +276,8 @@ mod tests {
         settings
             .unloadable("nginx.service")
             .or_else(missing_prerequisite)
+            .or_else(|| settings.unknown_supplementary_group())
+            .or_else(|| settings.missing_output_directory(&["/srv/data".into()]))
             .map(|problem| problem.cause)
             .unwrap_or_default()
     }
@@ -261,6 +318,37 @@ mod tests {
             "the unit cannot be loaded: ",
             "empty output"
         );
+    }
+
+    #[test]
+    fn finds_every_program_that_a_start_needs() {
+        for (key, program, more, expected) in [
+            ("ExecStartPost", "/etc/passwd", "", "/etc/passwd is not executable"),
+            ("ExecCondition", "/etc/passwd", "", "/etc/passwd is not executable"),
+            ("ExecStart", "not-installed", "", "not-installed is not in systemd's search path"),
+            ("ExecStart", "sh", "", ""),
+            ("ExecStart", "sh", "ExecSearchPath=/nowhere\n", "sh is not in systemd's search path"),
+            ("ExecStart", "app", "ExecSearchPath=/nowhere /srv/data/bin\n", ""),
+        ] {
+            let shown = format!("{key}={{ path={program} ; argv[]=x ; ignore_errors=no ; pid=0 }}\n{more}");
+            assert_eq!(problem(&shown, ""), expected, "{shown}");
+        }
+    }
+
+    #[test]
+    fn finds_what_systemd_needs_before_it_runs_a_program() {
+        assert_eq!(problem("SupplementaryGroups=0 nobody-here\n", ""), "unknown group nobody-here");
+        for (text, is_missing) in [
+            ("StandardOutput=append:/nowhere/%n.log\n", true),
+            ("StandardError = file:/nowhere/log\n", true),
+            ("StandardOutput=append:/nowhere/log\nStandardOutput=journal\n", false),
+            ("StandardOutput=append:/new.log\n", false),
+            ("StandardOutput=append:/nowhere/%i/log\n", false),
+            ("StandardOutput=truncate:/srv/data/app/log\n", false),
+        ] {
+            let expected = if is_missing { "the output directory /nowhere does not exist" } else { "" };
+            assert_eq!(problem("", text), expected, "{text}");
+        }
     }
 
     #[test]
