@@ -60,7 +60,9 @@ impl<'a> GroupState<'a> {
         }
         let reports = voter.map_or(&[][..], |voter| &voter.reports);
         let record = voter.and_then(VoterGroup::record);
-        let candidate = |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
+        // Without its reasons and evidence, a standby would pass for an older release, which needs neither.
+        let usable = || reports.iter().filter(|it| !(it.awaits_reasons && it.condition == CandidateCondition::Ready));
+        let candidate = |name: &String| match (usable().find(|report| report.node == *name), here) {
             (Some(report), _) if is_current(report, reports) => from_report(report.clone(), me, here),
             (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
             // This node is not a voter, or the candidate has not reported since the arbiter started.

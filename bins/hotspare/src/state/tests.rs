@@ -152,8 +152,12 @@ type Case = (Problem, usize, &'static str, fn(&mut Snapshot));
 
 const CASES: &[Case] = &[
     (Problem::CutOff, 2, "`hotspare force --lost alpha --lost witness --reason", lose_quorum),
-    (Problem::CutOff, 2, "no voter is left", |s| {
+    (Problem::CutOff, 2, "no voter is left: follow \"The only voter is lost\"", |s| {
         s.config.voters = vec!["alpha".into()];
+        lose_quorum(s);
+    }),
+    (Problem::CutOff, 2, "no voter is left: set the cluster up again", |s| {
+        s.config.voters = vec!["alpha".into(), "witness".into()];
         lose_quorum(s);
     }),
     (Problem::CutOff, 2, "`hotspare-fence confirm alpha", |s| {
@@ -243,6 +247,10 @@ const CASES: &[Case] = &[
     (Problem::NoStandby, 1, "0 of 1: a down", |s| {
         report(s, 1).heard_ms = 4000;
         s.details.links = vec![link("beta", 4000)];
+    }),
+    (Problem::NoStandby, 1, "no other node can take over", |s| {
+        let beta = report(s, 1);
+        *beta = ReportedCandidate { reasons: None, evidence: None, awaits_reasons: true, ..beta.clone() };
     }),
     (Problem::NoStandby, 1, "runs on beta", |s| {
         report(s, 0).heard_ms = 1900;

@@ -44,7 +44,9 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
         actions.push(format!("if you have verified that {names} is powered off, run `hotspare-fence confirm {names} --reason 'verified to be off'`"));
     }
     let gone = format!("if {} gone for good", are(&silent));
-    actions.push(if silent.len() == config.voters.len() {
+    actions.push(if config.voters.len() == 1 {
+        format!("{gone}, no voter is left: follow \"The only voter is lost\" in troubleshooting.md; data that exists only there and the record of which replica is in sync are lost")
+    } else if silent.len() == config.voters.len() {
         format!("{gone}, no voter is left: {REBUILD}; the epochs and the record of which replica is in sync are lost")
     } else {
         let lost: String = silent.iter().map(|voter| format!(" --lost {voter}")).collect();
