@@ -182,7 +182,7 @@ impl Mariadb {
 
     /// Creates an account with the peer's name and password, unless it exists.
     ///
-    /// Release 0ff8945 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
+    /// Release 0.3.0 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
     fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result<()> {
         let found = self.query(&format!(
             "SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1('{}'))))); SELECT @hash AS hash; \

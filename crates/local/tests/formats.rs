@@ -130,7 +130,7 @@ fn preserved<T: Serialize + DeserializeOwned>(text: &str) {
 
 #[test]
 fn voter_status_format() {
-    // 8fb6170
+    // 0.1.0
     preserved::<ClusterStatus>(
         r#"{"cluster":"demo","node":"witness","groups":[{"name":"a","joining":"fresh","waits_for":["alpha"]},
         {"name":"b","epoch":3,"recorded":"alpha","holder":null,"left_ms":null,"quarantine":true}]}"#,

@@ -24,7 +24,7 @@ pub fn publish(instance: &Instance, settings: &Settings) -> Result<()> {
     instance.write_private(PUBLISHED, &serde_json::to_string(settings).expect("serialization cannot fail"))
 }
 
-/// Returns the primary's settings, unless it has just started or runs release 0ff8945.
+/// Returns the primary's settings, unless it has just started or runs release 0.3.0.
 pub fn published(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<Option<Settings>> {
     let read = format!("SELECT convert_from(pg_read_binary_file('{PRIVATE}/{PUBLISHED}', 0, 1000000, true), 'UTF8')");
     let text = Some(instance.ask(cluster, primary, &read)?).filter(|text| !text.is_empty());

@@ -53,7 +53,7 @@ pub fn stored_names(instance: &Instance) -> Result<Option<String>> {
 pub fn tidy(instance: &Instance) -> Result<()> {
     let _lock = instance.lock()?;
     let text = conf::with_settings(&instance.read_private(FILE)?, &LIMITS.map(|(name, _)| (name, None)));
-    // Release 0ff8945, which manages the primary until the first switchover after an upgrade, uses `ALTER SYSTEM`.
+    // Release 0.3.0, which manages the primary until the first switchover after an upgrade, uses `ALTER SYSTEM`.
     let Some(names) = conf::settings(&text).remove(NAMES) else { return Ok(()) };
     instance.write_private(FILE, &text)?;
     let modified = instance.owner.access(&instance.data.join(AUTO_CONF), |file| file.metadata()?.modified())?;

@@ -87,7 +87,7 @@ struct External {
 
 /// Returns the size of the primary's data directory, and the directories outside it.
 fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64, Vec<External>)> {
-    // A primary that release 0ff8945 has promoted tells only the size of the default tablespace.
+    // A primary that release 0.3.0 has promoted tells only the size of the default tablespace.
     let tablespaces = "SELECT oid, CASE WHEN spcname = 'pg_default' OR pg_has_role('pg_read_all_stats', 'USAGE') \
         THEN pg_tablespace_size(oid) ELSE 0 END, pg_tablespace_location(oid) FROM pg_tablespace";
     let mut inside = 0;

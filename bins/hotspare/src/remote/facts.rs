@@ -42,7 +42,7 @@ pub struct Facts {
     pub running: Vec<String>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
-    /// The active firewall. Release aebd3ae reads it.
+    /// The active firewall. Release 0.2.0 reads it.
     firewall: Option<String>,
     /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,

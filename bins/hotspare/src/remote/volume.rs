@@ -154,7 +154,7 @@ pub struct ImageFacts {
 /// One rsync run of a data migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyPass {
-    /// Set unless this is the first pass of a command, which compares all files. Release 0ff8945 reads it as a time.
+    /// Set unless this is the first pass of a command, which compares all files. Release 0.3.0 reads it as a time.
     pub since: Option<u64>,
     /// The service is stopped, and the copy must be exact.
     pub last: bool,

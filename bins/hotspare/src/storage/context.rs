@@ -21,7 +21,7 @@ const MARKER_DIR: &str = "/var/lib/hotspare-volumes";
 pub struct LocalVolume {
     pub group: Group,
     pub volume: Volume,
-    /// The disk that the plan found. Release 0ff8945 does not send it.
+    /// The disk that the plan found. Release 0.3.0 does not send it.
     pub planned: Option<DiskIdentity>,
     config: Config,
     node: String,
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_of_release_0ff8945_opens_and_vouches_for_no_disk() {
+    fn a_marker_of_release_0_3_0_opens_and_vouches_for_no_disk() {
         let text = r#"{"role":"source","directory":"/srv/data","backing":"/dev/sdb"}"#;
         let marker: MigrationMarker = serde_json::from_str(text).unwrap();
         assert!(marker.role == MigrationRole::Source && marker.uuids.is_empty() && marker.digest.is_none());

@@ -1,7 +1,7 @@
 //! Remembers which group has the in-sync set of a `replica` unit, so that no other group promotes it (U9).
 //!
 //! The file `GROUP.begun` exists once the group's data has moved on from its first node, and contains the name of the
-//! unit. Releases up to 0ff8945 leave it empty. A volume needs no such record, because its metadata names its set.
+//! unit. Releases up to 0.3.0 leave it empty. A volume needs no such record, because its metadata names its set.
 
 use hotspare_config::{Config, Group};
 use hotspare_daemon::atomic_file;
