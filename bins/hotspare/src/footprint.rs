@@ -5,7 +5,7 @@
 mod activity;
 mod copy;
 pub mod files;
-mod learned;
+pub mod learned;
 mod manifest;
 pub mod monitor;
 pub mod places;

@@ -9,6 +9,7 @@ use super::procedure::cluster::Cluster;
 use super::volume::{ClusterVolume, LAST_PASS};
 use crate::args::DataOptions;
 use crate::remote::volume::{Account, DataFacts, MigrationRole, VolumeAction};
+use crate::storage::service::is_named_after;
 use crate::ui::format::bytes;
 use hotspare_daemon::Failure;
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,9 +119,10 @@ impl Migration {
         }
         let name = &self.volume.volume.name;
         let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
-        if let Some(path) = data.named_after_host.as_ref().filter(|_| self.volume.group.hostname.is_none()) {
+        let keeps_name = |path: &str| self.volume.group.hostname.as_ref().is_some_and(|it| is_named_after(path, it));
+        if let Some(path) = data.named_after_host.as_ref().filter(|path| !keeps_name(path)) {
             summary += &format!(
-                "warning: {path} is named after the host, so the service may not find its data on another node. To keep \
+                "warning: {path} is named after the host, so the service may not find its data under another name. To keep \
                  the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
             );
         }

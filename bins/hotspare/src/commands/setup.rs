@@ -4,6 +4,7 @@ mod addresses;
 mod database;
 mod group;
 pub mod rollout;
+mod unreplicated;
 
 use crate::args::{Confirmation, DataOptions, GroupOptions};
 use crate::change::distribute::preflight_error;
@@ -196,6 +197,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
         .then(|| plan_migration(&cluster, &options.data, &draft, &plan.candidates[0], &all));
     let migration = migration.transpose()?;
     let summary = render_plan(options, &plan, &all, existing.is_some())
+        + &unreplicated::warnings(options, &plan.candidates, &all, &config)
         + &ports.plan()
         + migration.as_ref().map_or("", |migration| &migration.summary);
     if !(Confirmation { dry_run, yes }).approve(&summary)? {

@@ -83,7 +83,7 @@ impl Learned {
     }
 
     /// The kernel reports the target of a link, so the links to an opened file or its directories are added.
-    fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
+    pub(super) fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
         let is_opened = |real: PathBuf| {
             places::is_configuration(&real) && self.opened.iter().any(|it| Path::new(it).starts_with(&real))
         };
@@ -96,6 +96,12 @@ impl Learned {
             .chain(self.opened.iter().map(|path| (path.clone(), 1)))
             .collect()
     }
+}
+
+/// Returns the local directories in which `unit` has lasting files open for writing.
+pub fn written_directories(unit: &str, scope: &LocalScope) -> BTreeSet<String> {
+    let files = slice::unit_descriptors(unit).into_iter().filter(|it| it.is_writable && is_lasting(&it.target, scope));
+    files.filter_map(|it| Some(it.target.parent()?.display().to_string())).collect()
 }
 
 fn is_lasting(file: &Path, scope: &LocalScope) -> bool {

@@ -18,6 +18,15 @@ pub fn descriptors(group: &str) -> Vec<Descriptor> {
     found
 }
 
+/// Lists what a unit has open, whether or not it is in a group.
+pub fn unit_descriptors(unit: &str) -> Vec<Descriptor> {
+    let mut found = Vec::new();
+    if let Some(directory) = cgroup::unit_directory(&super::units::property(unit, "ControlGroup")) {
+        collect(&directory, &mut found);
+    }
+    found
+}
+
 /// Processes and cgroups can disappear at any time, so errors are skipped.
 fn collect(cgroup: &Path, found: &mut Vec<Descriptor>) {
     let list = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();

@@ -1,7 +1,9 @@
 //! Facts about a host, gathered before it is changed.
 
 use super::firewall::Firewall;
+use crate::footprint::learned::written_directories;
 use crate::local::process::output;
+use crate::storage::scope::LocalScope;
 use hotspare_address::announce::Announcer;
 use hotspare_address::interface_index;
 use hotspare_config::PATH;
@@ -10,6 +12,7 @@ use hotspare_daemon::{Failure, identity};
 use hotspare_local::status::voter::VotingState;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -40,6 +43,9 @@ pub struct Facts {
     /// The active units with their triggers and dependents.
     #[serde(default)]
     pub running: Vec<String>,
+    /// For each unit, the local directories in which it has files open for writing.
+    #[serde(default)]
+    pub written: BTreeMap<String, BTreeSet<String>>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
     /// The active firewall. Release 0.2.0 reads it.
@@ -66,6 +72,7 @@ impl Facts {
         };
         let runs = ["hotspare-arbiter.service", "hotspare-leased.service"].iter().any(|unit| is("is-active", unit));
         let version = output("systemctl", &["--version"]).unwrap_or_default();
+        let scope = LocalScope::read()?;
         Ok(Facts {
             host: identity::host_name()?,
             key: crate::local::key::public(identity::KEY).ok(),
@@ -80,6 +87,7 @@ impl Facts {
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             running: crate::local::units::running_with_dependents(units),
+            written: units.iter().map(|unit| (unit.clone(), written_directories(unit, &scope))).collect(),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
             firewall: Firewall::active().map(|firewall| firewall.name()),
             taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),

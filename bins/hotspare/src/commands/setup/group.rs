@@ -53,6 +53,7 @@ pub(super) fn add(
     let complete = with_group(base, name, &render_group(options, plan, all))?;
     let source = &plan.candidates[0];
     let mut summary = render_plan(options, plan, all, false);
+    summary += &super::unreplicated::warnings(options, &plan.candidates, all, &parse(&complete)?);
     let mut first = complete.clone();
     let mut stops = Vec::new();
     if has_data {
