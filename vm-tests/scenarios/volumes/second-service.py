@@ -9,8 +9,8 @@ WEB = f"{NODES} --group web --unit nginx.service --address 192.0.2.100/24 --addr
 # Like RabbitMQ, it has a private configuration and names its data after the host.
 UNIT = """[Service]
 User=broker
-ExecStartPre=/bin/sh -ec 'cat /etc/broker/secret; mkdir -p /srv/broker/db/node@$(hostname); echo start >> /srv/broker/db/node@$(hostname)/starts'
-ExecStart=/bin/sleep infinity
+ExecStartPre=/bin/sh -ec 'cat /etc/broker/secret; mkdir -p /srv/broker/$(cat /etc/broker/secret) /srv/broker/db/node@$(hostname); echo start >> /srv/broker/db/node@$(hostname)/starts'
+ExecStart=/bin/sh -c 'exec sleep infinity 3>> /srv/broker/db/node@$(hostname)/starts'
 """
 
 site = DataSite(alpha, beta, witness)
@@ -40,7 +40,11 @@ with subtest("the checks name different ids, an account in use and data that is 
     beta.succeed("systemctl stop other")
     refuse(alpha, f"{BROKER} --align-ids", "/srv/other has that id")
     beta.succeed("mv /srv/other /var/lib/other")
-    t.assertIn("/srv/broker/db/node@alpha is named after the host", run(alpha, f"{BROKER} --align-ids --dry-run"))
+    for option in ("", "--hostname mq"):
+        plan = run(alpha, f"{BROKER} --align-ids {option} --dry-run")
+        t.assertIn("/srv/broker/db/node@alpha is named after the host", plan)
+        t.assertNotIn("will stay behind", plan)
+    t.assertIn("add --data /srv/broker,", run(alpha, f"{NODES} --group broker --unit broker.service --dry-run"))
     t.assertNotEqual(alpha.succeed("id broker"), beta.succeed("id broker"))
     alpha.fail("grep broker /etc/hotspare/cluster.kdl")
 
@@ -55,8 +59,10 @@ with subtest("the standby finds the data, and a rehearsal notices if it does not
     starts = int(alpha.succeed(count))
     run(alpha, "hotspare rehearse broker")
     t.assertEqual(int(alpha.succeed(count)), starts + 2)
+    beta.succeed("echo extra > /etc/broker/secret")
+    refuse(alpha, "hotspare rehearse broker", "It has created /srv/broker/extra")
     run(alpha, "sed -i /hostname/d /etc/hotspare/cluster.kdl; hotspare push")
     alpha.wait_until_succeeds("hotspare status", timeout=90)
-    refuse(alpha, "hotspare rehearse broker", "It has created /srv/broker/db/node@beta")
-    refuse(alpha, "hotspare rehearse broker", "separate data", "node@beta")
+    refuse(alpha, "hotspare rehearse broker", "separate data", "node@alpha")
+    alpha.fail("test -e /srv/broker/db/node@beta")
     t.assertEqual(alpha.succeed("systemctl show -P InvocationID app"), first)

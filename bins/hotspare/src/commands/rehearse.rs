@@ -83,16 +83,18 @@ fn ensure_data_follows(group: &Group, primary: &str, activity: &Activity) -> Res
     if let Some(cause) = footprint.limitation {
         say!("{primary}: {cause}, so data outside the group's volumes may go unnoticed.");
     }
-    let named = |node: &String| activity.directories.iter().find(|path| is_named_after(path, node));
-    if let [one, other, ..] = group.candidates.iter().filter_map(named).collect::<Vec<_>>()[..]
-        && group.hostname.is_none()
-    {
-        let help = "Set the group's `hostname`. If this is intended, test with `hotspare switchover`.";
-        return Err(refusal(format!(
-            "cannot rehearse: the nodes seem to have separate data, {one} and {other}\n{help}"
-        )));
+    ensure_not_named_after(primary, group, activity)
+}
+
+/// A service that names its data after the host would start empty on the standby, and accept writes there.
+fn ensure_not_named_after(primary: &str, group: &Group, activity: &Activity) -> Result<(), Failure> {
+    match activity.directories.iter().find(|path| is_named_after(path, primary)) {
+        Some(path) if group.hostname.is_none() => Err(refusal(format!(
+            "cannot rehearse: {path} is named after {primary}, so a standby would probably use separate data\n\
+             Set `hostname \"{primary}\"` in the group. If the name does not matter, test with `hotspare switchover`."
+        ))),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 struct Rehearsal<'a> {
@@ -149,5 +151,27 @@ impl Rehearsal<'_> {
         let directories = if found.directories.is_empty() { "" } else { " and data directories" };
         say!("On {node}, the service has the same listening sockets{directories}.");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_that_is_named_after_the_primary_needs_a_host_name() {
+        let text = include_str!("../../../../kdl-examples/volume.kdl");
+        let mut group = crate::change::edit::parse(text).unwrap().groups.remove(0);
+        let check = |group: &Group, path: &str| {
+            ensure_not_named_after(
+                "alpha",
+                group,
+                &Activity { directories: [path.into()].into(), ..Activity::default() },
+            )
+        };
+        assert!(check(&group, "/srv/data/mnesia/rabbit@alpha").unwrap_err().message.contains("separate data"));
+        assert!(check(&group, "/srv/data/mnesia").is_ok());
+        group.hostname = Some("alpha".into());
+        assert!(check(&group, "/srv/data/mnesia/rabbit@alpha").is_ok());
     }
 }
