@@ -20,8 +20,6 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 const PAGES_PER_EXCHANGE: usize = 4;
 /// A candidate's monitor counts as stopped after this time without a message.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// The file systems that are watched for writes.
-const DATA_ROOTS: [&str; 6] = ["/", "/var", "/var/lib", "/home", "/srv", "/opt"];
 
 pub fn run(every: Duration) -> Result<Exit, Failure> {
     let watcher = Watcher::start();
@@ -33,14 +31,7 @@ pub fn run(every: Duration) -> Result<Exit, Failure> {
         let groups: Vec<&Group> = groups.filter(|group| !group.is_lock() && group.candidates.len() > 1).collect();
         let scope = LocalScope::read()?;
         let survey = Survey::take(&scope);
-        let watching = watcher.clone().and_then(|watcher| {
-            survey.directories.iter().try_for_each(|directory| watcher.watch_reads(directory))?;
-            DATA_ROOTS
-                .iter()
-                .map(Path::new)
-                .filter(|root| scope.is_direct(root))
-                .try_for_each(|root| watcher.watch_writes(root))
-        });
+        let watching = watcher.clone().and_then(|watcher| watcher.watch(&survey, &scope));
         let limitation = watching.err().map(|errno| format!("fanotify is unavailable ({})", errno.desc()));
         let accesses = watcher.as_ref().map(|watcher| watcher.take()).unwrap_or_default();
         let round = Round { scope, survey, limitation, accesses };

@@ -1,6 +1,8 @@
 //! Observes file accesses with fanotify. The kernel only notifies, so no process ever waits for this one.
 
-use super::{files, places};
+use super::files::{self, Survey};
+use super::places;
+use crate::storage::scope::LocalScope;
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
@@ -12,6 +14,8 @@ use std::time::Duration;
 
 /// The pause after each batch of events. It limits the processor time, and lets the kernel merge repeated events.
 const PAUSE: Duration = Duration::from_millis(5);
+/// The file systems that are watched for writes.
+const DATA_ROOTS: [&str; 6] = ["/", "/var", "/var/lib", "/home", "/srv", "/opt"];
 
 /// What the services of one group have accessed.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -75,8 +79,15 @@ impl Watcher {
         }
     }
 
+    /// Watches the configuration directories and the local file systems. Repeating this adds those that are new.
+    pub fn watch(&self, survey: &Survey, scope: &LocalScope) -> nix::Result<()> {
+        survey.directories.iter().try_for_each(|directory| self.watch_reads(directory))?;
+        let mut roots = DATA_ROOTS.iter().map(Path::new).filter(|root| scope.is_direct(root));
+        roots.try_for_each(|root| self.watch_writes(root))
+    }
+
     /// Reports when `directory` is listed or a file in it is opened.
-    pub fn watch_reads(&self, directory: &Path) -> nix::Result<()> {
+    fn watch_reads(&self, directory: &Path) -> nix::Result<()> {
         self.mark(
             MarkFlags::empty(),
             MaskFlags::FAN_OPEN | MaskFlags::FAN_EVENT_ON_CHILD | MaskFlags::FAN_ONDIR,
@@ -85,7 +96,7 @@ impl Watcher {
     }
 
     /// Reports writes to the file system of `path`. It must not be a volume, because an event keeps its mount busy.
-    pub fn watch_writes(&self, path: &Path) -> nix::Result<()> {
+    fn watch_writes(&self, path: &Path) -> nix::Result<()> {
         self.mark(MarkFlags::FAN_MARK_FILESYSTEM, MaskFlags::FAN_CLOSE_WRITE, path)
     }
 
@@ -110,18 +121,79 @@ impl Watcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::footprint::learned::Learned;
     use crate::local::process::run;
     use nix::sched::{CloneFlags, unshare};
+    use serde_json::json;
     use std::fs;
+
+    fn watcher() -> Option<Watcher> {
+        match Watcher::new() {
+            Err(errno @ (Errno::EPERM | Errno::ENOSYS)) => {
+                eprintln!("skipped: fanotify is unavailable: {errno}");
+                None
+            }
+            result => Some(result.unwrap()),
+        }
+    }
+
+    /// Runs `test` in a thread whose root is a tmpfs that `script` has filled, so that nothing of this machine is watched.
+    fn with_private_root(script: &str, test: impl FnOnce() + Send) {
+        let directory = tempfile::tempdir().unwrap();
+        let enter = || {
+            unshare(CloneFlags::CLONE_NEWNS).unwrap();
+            let prelude =
+                "mount --make-rprivate /; mount -t tmpfs tmpfs $0; cd $0; mkdir old proc; mount --rbind /proc proc";
+            run("sh", &["-ec", &format!("{prelude}; {script}"), directory.path().to_str().unwrap()]).unwrap();
+            nix::unistd::pivot_root(directory.path(), &directory.path().join("old")).unwrap();
+            test();
+        };
+        std::thread::scope(|threads| threads.spawn(enter).join().unwrap());
+    }
+
+    #[test]
+    fn the_kernel_reveals_the_files_and_the_data_of_a_sandboxed_service() {
+        let Some(watcher) = watcher() else { return };
+        let script = "mkdir -p etc/app/conf.d etc/keys var/lib/app var/log home srv/volume; \
+            mount -t tmpfs tmpfs home; mount -t tmpfs tmpfs srv/volume; mkdir -p home/anna/Maildir/tmp home/anna/Maildir/new; \
+            echo root:x:0:0::: > etc/passwd; echo root:x:0: > etc/group; \
+            touch etc/hosts etc/app/unused etc/keys/1; ln -s ../keys/1 etc/app/key";
+        with_private_root(script, || {
+            let scope = LocalScope { excluded: vec!["/srv/volume".into()] };
+            let survey = Survey::take(&scope);
+            watcher.watch(&survey, &scope).unwrap();
+            let service = || {
+                unshare(CloneFlags::CLONE_NEWNS).unwrap();
+                for path in ["/etc/app/key", "/etc/hosts"] {
+                    fs::read(path).unwrap();
+                }
+                fs::read_dir("/etc/app/conf.d").unwrap().for_each(drop);
+                for path in ["/var/lib/app/state.tmp", "/var/log/app", "/home/anna/Maildir/tmp/1", "/srv/volume/table"]
+                {
+                    fs::write(path, "1").unwrap();
+                }
+                watcher.read_batch(|_| Some("web".into()));
+                fs::rename("/var/lib/app/state.tmp", "/var/lib/app/state").unwrap();
+                fs::rename("/home/anna/Maildir/tmp/1", "/home/anna/Maildir/new/1").unwrap();
+            };
+            std::thread::scope(|threads| threads.spawn(service).join().unwrap());
+            let accesses = &watcher.take()["web"];
+            assert!(!accesses.written.contains_key(Path::new("/srv/volume")), "an event would keep the volume busy");
+            let mut learned = Learned::default();
+            learned.record(accesses, &scope);
+            let compared =
+                || files::scan(&learned.roots(&scope, &survey), &scope).unwrap().into_keys().collect::<Vec<_>>();
+            assert_eq!(compared(), ["/etc/app", "/etc/app/conf.d", "/etc/app/key", "/etc/keys", "/etc/keys/1"]);
+            fs::write("/etc/app/conf.d/shop.conf", "").unwrap();
+            assert!(compared().contains(&"/etc/app/conf.d/shop.conf".into()));
+            let data = json!({"/home/anna": "/home/anna/Maildir/new/1", "/var/lib/app": "/var/lib/app/state"});
+            assert_eq!(json!(learned)["data"], data);
+        });
+    }
 
     #[test]
     fn only_the_accesses_of_a_group_are_recorded() {
-        let watcher = match Watcher::new() {
-            Err(errno @ (Errno::EPERM | Errno::ENOSYS)) => {
-                return eprintln!("skipped: fanotify is unavailable: {errno}");
-            }
-            result => result.unwrap(),
-        };
+        let Some(watcher) = watcher() else { return };
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().to_str().unwrap();
         let path = |name| directory.path().join(name);
