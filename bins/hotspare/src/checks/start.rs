@@ -8,7 +8,7 @@ mod unit;
 
 use super::Report;
 use super::components::{self, find_program};
-use super::properties::LoadedUnits;
+use super::properties::{LoadedUnits, Properties};
 use crate::local::process::output;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
@@ -115,6 +115,14 @@ fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Me
     units
 }
 
+/// Reports a unit whose settings or dependencies could not be read, because a check that has seen nothing must not
+/// clear an earlier finding. `systemctl show` always refuses a template.
+fn failed_query(name: &str, settings: &str, dependencies: &Properties) -> Option<unit::Problem> {
+    let has_failed = settings.is_empty() || dependencies.get("LoadState").is_empty();
+    (has_failed && !name.contains("@."))
+        .then(|| unit::Problem::new("systemd did not answer the start check".into(), "hotspare doctor".into()))
+}
+
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
 fn find_problems(
     config: &Config,
@@ -139,7 +147,9 @@ fn find_problems(
         let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
         let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
-        if let Some(problem) = settings.unloadable(unit) {
+        if let Some(problem) = failed_query(unit, &shown, &loaded.get(unit)) {
+            found.push(bad(unit, problem));
+        } else if let Some(problem) = settings.unloadable(unit) {
             // A target may want a unit that is not installed.
             seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
         } else if !(is_dependency && settings.is_conditional) {
@@ -201,4 +211,22 @@ fn find_problems(
         }
     }
     (seen, found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_query_is_a_finding() {
+        let answer = "LoadState=not-found\n";
+        for (name, settings, dependencies, expected) in [
+            ("a.service", answer, answer, false),
+            ("a.service", "", answer, true),
+            ("a@b.service", answer, "", true),
+            ("a@.service", "", "", false),
+        ] {
+            assert_eq!(failed_query(name, settings, &Properties::parse(dependencies)).is_some(), expected, "{name}");
+        }
+    }
 }
