@@ -10,16 +10,12 @@ use std::time::Duration;
 
 /// Reasons that stop arriving, for example after a downgrade, are dropped after this time.
 const REASONS_LIFETIME: Duration = Duration::from_secs(5);
-/// A candidate repeats both of its reports every second, so it runs an older release if this brings only one.
-const FIRST_REASONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The latest reports of one group's candidates.
 #[derive(Default)]
 pub struct CandidateReports {
     reports: BTreeMap<NodeId, (Timestamp, GroupReport)>,
     eligibility: BTreeMap<NodeId, (Timestamp, CandidateReport)>,
-    /// When each candidate first reported its condition.
-    first_heard: BTreeMap<NodeId, Timestamp>,
     /// When a candidate last reported that the group was fully running.
     served: Option<Timestamp>,
 }
@@ -31,7 +27,6 @@ impl CandidateReports {
                 if report.condition == CandidateCondition::Primary {
                     self.served = Some(now);
                 }
-                self.first_heard.entry(from).or_insert(now);
                 self.reports.insert(from, (now, *report));
             }
             FrameBody::Candidate(report) => {
@@ -58,8 +53,6 @@ impl CandidateReports {
                 state: report.state.clone(),
                 reasons: eligibility.map(|(_, report)| report.reasons.clone()),
                 evidence: eligibility.and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
-                awaits_reasons: eligibility.is_none()
-                    && now.longest_since(self.first_heard[node]) < FIRST_REASONS_TIMEOUT,
                 failed: report.failed.as_ref().map(|failed| UnitFailure {
                     what: failed.what.clone(),
                     ms: ms(failed.ago + age),
@@ -88,31 +81,4 @@ impl CandidateReports {
 
 fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_candidate_passes_for_an_older_release_only_after_its_reasons_are_overdue() {
-        let config = Config::parse("cluster.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
-        let start = Timestamp::default();
-        let report = GroupReport {
-            condition: CandidateCondition::Ready,
-            paused: false,
-            voters: 0b111,
-            state: String::new(),
-            failed: None,
-            moved: None,
-            catching_up: None,
-        };
-        let beta = NodeId::from_name("beta");
-        let mut reports = CandidateReports::default();
-        reports.record(beta, start, FrameBody::Report(Box::new(report)));
-        assert!(reports.status(&config, start)[0].awaits_reasons);
-        assert!(!reports.status(&config, start.plus(FIRST_REASONS_TIMEOUT))[0].awaits_reasons);
-        reports.record(beta, start, FrameBody::Candidate(Box::default()));
-        assert!(!reports.status(&config, start)[0].awaits_reasons);
-    }
 }

@@ -60,9 +60,7 @@ impl<'a> GroupState<'a> {
         }
         let reports = voter.map_or(&[][..], |voter| &voter.reports);
         let record = voter.and_then(VoterGroup::record);
-        // Without its reasons and evidence, a standby would pass for an older release, which needs neither.
-        let usable = || reports.iter().filter(|it| !(it.awaits_reasons && it.condition == CandidateCondition::Ready));
-        let candidate = |name: &String| match (usable().find(|report| report.node == *name), here) {
+        let candidate = |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
             (Some(report), _) if is_current(report, reports) => from_report(report.clone(), me, here),
             (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
             // This node is not a voter, or the candidate has not reported since the arbiter started.
@@ -136,6 +134,13 @@ pub fn facts(config: &Config, groups: &[GroupState]) -> ClusterFacts {
 }
 
 impl CandidateState {
+    /// Treats missing reasons as a fault, for a node whose release reports them together with its evidence.
+    pub fn require_reasons(&mut self) {
+        if matches!(self.condition, Some(CandidateCondition::Ready | CandidateCondition::Primary)) {
+            self.reasons.get_or_insert_with(|| vec![Reason::new(Cause::Other, "its full report has not arrived yet")]);
+        }
+    }
+
     /// Describes why the node is not a healthy standby.
     pub fn problem(&self) -> String {
         match (&self.failed, self.condition) {
@@ -214,13 +219,14 @@ fn voters_of(here: &GroupStatus) -> Vec<String> {
 }
 
 fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) -> CandidateState {
-    let direct = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node)?.evidence.clone());
+    let line = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node));
+    let direct = line.and_then(|line| line.evidence.clone());
     CandidateState {
         evidence: if report.node == me { direct.or(report.evidence) } else { report.evidence.or(direct) },
         name: report.node,
         condition: Some(report.condition),
         state: report.state,
-        reasons: report.reasons,
+        reasons: report.reasons.or_else(|| line?.reasons.clone()),
         paused: report.paused,
         failed: report.failed,
         moved: report.moved,

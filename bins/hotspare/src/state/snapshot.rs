@@ -1,6 +1,6 @@
 //! Collects the state of the cluster from this node's daemons and files. All I/O for a verdict happens here.
 
-use super::group::GroupState;
+use super::group::{CandidateState, GroupState};
 use crate::local::{active, control, file, node};
 use hotspare_config::{Config, PATH};
 use hotspare_core::heartbeat::Health;
@@ -137,9 +137,24 @@ impl Snapshot {
         let groups = self.config.groups.iter().filter(|group| !group.is_lock() && !self.is_between_lists());
         let states = groups.filter_map(|group| {
             let here = self.local_group(&group.name);
-            GroupState::merge(group, &self.me, self.voter().and_then(|voter| voter.group(&group.name)), here)
+            let voter = self.voter().and_then(|voter| voter.group(&group.name));
+            let mut state = GroupState::merge(group, &self.me, voter, here)?;
+            let current = state.candidates.iter_mut().filter(|node| !self.may_lack_reasons(&node.name));
+            current.for_each(CandidateState::require_reasons);
+            Some(state)
         });
         states.collect()
+    }
+
+    /// Returns the versions that the local daemons know. `None` stands for a release up to 0.3.0.
+    pub fn versions(&self) -> impl Iterator<Item = (&String, &Option<String>)> {
+        let of_lease_client = self.leased.iter().flat_map(|status| &status.versions);
+        of_lease_client.chain(self.voter().into_iter().flat_map(|status| &status.versions))
+    }
+
+    /// Returns whether `node` or the local daemons run an older release.
+    fn may_lack_reasons(&self, node: &str) -> bool {
+        self.versions().next().is_none() || self.versions().any(|(name, version)| name == node && version.is_none())
     }
 
     /// Returns the other nodes' replica units of the groups that are primary here, each with its group.

@@ -248,10 +248,6 @@ const CASES: &[Case] = &[
         report(s, 1).heard_ms = 4000;
         s.details.links = vec![link("beta", 4000)];
     }),
-    (Problem::NoStandby, 1, "no other node can take over", |s| {
-        let beta = report(s, 1);
-        *beta = ReportedCandidate { reasons: None, evidence: None, awaits_reasons: true, ..beta.clone() };
-    }),
     (Problem::NoStandby, 1, "runs on beta", |s| {
         report(s, 0).heard_ms = 1900;
         report(s, 1).condition = Condition::Primary;
@@ -422,6 +418,24 @@ last takeover  00:00:40 beta -> alpha, outage up to 0.9 s
 ";
     assert_eq!(render(&snapshot), expected);
     assert_eq!(assess(&cluster(PAIR)).grade(), Grade::Protected);
+}
+
+#[test]
+fn only_an_older_release_is_ok_without_its_reasons() {
+    for (candidate, name) in ["alpha", "beta"].into_iter().enumerate() {
+        for (version, expected) in [(Some("0.4.0"), Grade::Unprotected), (None, Grade::Protected)] {
+            let mut snapshot = healthy();
+            snapshot.leased.as_mut().unwrap().versions.insert(name.into(), version.map(str::to_owned));
+            report(&mut snapshot, candidate).reasons = None;
+            report(&mut snapshot, candidate).evidence = None;
+            assert_eq!(assess(&snapshot).grade(), expected, "{name} with {version:?}");
+
+            // The lease client may have the report that a restarted arbiter lacks.
+            let line = CandidateSummary { name: name.into(), reasons: Some(Vec::new()), ..CandidateSummary::default() };
+            local_group(&mut snapshot).candidates = vec![line];
+            assert_eq!(assess(&snapshot).grade(), Grade::Protected, "{name} with {version:?}");
+        }
+    }
 }
 
 #[test]

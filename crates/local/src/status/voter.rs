@@ -123,9 +123,6 @@ pub struct ReportedCandidate {
     /// `None` from older releases, like `evidence`.
     pub reasons: Option<Vec<Reason>>,
     pub evidence: Option<Evidence<String>>,
-    /// The node has only just begun to report, so missing reasons do not mean that it runs an older release.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_reasons: bool,
     pub failed: Option<UnitFailure>,
     pub moved: Option<Takeover>,
     pub catching_up: Option<ResyncSummary>,

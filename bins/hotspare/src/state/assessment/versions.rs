@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNREPORTED: &str = "0.3.0 or earlier";
 
 pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
-    let of_lease_client = snapshot.leased.iter().flat_map(|status| &status.versions);
-    let of_arbiter = snapshot.voter().into_iter().flat_map(|status| &status.versions);
     let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (node, version) in of_lease_client.chain(of_arbiter) {
+    for (node, version) in snapshot.versions() {
         nodes.entry(version.as_deref().unwrap_or(UNREPORTED)).or_default().insert(node);
     }
     let mut findings = Vec::new();
