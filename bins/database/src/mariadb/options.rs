@@ -52,8 +52,12 @@ pub fn active_filter(variables: &Values) -> Option<&'static str> {
 }
 
 /// Like [`active_filter`], but ignores the variables that skip a write only after a conflict.
+///
+/// A running connection without GTIDs counts too. It starts at any position, and `Gtid_IO_Pos` hides its backlog. A
+/// stopped one belongs to a replica that is being adopted.
 pub fn dropping_filter(variables: &Values) -> Option<&'static str> {
-    active_filters(variables).find(|name| !name.starts_with("slave_"))
+    let lacks_gtids = variables.is_on("Slave_IO_Running") && variables.text("Using_Gtid") == "No";
+    active_filters(variables).find(|name| !name.starts_with("slave_")).or(lacks_gtids.then_some("master_use_gtid = no"))
 }
 
 fn active_filters(variables: &Values) -> impl Iterator<Item = &'static str> {
@@ -150,6 +154,16 @@ mod tests {
             assert_eq!(dropping_filter(&Values::parse(&format!("{name}: 2, 3"))), Some(name));
             assert_eq!(active_filter(&Values::parse(&format!("{name}: "))), None);
         }
+    }
+
+    #[test]
+    fn a_connection_without_gtids_drops_writes_unless_it_is_being_adopted() {
+        let state =
+            |running: &str, mode: &str| Values::parse(&format!("Slave_IO_Running: {running}\nUsing_Gtid: {mode}"));
+        assert_eq!(dropping_filter(&state("Yes", "No")), Some("master_use_gtid = no"));
+        assert_eq!(dropping_filter(&state("Yes", "Slave_Pos")), None);
+        assert_eq!(dropping_filter(&state("No", "No")), None, "after the first start");
+        assert_eq!(active_filter(&state("Yes", "No")), None, "during setup");
     }
 
     #[test]
