@@ -66,3 +66,22 @@ pub fn changed(connection: &mut Connection) -> Result<Vec<&'static str>> {
     }
     Ok(changed)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::time::Duration;
+
+    #[test]
+    fn a_replica_that_ignores_disk_errors_is_reported() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut connection = Connection::open(listener.local_addr().unwrap(), None, Duration::from_secs(5)).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+        // The comment and `replicaof` are not queried.
+        for line in START_SETTINGS.replace("write-errors no", "write-errors yes").lines().skip(2) {
+            server.write_all(format!("+{line}\r\n").as_bytes()).unwrap();
+        }
+        assert_eq!(changed(&mut connection).unwrap(), ["replica-ignore-disk-write-errors no"]);
+    }
+}
