@@ -53,11 +53,14 @@ pub fn next(scan: &mut Scanner<'_>, base64: bool) -> Option<Token> {
                 scan.foreign_comment();
             }
             // The configuration gives type annotations no meaning.
-            '(' if let Some(length) = annotation_length(rest) => {
-                scan.at += length;
-                scan.edits.hide(start..scan.at);
-            }
-            '(' | ')' | ']' => scan.discard(),
+            '(' => match annotation_length(rest) {
+                Some(length) => {
+                    scan.at += length;
+                    scan.edits.hide(start..scan.at);
+                }
+                None => scan.discard(),
+            },
+            ')' | ']' => scan.discard(),
             '[' if !is_bracketed_address(rest) => scan.discard(),
             c if is_double_quote(c) || is_single_quote(c) => return misquoted_string(scan, c),
             _ => return Some(bare_word(scan, base64)),
