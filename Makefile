@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book witness
 SHELL := /bin/bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -107,6 +107,8 @@ uninstall: ## Remove installed files, but keep configuration and state
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/uninstall.sh
 deb: build ## Build Debian packages in target/deb
 	@FROM=$(or $(CARGO_TARGET_DIR),target)/release packaging/deb/build.sh
+witness: ## Build the static witness in target/witness: ARCH="x86_64 aarch64"
+	@packaging/witness.sh $(or $(ARCH),x86_64 aarch64)
 lintian: deb ## Check the Debian packages with lintian
 	@vm-tests/tools.sh lintian
 	@lintian --fail-on error,warning target/deb/*.deb

@@ -69,7 +69,15 @@ select_set() {
     proof) if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi ;;
     book) crate mdbook ;;
     lintian) package lintian lintian ;;
-    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix proof book lintian)" >&2 && exit 64 ;;
+    cross-x86_64 | cross-aarch64)
+        local machine=${1#cross-} debian=arm64
+        [ "$machine" = aarch64 ] || debian=amd64
+        if [ "$machine" != "$(uname -m)" ]; then
+            package "$machine-linux-gnu-gcc" "gcc-${machine/_/-}-linux-gnu"
+            if lacks test -e "/usr/$machine-linux-gnu/lib/libc.a"; then packages+=("libc6-dev-$debian-cross"); fi
+        fi
+        ;;
+    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix proof book lintian cross-x86_64 cross-aarch64)" >&2 && exit 64 ;;
     esac
 }
 

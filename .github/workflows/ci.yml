@@ -51,6 +51,19 @@ jobs:
           path: target/deb/*.deb
           if-no-files-found: error
 
+  witness:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: make witness
+      - uses: actions/upload-artifact@v4
+        with:
+          name: witness
+          path: target/witness/*/hotspare
+          if-no-files-found: error
+
   nix:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

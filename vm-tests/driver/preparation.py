@@ -21,6 +21,7 @@ class Requirements:
     stock_suites: set[str] = field(default_factory=set)
     kernels: set[str] = field(default_factory=set)
     releases: set[str] = field(default_factory=set)
+    witnesses: set[str] = field(default_factory=set)  # the architectures of static witnesses
     nix: bool = False
 
 
@@ -31,6 +32,8 @@ def prepare_machines(log: Log, required: Requirements) -> Path:
     """Prepares everything except this checkout's programs, and returns the base tree."""
     if required.nix and subprocess.call([cluster.REPO / "vm-tests/tools.sh", "nixos"]) != 0:
         raise MachineError("cannot install Nix")
+    if required.witnesses and subprocess.call([cluster.REPO / "packaging/witness.sh", *sorted(required.witnesses)]) != 0:
+        raise MachineError("cannot build the static witness")
     tree = cluster.debian(log, required.packages, "containers")
     for kernel in sorted(required.kernels):
         cluster.machines_of(log, kernel)

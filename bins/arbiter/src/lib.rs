@@ -11,6 +11,7 @@ mod reports;
 mod resources;
 mod store;
 mod volatile;
+pub mod witness;
 
 use args::Args;
 use cluster::{ClusterVoter, Outgoing};
@@ -26,20 +27,24 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
 const SLEEP_MAX: u64 = 1_000_000_000;
+/// The default directory of the registers.
+const STATE: &str = "/var/lib/hotspare-arbiter";
 
 /// Runs the arbiter.
 #[must_use]
 pub fn main() -> ExitCode {
-    run(|args: Args| {
-        let clusters = open(&args)?;
-        if args.check {
-            clusters.iter().for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
-            return Ok(Exit::Done);
-        }
-        journal::init();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters, &args))
-    })
+    run(|args: Args| vote(&args))
+}
+
+fn vote(args: &Args) -> Result<Exit, Failure> {
+    let clusters = open(args)?;
+    if args.check {
+        clusters.iter().for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
+        return Ok(Exit::Done);
+    }
+    journal::init();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters, args))
 }
 
 fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
@@ -60,7 +65,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     let directory = |given: &Option<PathBuf>, variable: &str, default: &str| {
         given.clone().or_else(|| std::env::var_os(variable).map(PathBuf::from)).unwrap_or_else(|| default.into())
     };
-    let state = directory(&args.state, "STATE_DIRECTORY", "/var/lib/hotspare-arbiter");
+    let state = directory(&args.state, "STATE_DIRECTORY", STATE);
     let run = directory(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
     let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
     let open = |file: &PathBuf| ClusterVoter::open(load(file)?, args.node.as_deref(), &state, &run);

@@ -341,7 +341,7 @@ fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
 /// Chooses the candidates and links, or reports every problem found.
 fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
     let mut problems = Vec::new();
-    let is_witness = |name: &String| options.witnesses.contains(name);
+    let is_witness = |name: &String| options.witnesses.contains(name) || all[name].standalone;
     let required = options.required_units();
     let has_all = |name: &&String| !is_witness(name) && required.iter().all(|unit| all[*name].installed.contains(unit));
     let mut candidates: Vec<String> = options.nodes.iter().filter(has_all).cloned().collect();
@@ -374,7 +374,7 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
                 env!("CARGO_PKG_VERSION")
             ));
         }
-        if facts.systemd < SYSTEMD_MIN {
+        if facts.systemd < SYSTEMD_MIN && !facts.standalone {
             problems.push(format!("{name} has systemd {}, but {SYSTEMD_MIN} or later is required", facts.systemd));
         }
         if let Some(port) = facts.busy.first() {

@@ -27,6 +27,9 @@ pub struct Facts {
     /// Unix time in seconds.
     pub clock: u64,
     pub systemd: u32,
+    /// The host is a standalone witness, which has no systemd and only votes.
+    #[serde(default)]
+    pub standalone: bool,
     /// Interface names, each with an address and prefix length.
     networks: Vec<(String, String)>,
     /// The interfaces of the IPv4 and IPv6 default routes.
@@ -79,6 +82,7 @@ impl Facts {
             version: env!("CARGO_PKG_VERSION").into(),
             clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),
+            standalone: false,
             networks: networks().into_iter().map(|(interface, net)| (interface, net.to_string())).collect(),
             default_interfaces: ["-4", "-6"].map(default_interface),
             text: std::fs::read_to_string(Path::new(PATH)).ok(),

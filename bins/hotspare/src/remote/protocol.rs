@@ -219,6 +219,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_standalone_witness_understands_the_requests_for_a_voter() {
+        use hotspare_arbiter::witness::node::{Request, facts};
+        let text = String::new;
+        for request in [
+            NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: 1 },
+            NodeRequest::Check { text: text() },
+            NodeRequest::Predict { text: text() },
+            NodeRequest::Key,
+            NodeRequest::SpareKey,
+            NodeRequest::PrimaryGroups,
+            NodeRequest::Lock,
+            NodeRequest::ConfigState,
+            NodeRequest::Install { text: text(), open: true },
+            NodeRequest::Apply,
+            NodeRequest::Start,
+            NodeRequest::Record { number: 1, text: text() },
+            NodeRequest::VoterStatus,
+            NodeRequest::Leave { keep: Vec::new() },
+            NodeRequest::Session { id: 1, act: SessionAction::Hold },
+            HostAction::Withdraw { database: None, units: Vec::new(), text: None }.into(),
+        ] {
+            let understood: Request = serde_json::from_value(serde_json::json!(request)).unwrap();
+            assert!(!format!("{understood:?}").contains("Unsupported"), "{request:?}");
+        }
+        let reply = serde_json::from_value(facts().unwrap_or_else(|failure| panic!("{}", failure.message))).unwrap();
+        assert!(matches!(reply, NodeReply::Facts(facts) if facts.standalone));
+    }
+
+    #[test]
     fn releases_with_and_without_a_recipient_understand_each_other() {
         for request in [NodeRequest::Apply, NodeRequest::Listen { token: u64::MAX, tcp_ports: vec![1] }] {
             let old: Envelope = serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();

@@ -1,0 +1,3 @@
+fn main() -> std::process::ExitCode {
+    hotspare_arbiter::witness::main()
+}

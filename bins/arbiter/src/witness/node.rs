@@ -1,0 +1,318 @@
+//! `hotspare node` on a standalone witness: the requests of `remote/protocol.rs` that concern a voter.
+
+use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, revisions, status};
+use hotspare_config::{Config, PATH};
+use hotspare_core::joining::JoinStage;
+use hotspare_daemon::{Exit, Failure, atomic_file, identity, say};
+use hotspare_local::status::voter::VotingState;
+use hotspare_wire::Key;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io::{self, BufRead, ErrorKind, Read};
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The maximum size of a request, which may contain a JSON-encoded configuration.
+const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
+/// How long the arbiter may take to start or stop.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const NOT_RUNNING: &str = "`hotspare witness` is not running; start it on that machine";
+
+/// A request from another node.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "op", rename_all = "kebab-case")]
+pub enum Request {
+    #[serde(rename = "look")]
+    Facts,
+    Check {
+        text: String,
+    },
+    #[serde(rename = "foresee")]
+    Predict {
+        text: String,
+    },
+    Key,
+    SpareKey,
+    #[serde(rename = "leads")]
+    PrimaryGroups,
+    Lock,
+    ConfigState,
+    Install {
+        text: String,
+    },
+    Apply,
+    Start,
+    Record {
+        number: u64,
+        text: String,
+    },
+    VoterStatus,
+    Leave,
+    Host {
+        act: HostAction,
+    },
+    Session,
+    #[serde(other)]
+    Unsupported,
+}
+
+/// A step of `hotspare setup`.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "act", rename_all = "kebab-case")]
+pub enum HostAction {
+    /// Leaves the cluster, and restores the file `text`.
+    Withdraw { text: Option<String> },
+    #[serde(other)]
+    Unsupported,
+}
+
+#[derive(Deserialize)]
+struct Envelope {
+    #[serde(flatten)]
+    request: Request,
+    recipient: Option<Recipient>,
+}
+
+/// The identity that the caller expects.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Recipient {
+    name: Option<String>,
+    keys: Vec<String>,
+    /// The public keys of all nodes.
+    cluster: Vec<String>,
+}
+
+/// Reads one request line, handles it and prints the reply.
+pub(super) fn serve() -> Result<Exit, Failure> {
+    let mut line = String::new();
+    io::stdin()
+        .lock()
+        .take(REQUEST_MAX)
+        .read_line(&mut line)
+        .map_err(Exit::IoErr.context("cannot read the request"))?;
+    let Envelope { request, recipient } =
+        serde_json::from_str(&line).map_err(Exit::Usage.context("invalid request"))?;
+    if matches!(request, Request::Session) {
+        // After this status, the caller sends the steps that need no recovery without a session.
+        return Ok(Exit::Usage);
+    }
+    let reply = recipient.unwrap_or_default().verify(&request).and_then(|()| handle(request));
+    say!("{}", reply.unwrap_or_else(|failure| json!({"is": "refused", "reason": failure.message})));
+    Ok(Exit::Done)
+}
+
+fn refusal(message: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::No, message)
+}
+
+impl Recipient {
+    /// Fails if `request` is meant for another machine.
+    fn verify(&self, request: &Request) -> Result<(), Failure> {
+        let Some(name) = &self.name else { return Ok(()) };
+        let has_key = [identity::KEY, SPARE_KEY].into_iter().flat_map(public_key).any(|key| self.keys.contains(&key));
+        let host = identity::host_name()?;
+        let has_name = host == *name || host.split('.').next() == Some(name.as_str());
+        // A caller that has missed a change of this key must be able to catch up.
+        let catches_up = matches!(request, Request::Lock | Request::ConfigState)
+            && hotspare_config::load(Path::new(PATH)).is_ok_and(|config| {
+                config.nodes.iter().any(|node| self.cluster.contains(&identity::format_public_key(&node.key)))
+            });
+        if has_key || has_name && (self.keys.is_empty() || catches_up) {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "the machine at this ssh destination, {host}, does not have the key of {name}\nIf it is another machine, \
+             correct the destination. If {name} was reinstalled, run: hotspare replace-node {name}"
+        )))
+    }
+}
+
+fn handle(request: Request) -> Result<Value, Failure> {
+    let text_reply = |text: String| Ok(json!({"is": "text", "text": text}));
+    match request {
+        Request::Facts => return facts(),
+        Request::Check { text } => {
+            parse(&text)?;
+            let lines = Vec::from_iter((!is_supervised()?).then_some(NOT_RUNNING));
+            return Ok(json!({"is": "wrong", "lines": lines}));
+        }
+        Request::Predict { text } => {
+            let config = parse(&text)?;
+            let me = identity::this_node(&config, None)?;
+            if public_key(SPARE_KEY).ok() != Some(identity::format_public_key(&me.key)) {
+                identity::load_key(&config, me)?;
+            }
+        }
+        Request::Key if Path::new(identity::KEY).exists() => return text_reply(public_key(identity::KEY)?),
+        Request::Key => return text_reply(generate_key(identity::KEY)?),
+        Request::SpareKey => return text_reply(generate_key(SPARE_KEY)?),
+        Request::PrimaryGroups => return text_reply(String::new()),
+        Request::VoterStatus => return text_reply(json!(status().ok()).to_string()),
+        Request::Lock => {
+            let busy = "another command is changing the configuration; try again when it has finished";
+            let _lock = Lock::Change.try_acquire()?.ok_or_else(|| refusal(busy))?;
+            say!("ready");
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        }
+        Request::ConfigState => {
+            let active = read_config()?;
+            let all = active.as_ref().map(|text| revisions::record(Path::new(revisions::FILE), None, text));
+            let all = all.transpose()?.unwrap_or_default();
+            return Ok(json!({"is": "config-state", "active": active.unwrap_or_default(), "revisions": all}));
+        }
+        Request::Record { number, text } => {
+            if status().is_ok_and(|status| status.config == Some(digest(&text))) {
+                remove(SPARE_KEY, std::fs::remove_file)?;
+            }
+            revisions::record(Path::new(revisions::FILE), Some(number), &text)?;
+        }
+        Request::Install { text } => install(&text)?,
+        Request::Apply if !is_supervised()? => say!("warning: {NOT_RUNNING}"),
+        Request::Start if !is_supervised()? => return Err(refusal(NOT_RUNNING)),
+        Request::Apply | Request::Start => wait_for_arbiter()?,
+        Request::Leave => leave()?,
+        Request::Host { act: HostAction::Withdraw { text } } => {
+            leave()?;
+            text.map_or(Ok(()), |text| install(&text))?;
+        }
+        Request::Host { .. } | Request::Session | Request::Unsupported => {
+            return Err(refusal("it is a standalone witness, which only votes"));
+        }
+    }
+    Ok(json!({"is": "done"}))
+}
+
+/// Parses a configuration, and refuses one that needs more than a voter on this machine.
+fn parse(text: &str) -> Result<Config, Failure> {
+    let config = Config::parse(PATH, text).map_err(|problems| refusal(problems.render(false)))?;
+    if let Some(group) = config.groups_of(&identity::this_node(&config, None)?.name).next() {
+        return Err(refusal(format!("it is a standalone witness, and cannot be a candidate of {}", group.name)));
+    }
+    Ok(config)
+}
+
+fn digest(text: &str) -> String {
+    hotspare_daemon::active_config::digest_of(text.as_bytes())
+}
+
+fn read_config() -> Result<Option<String>, Failure> {
+    match std::fs::read_to_string(PATH) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(Exit::IoErr.context(format!("cannot read {PATH}"))),
+    }
+}
+
+fn install(text: &str) -> Result<(), Failure> {
+    parse(text)?;
+    write(PATH, text)
+}
+
+fn write(path: &str, text: &str) -> Result<(), Failure> {
+    let failed = || Exit::CantCreate.context(format!("cannot write {path}"));
+    atomic_file::create_directory(Path::new(DIRECTORY)).map_err(failed())?;
+    ensure_durable(Path::new(DIRECTORY))?;
+    atomic_file::write(Path::new(path), text.as_bytes(), 0o600).map_err(failed())
+}
+
+fn remove<'a>(path: &'a str, remove: fn(&'a str) -> io::Result<()>) -> Result<(), Failure> {
+    match remove(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(refusal(format!("cannot remove {path}: {error}"))),
+        _ => Ok(()),
+    }
+}
+
+fn public_key(path: &str) -> Result<String, Failure> {
+    let key = identity::read_key(Path::new(path)).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+    key.map(|key| identity::format_key(&key).1).ok_or_else(|| refusal(format!("{path} does not hold a key")))
+}
+
+fn generate_key(path: &str) -> Result<String, Failure> {
+    let (private, public) = identity::format_key(&Key::generate());
+    write(path, &private).map(|()| public)
+}
+
+fn is_supervised() -> Result<bool, Failure> {
+    Ok(Lock::Supervisor.try_acquire()?.is_none())
+}
+
+fn timed_out(action: &str) -> Failure {
+    refusal(format!("the arbiter did not {action}\nFor the cause, read the output of `hotspare witness`."))
+}
+
+/// Waits until the arbiter runs with the configuration file.
+fn wait_for_arbiter() -> Result<(), Failure> {
+    let config = hotspare_config::load(Path::new(PATH))?;
+    if !config.runs_voter(&identity::this_node(&config, None)?.name) {
+        return Ok(());
+    }
+    let wanted = Some(format!("{:016x}", config.digest));
+    poll(TIMEOUT, || Ok(status().is_ok_and(|status| status.config == wanted).then_some(())))?
+        .ok_or_else(|| timed_out("start"))
+}
+
+/// Removes the configuration, which stops the arbiter, and then the cluster's registers.
+fn leave() -> Result<(), Failure> {
+    let Some(text) = read_config()? else { return Ok(()) };
+    let cluster = hotspare_config::load(Path::new(PATH))?.cluster;
+    write(&format!("{PATH}.backup"), &text)?;
+    remove(PATH, std::fs::remove_file)?;
+    let _lock = Lock::Registers.acquire(TIMEOUT)?.ok_or_else(|| timed_out("stop"))?;
+    remove(revisions::FILE, std::fs::remove_file)?;
+    remove(&format!("{STATE}/{cluster}"), std::fs::remove_dir_all)
+}
+
+pub(super) fn unix_time() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
+}
+
+/// Returns the reply to [`Request::Facts`].
+///
+/// # Errors
+/// Fails if the host name or the configuration file is unreadable.
+pub fn facts() -> Result<Value, Failure> {
+    let status = status().ok();
+    let knows_no_primary = match &status {
+        Some(status) => status.groups.iter().all(|group| match &group.state {
+            VotingState::Voting(record) => record.epoch == 0,
+            VotingState::Joining { joining, .. } => *joining != JoinStage::Returning,
+            VotingState::Refused { .. } => false,
+        }),
+        None => !std::fs::read_dir(STATE).is_ok_and(|mut entries| entries.next().is_some()),
+    };
+    Ok(json!({
+        "is": "facts",
+        "standalone": true,
+        "host": identity::host_name()?,
+        "key": public_key(identity::KEY).ok(),
+        "version": env!("CARGO_PKG_VERSION"),
+        "clock": unix_time(),
+        "systemd": 0,
+        "networks": networks(),
+        "text": read_config()?,
+        "runs": status.is_some(),
+        "knows_no_primary": knows_no_primary,
+        "installed": [], "active": [], "busy": [], "taken": [],
+    }))
+}
+
+/// Lists the interfaces, each with an address and prefix length at which other nodes can reach this host.
+fn networks() -> Vec<(String, String)> {
+    let ip = |address: nix::sys::socket::SockaddrStorage| {
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+    };
+    let network = |item: nix::ifaddrs::InterfaceAddress| {
+        let address = ip(item.address?)?;
+        let prefix = match ip(item.netmask?)? {
+            IpAddr::V4(mask) => mask.to_bits().count_ones(),
+            // DHCPv6 assigns /128 addresses from a /64 network.
+            IpAddr::V6(mask) if mask.to_bits() == u128::MAX => 64,
+            IpAddr::V6(mask) => mask.to_bits().count_ones(),
+        };
+        let is_local = address.is_loopback() || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        (!is_local).then(|| (item.interface_name, format!("{address}/{prefix}")))
+    };
+    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
+}

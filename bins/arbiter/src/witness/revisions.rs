@@ -1,0 +1,57 @@
+//! The numbers and digests of the configurations that a standalone witness has had. With them, a candidate notices that
+//! it has missed a change even while the other candidate is down.
+
+use hotspare_daemon::{Exit, Failure, active_config, atomic_file};
+use serde::{Deserialize, Serialize};
+use std::io::ErrorKind;
+use std::path::Path;
+
+pub const FILE: &str = "/etc/hotspare/revisions.json";
+const REVISIONS_MAX: usize = 100;
+
+#[derive(Serialize, Deserialize)]
+pub struct Revision {
+    number: u64,
+    digest: String,
+    /// In Unix seconds.
+    time: u64,
+}
+
+/// Records `text` as the latest revision, and returns all of them, oldest first. Without a `number`, a new text gets
+/// the next one.
+pub fn record(file: &Path, number: Option<u64>, text: &str) -> Result<Vec<Revision>, Failure> {
+    let what = format!("cannot update {}", file.display());
+    let mut all: Vec<Revision> = match std::fs::read(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        read => {
+            serde_json::from_slice(&read.map_err(Exit::IoErr.context(&what))?).map_err(Exit::DataErr.context(&what))?
+        }
+    };
+    let digest = active_config::digest_of(text.as_bytes());
+    if number.is_none() && all.last().is_some_and(|latest| latest.digest == digest) {
+        return Ok(all);
+    }
+    let number = number.unwrap_or_else(|| all.last().map_or(1, |latest| latest.number + 1));
+    all.retain(|revision| revision.number < number);
+    all.push(Revision { number, digest, time: super::node::unix_time() });
+    all.drain(..all.len().saturating_sub(REVISIONS_MAX));
+    atomic_file::write(file, serde_json::json!(all).to_string().as_bytes(), 0o600)
+        .map_err(Exit::IoErr.context(what))?;
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_local_change_follows_the_number_that_the_cluster_gave() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("revisions.json");
+        let numbers = |number, text| Vec::from_iter(record(&file, number, text).unwrap().iter().map(|it| it.number));
+        assert_eq!(numbers(Some(7), "a"), [7]);
+        assert_eq!(numbers(None, "a"), [7]);
+        assert_eq!(numbers(None, "b"), [7, 8]);
+        assert_eq!(numbers(Some(8), "c"), [7, 8]);
+    }
+}

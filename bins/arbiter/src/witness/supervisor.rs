@@ -1,0 +1,155 @@
+//! Replaces systemd on a standalone witness: runs the arbiter in a child process, and restarts it when it exits or the
+//! configuration changes.
+
+use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable};
+use crate::args::Args;
+use hotspare_config::{Config, PATH};
+use hotspare_daemon::{Exit, Failure, atomic_file, eprintln, identity};
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::{Mode, umask};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::{ForkResult, Pid, fork, getpid, getppid};
+use std::ffi::{c_char, c_int};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
+
+/// Runs until it is killed. It returns in the child, with the arbiter's result.
+pub fn supervise() -> Result<Exit, Failure> {
+    // A predecessor that is exiting, or a request that tests the lock, holds it only for a moment.
+    let lock = Lock::Supervisor.acquire(Duration::from_secs(2))?;
+    let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "cannot start the witness: it is already running"))?;
+    prepare_directories()?;
+    prepare_process();
+    let supervisor = getpid();
+    let mut file = ConfigFile::default();
+    let mut child = None;
+    let mut next_start = Instant::now();
+    if !Path::new(PATH).exists() {
+        eprintln!("waiting for a configuration; on a candidate, name this machine in `hotspare setup` or `voters`");
+    }
+    loop {
+        if file.poll(Path::new(PATH)) {
+            child.take().into_iter().for_each(stop);
+            next_start = Instant::now();
+        }
+        if child.take_if(|pid| waitpid(*pid, Some(WaitPidFlag::WNOHANG)) != Ok(WaitStatus::StillAlive)).is_some() {
+            eprintln!("the arbiter has exited; restarting it in {} s", RESTART_DELAY.as_secs());
+            next_start = Instant::now() + RESTART_DELAY;
+        }
+        if let Some(config) = file.config.as_ref().filter(|_| child.is_none() && Instant::now() >= next_start) {
+            // SAFETY: This process has only one thread.
+            #[allow(unsafe_code)]
+            let forked = unsafe { fork() };
+            match forked {
+                Ok(ForkResult::Child) => return vote(config, supervisor),
+                Ok(ForkResult::Parent { child: pid }) => child = Some(pid),
+                Err(error) => eprintln!("cannot start the arbiter: {error}"),
+            }
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn prepare_directories() -> Result<(), Failure> {
+    // One node must never alternate between two sets of registers.
+    if std::fs::read_dir(crate::STATE).is_ok_and(|mut entries| entries.next().is_some()) {
+        let help = "Use that installation, or remove the machine from its cluster and delete the directory.";
+        let message = format!("{} holds the registers of a full installation\n{help}", crate::STATE);
+        return Err(Failure::new(Exit::Config, message));
+    }
+    umask(Mode::from_bits_truncate(0o077));
+    let create = || {
+        atomic_file::create_directory(Path::new(STATE))?;
+        [DIRECTORY, "/etc"].into_iter().try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
+    };
+    create().map_err(Exit::CantCreate.context(format!("cannot create {STATE}")))?;
+    [DIRECTORY, STATE].into_iter().try_for_each(|directory| ensure_durable(Path::new(directory)))
+}
+
+/// Lets the resolver save its results, and keeps a static C library from loading the host's name service modules.
+#[allow(unsafe_code)]
+fn prepare_process() {
+    unsafe extern "C" {
+        fn __nss_configure_lookup(database: *const c_char, services: *const c_char) -> c_int;
+    }
+    // SAFETY: This process has only one thread, and both strings are terminated.
+    unsafe {
+        std::env::set_var("STATE_DIRECTORY", STATE);
+        __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
+    }
+}
+
+/// Kills the arbiter. It stores everything before it replies, so this loses nothing.
+fn stop(child: Pid) {
+    let _ = kill(child, Signal::SIGKILL);
+    let _ = waitpid(child, None);
+}
+
+fn vote(config: &Config, supervisor: Pid) -> Result<Exit, Failure> {
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL).map_err(Exit::OsErr.context("cannot follow the supervisor"))?;
+    let lock = Lock::Registers.try_acquire()?.filter(|_| getppid() == supervisor);
+    let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "another process is using the registers"))?;
+    let spare = identity::read_key(Path::new(SPARE_KEY)).ok().flatten();
+    if spare.is_some_and(|spare| config.nodes.iter().any(|node| node.key == spare.public())) {
+        let swap = || {
+            renameat2(AT_FDCWD, SPARE_KEY, AT_FDCWD, identity::KEY, RenameFlags::RENAME_EXCHANGE)?;
+            std::fs::File::open(DIRECTORY)?.sync_all()
+        };
+        swap().map_err(Exit::IoErr.context("cannot activate the new key"))?;
+    }
+    let state = Some(STATE.into());
+    crate::vote(&Args { config: vec![PATH.into()], config_dir: PathBuf::new(), node: None, state, check: false })
+}
+
+/// Follows the configuration file.
+#[derive(Default)]
+struct ConfigFile {
+    /// The content at the last poll.
+    seen: Option<Vec<u8>>,
+    /// The content that was last evaluated.
+    settled: Option<Vec<u8>>,
+    config: Option<Config>,
+}
+
+impl ConfigFile {
+    /// Returns whether the configuration was replaced or removed. A file that is still being written or that has
+    /// errors leaves the previous one active.
+    fn poll(&mut self, path: &Path) -> bool {
+        let content = match hotspare_config::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            read => Some(read.unwrap_or_default()), // Loading it reports the error.
+        };
+        let previous = std::mem::replace(&mut self.seen, content);
+        if self.seen != previous || self.seen == self.settled {
+            return false;
+        }
+        self.settled = previous;
+        let loaded = self.settled.as_ref().map(|_| hotspare_config::load(path)).transpose();
+        loaded.map(|config| self.config = config).inspect_err(|error| eprintln!("ignoring {PATH}: {error}")).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_settled_and_valid_file_restarts_the_arbiter() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("cluster.kdl");
+        let mut file = ConfigFile::default();
+        let mut polls = || ([(); 3].map(|()| file.poll(&path)), file.config.is_some());
+        assert_eq!(polls(), ([false; 3], false));
+        std::fs::write(&path, include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        assert_eq!(polls(), ([false, true, false], true));
+        std::fs::write(&path, "group {").unwrap();
+        assert_eq!(polls(), ([false; 3], true));
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(polls(), ([false, true, false], false));
+    }
+}
