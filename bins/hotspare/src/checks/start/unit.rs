@@ -209,9 +209,12 @@ impl StartSettings {
 }
 
 fn is_unknown_group(group: &str) -> bool {
-    !group.is_empty()
-        && group.parse::<u32>().is_err()
-        && nix::unistd::Group::from_name(group).is_ok_and(|found| found.is_none())
+    is_unknown_account(group, nix::unistd::Group::from_name)
+}
+
+/// Returns whether systemd could not resolve `name`. A lookup fails while a directory service is down, also for systemd.
+fn is_unknown_account<T>(name: &str, look_up: impl FnOnce(&str) -> nix::Result<Option<T>>) -> bool {
+    !name.is_empty() && name.parse::<u32>().is_err() && !matches!(look_up(name), Ok(Some(_)))
 }
 
 /// Returns the file that the last assignment of `key` names, which `systemctl show` omits. Specifiers are not expanded,
@@ -223,9 +226,7 @@ fn output_file(text: &str, key: &str) -> Option<PathBuf> {
 }
 
 pub fn is_unknown_user(user: &str) -> bool {
-    !user.is_empty()
-        && user.parse::<u32>().is_err()
-        && nix::unistd::User::from_name(user).is_ok_and(|found| found.is_none())
+    is_unknown_account(user, nix::unistd::User::from_name)
 }
 
 /// Returns why `program` cannot be executed. `fix` applies if it is missing.
@@ -349,6 +350,13 @@ mod tests {
             let expected = if is_missing { "the output directory /nowhere does not exist" } else { "" };
             assert_eq!(problem("", text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn an_account_is_unknown_while_its_lookup_fails() {
+        assert!(is_unknown_account::<()>("app", |_| Err(nix::errno::Errno::ENOENT)));
+        assert!(!is_unknown_account::<()>("4711", |_| Err(nix::errno::Errno::ENOENT)));
+        assert!(!is_unknown_account("app", |_| Ok(Some(()))));
     }
 
     #[test]
