@@ -2,7 +2,7 @@
 
 use crate::checks::components::SEARCH_PATH;
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 pub const PROPERTIES: &str = "LoadState,LoadError,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecSearchPath,\
@@ -37,6 +37,8 @@ pub struct StartSettings {
     pub commands: Vec<Vec<String>>,
     /// The programs of these commands, and of the others without which the unit does not start.
     programs: Vec<String>,
+    /// The programs that the unit's user must be allowed to execute.
+    unprivileged: Vec<String>,
     /// `ExecSearchPath=`.
     search_path: Vec<String>,
     owners: [String; 2],
@@ -72,6 +74,9 @@ impl StartSettings {
         let commands: Vec<Vec<String>> = commands_of(["ExecStartPre", "ExecStart"]).collect();
         let programs = commands.iter().cloned().chain(commands_of(["ExecCondition", "ExecStartPost"]));
         let programs = programs.filter_map(|words| words.into_iter().next()).collect();
+        let keys = ["ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost"];
+        let unprivileged = keys.into_iter().filter(|key| !may_bypass_modes(text, key)).flat_map(all);
+        let unprivileged = unprivileged.filter_map(|line| command(&line)?.into_iter().next()).collect();
         let words = |key: &str| one(key).split_whitespace().map(str::to_owned).collect();
         let files: Vec<String> = all("EnvironmentFiles")
             .iter()
@@ -99,6 +104,7 @@ impl StartSettings {
             error: one("LoadError"),
             commands,
             programs,
+            unprivileged,
             search_path: words("ExecSearchPath"),
             owners,
             supplementary_groups: words("SupplementaryGroups"),
@@ -175,6 +181,14 @@ impl StartSettings {
         if let Some(problem) = self.programs.iter().find_map(check) {
             return Some(problem);
         }
+        if let Some((uid, _)) = self.runs_as() {
+            let programs = self.unprivileged.iter().map(Path::new);
+            let mut local = programs.filter(|program| program.is_absolute() && !is_primary_only(program));
+            if let Some(path) = local.find_map(|program| private_component(program, uid)) {
+                let cause = format!("user {user} has no execute permission for {}", path.display());
+                return Some(Problem::new(cause, "give it the owner and mode that it has on the primary".into()));
+            }
+        }
         let directory = Some(&self.directory).filter(|directory| !directory.is_empty());
         let needs = self.files.iter().chain(&self.credentials).chain(directory);
         let mut missing = needs.filter(missing);
@@ -206,6 +220,25 @@ impl StartSettings {
         let fix = format!("mkdir -p {}", hotspare_daemon::shell_quote(&directory));
         Some(Problem::new(format!("the output directory {directory} does not exist"), fix))
     }
+}
+
+/// Returns whether the commands of `key` may get privileges, or see other directories than this process does.
+fn may_bypass_modes(text: &str, key: &str) -> bool {
+    text.lines().filter_map(|line| line.split_once('=')).any(|(name, value)| match name.trim() {
+        "AmbientCapabilities" => value.contains('~') || value.to_uppercase().contains("CAP_DAC_"),
+        "PermissionsStartOnly" => key != "ExecStart",
+        "ProtectHome" => value.contains("tmpfs"),
+        "TemporaryFileSystem" => true,
+        name => name == key && value.contains(['+', '!']),
+    })
+}
+
+/// Returns `program` or a directory above it, if only an owner other than `uid` may execute that. The group's bits are
+/// also the mask of an ACL, so no ACL grants more.
+fn private_component(program: &Path, uid: u32) -> Option<PathBuf> {
+    let is_private = |path: &&Path| path.metadata().is_ok_and(|it| it.uid() != uid && it.mode() & 0o011 == 0);
+    let program = program.canonicalize().ok().filter(|_| uid != 0)?;
+    program.ancestors().find(is_private).map(Path::to_path_buf)
 }
 
 fn is_unknown_group(group: &str) -> bool {
@@ -357,6 +390,25 @@ mod tests {
         assert!(is_unknown_account::<()>("app", |_| Err(nix::errno::Errno::ENOENT)));
         assert!(!is_unknown_account::<()>("4711", |_| Err(nix::errno::Errno::ENOENT)));
         assert!(!is_unknown_account("app", |_| Ok(Some(()))));
+    }
+
+    #[test]
+    fn the_user_must_be_allowed_to_execute_the_program() {
+        let directory = tempfile::tempdir().unwrap();
+        let parent = directory.path().canonicalize().unwrap();
+        let program = parent.join("app");
+        std::fs::write(&program, "").unwrap();
+        std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let start = format!("ExecStart={{ path={} ; argv[]=x ; ignore_errors=no ; pid=0 }}\n", program.display());
+        let as_nobody = format!("{start}User=nobody\n");
+        for (mode, private) in [(0o744, &program), (0o755, &parent)] {
+            std::fs::set_permissions(&program, std::fs::Permissions::from_mode(mode)).unwrap();
+            let expected = format!("user nobody has no execute permission for {}", private.display());
+            assert_eq!(problem(&as_nobody, "ExecStartPre=+/bin/true\n"), expected);
+            assert_eq!(problem(&as_nobody, "ExecStart=+app\n"), "");
+            assert_eq!(problem(&as_nobody, "AmbientCapabilities=CAP_DAC_OVERRIDE\n"), "");
+            assert_eq!(problem(&start, ""), "", "root");
+        }
     }
 
     #[test]
