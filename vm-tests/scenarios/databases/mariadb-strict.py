@@ -13,9 +13,11 @@ with subtest("setup refuses a third candidate, unsafe tables and accounts, and t
     t.assertIn("only two nodes", alpha.fail(db.setup))
     for node in (alpha, beta):
         sql(node, "CREATE DATABASE legacy; CREATE TABLE legacy.t (n INT) ENGINE = MyISAM; GRANT ALL ON *.* TO admin IDENTIFIED BY 'x'")
+        sql(node, "CREATE PROCEDURE legacy.p() DELETE FROM legacy.t")
     refusal = alpha.fail(f"{db.setup} --witness witness")
     for reason in ("legacy.t would not survive a crash", "REVOKE READ_ONLY ADMIN", "beta has data and is not a replica"):
         t.assertIn(reason, refusal)
+    t.assertIn("legacy.p could write to a standby", refusal)
     alpha.fail(f"test -e {CONFIG}")
     for node in (alpha, beta):
         sql(node, "DROP DATABASE legacy; DROP USER admin")

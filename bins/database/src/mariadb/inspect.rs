@@ -30,6 +30,15 @@ const FACTS: &str = "SHOW SLAVE STATUS; \
     UNION SELECT CONVERT(user USING utf8mb3) COLLATE utf8mb3_general_ci FROM mysql.global_priv \
     WHERE host = '' AND CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) >> 33 & 1 \
     AND (user = 'PUBLIC' OR user IN (SELECT role FROM mysql.roles_mapping WHERE host <> 'localhost'))) AS own;";
+/// A procedure commits with its definer's privileges, so any caller can write to a read-only server through it.
+/// Before a crashed primary is promoted again, that displaces a saved commit. Functions, triggers and views are refused
+/// by the server.
+const PRIVILEGED_PROCEDURES: &str = "SELECT GROUP_CONCAT(db, '.', name SEPARATOR ', ' LIMIT 5) AS procedures \
+    FROM mysql.proc WHERE type IN ('PROCEDURE', 'PACKAGE BODY') AND security_type = 'DEFINER' \
+    AND db NOT IN ('mysql', 'sys') AND BINARY TRIM(TRAILING '@' FROM definer) IN \
+    (SELECT BINARY REPLACE(grantee, '''', '') FROM information_schema.user_privileges \
+    WHERE privilege_type = 'READ_ONLY ADMIN' UNION SELECT BINARY user FROM mysql.global_priv \
+    WHERE host = '' AND CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) >> 33 & 1);";
 
 pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     let mut found = Inspection::default();
@@ -55,7 +64,7 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
         found.problems.push(format!("cannot query MariaDB ({}); {fix}", failure.message));
         return Ok(found);
     }
-    let facts = server.query(FACTS)?;
+    let facts = server.query(&format!("{FACTS} {PRIVILEGED_PROCEDURES}"))?;
     if variables::version(&facts).as_slice() < VERSION_MIN.as_slice() {
         found.problems.push("MariaDB 10.11.9 or later is required".into());
         return Ok(found);
@@ -85,6 +94,9 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     });
     refuse("admins", &|users| {
         format!("{users} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {users}")
+    });
+    refuse("procedures", &|names| {
+        format!("{names} could write to a standby; use SQL SECURITY INVOKER, or a DEFINER without READ_ONLY ADMIN")
     });
     refuse("events", &|_| "events would also run on the standby; set event_scheduler = OFF, and use a timer".into());
     if !has_filter {
