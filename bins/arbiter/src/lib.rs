@@ -9,6 +9,7 @@ mod disk_test;
 mod group;
 mod reports;
 mod resources;
+pub mod safeguards;
 mod store;
 mod volatile;
 pub mod witness;

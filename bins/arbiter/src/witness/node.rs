@@ -1,10 +1,11 @@
 //! `hotspare node` on a standalone witness: the requests of `remote/protocol.rs` that concern a voter.
 
 use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, revisions, status};
+use crate::safeguards::voter_refusals;
 use hotspare_config::{Config, PATH};
 use hotspare_core::joining::JoinStage;
 use hotspare_daemon::{Exit, Failure, atomic_file, identity, say};
-use hotspare_local::status::voter::VotingState;
+use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use hotspare_wire::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -144,6 +145,9 @@ fn handle(request: Request) -> Result<Value, Failure> {
             if public_key(SPARE_KEY).ok() != Some(identity::format_public_key(&me.key)) {
                 identity::load_key(&config, me)?;
             }
+            if let Ok(before) = hotspare_config::load(Path::new(PATH)) {
+                check_change(&before, &config, status().ok().as_ref())?;
+            }
         }
         Request::Key if Path::new(identity::KEY).exists() => return text_reply(public_key(identity::KEY)?),
         Request::Key => return text_reply(generate_key(identity::KEY)?),
@@ -191,6 +195,12 @@ fn parse(text: &str) -> Result<Config, Failure> {
         return Err(refusal(format!("it is a standalone witness, and cannot be a candidate of {}", group.name)));
     }
     Ok(config)
+}
+
+/// Refuses an unsafe change. This may be the only reachable voter that knows of a lease.
+fn check_change(before: &Config, after: &Config, voter: Option<&ClusterStatus>) -> Result<(), Failure> {
+    let problems = voter_refusals(before, after, voter);
+    if problems.is_empty() { Ok(()) } else { Err(refusal(problems.join("\n"))) }
 }
 
 fn digest(text: &str) -> String {
@@ -315,4 +325,27 @@ fn networks() -> Vec<(String, String)> {
         (!is_local).then(|| (item.interface_name, format!("{address}/{prefix}")))
     };
     nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_local::status::voter::{VoterGroup, VoterRecord};
+
+    #[test]
+    fn neither_the_holders_key_nor_the_cluster_name_changes_under_a_lease() {
+        let before = Config::parse(PATH, include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let mut rekeyed = before.clone();
+        rekeyed.nodes[0].key = [7; 32];
+        let renamed = Config { cluster: "other".into(), ..before.clone() };
+        for holder in [Some("alpha"), None] {
+            let state = VotingState::Voting(VoterRecord { holder: holder.map(Into::into), ..VoterRecord::default() });
+            let group =
+                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
+            let voter = ClusterStatus { groups: vec![group], ..ClusterStatus::default() };
+            let accepted =
+                [&before, &rekeyed, &renamed].map(|after| check_change(&before, after, Some(&voter)).is_ok());
+            assert_eq!(accepted, [true, holder.is_none(), holder.is_none()]);
+        }
+    }
 }

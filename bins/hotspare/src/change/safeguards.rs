@@ -2,9 +2,11 @@
 
 use super::distribute::preflight_error;
 use crate::local::{active, control};
-use hotspare_config::{Config, Group};
+pub use hotspare_arbiter::safeguards::holder_is_replaced;
+use hotspare_arbiter::safeguards::voter_refusals;
+use hotspare_config::Config;
 use hotspare_daemon::Failure;
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup};
+use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{GroupStatus, NodeStatus};
 use std::collections::BTreeSet;
 
@@ -15,39 +17,9 @@ pub fn refusals(
     lease: Option<&NodeStatus>,
     voter: Option<&ClusterStatus>,
 ) -> Vec<String> {
+    let mut lines = voter_refusals(before, after, voter);
     if before.cluster != after.cluster {
-        let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
-        let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its name\nKeep the name, \
-                    or remove the volumes and replicas first.";
-        if has_data(before) && has_data(after) {
-            return vec![text.to_owned()];
-        }
-        // The renamed cluster starts with empty registers once all voters have it, so each must be free of grants.
-        let grants = voter.into_iter().flat_map(|status| &status.groups);
-        let refusal = |group: &VoterGroup| {
-            Some(format!(
-                "cannot rename the cluster while {} holds the lease of {}: two nodes could be active\nRun `hotspare \
-                 pause`, stop all groups and locks, repeat the change, and run `hotspare resume`.",
-                group.record()?.holder.as_ref()?,
-                group.name
-            ))
-        };
-        return grants.filter_map(refusal).collect();
-    }
-    let mut lines = Vec::new();
-    if after.era() < before.era() {
-        lines.push(format!(
-            "cannot lower the `count` of `forced` below {}: the voters would ignore the next `hotspare force`\nKeep \
-             the `forced` block of the active configuration (on NixOS, as the option `forced`).",
-            before.era()
-        ));
-    }
-    // Voters let a holder bid again at once, so a new machine would not wait for the lease of its predecessor. A lock
-    // may be held throughout a key rotation, which keeps the machine.
-    for group in before.groups.iter().filter(|group| !group.is_lock()) {
-        let holder = voter.and_then(|status| status.group(&group.name)?.record()?.holder.as_deref());
-        let has_new_key = |name: &&str| before.node(name).zip(after.node(name)).is_some_and(|(a, b)| a.key != b.key);
-        lines.extend(holder.filter(has_new_key).map(|holder| holder_is_replaced(holder, &group.name)));
+        return lines;
     }
     // A quorum override has accepted the loss.
     for seen in lease.iter().flat_map(|status| &status.groups).filter(|_| before.era() == after.era()) {
@@ -70,14 +42,6 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
     let lease = control::status(control::call);
     let problems = refusals(&before, after, lease.as_deref(), active::voter_status_of(&before.cluster).as_ref());
     if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
-}
-
-/// Explains why the key of `holder` cannot change.
-pub fn holder_is_replaced(holder: &str, group: &str) -> String {
-    format!(
-        "cannot change the key of {holder} while it holds the lease of {group}: two machines could be active\nSwitch \
-         the group over first, or power off the old machine and wait until its lease has expired."
-    )
 }
 
 /// Returns a refusal if none of the nodes in `remaining` has an in-sync replica of the group.
@@ -103,7 +67,7 @@ pub fn new_groups_with_moved_resources(active: &[Config], after: &Config) -> BTr
 mod tests {
     use super::*;
     use crate::change::edit::parse;
-    use hotspare_local::status::voter::{VoterRecord, VotingState};
+    use hotspare_local::status::voter::{VoterGroup, VoterRecord, VotingState};
 
     const THREE: &str = include_str!("../../../../kdl-examples/three-node.kdl");
     const VOLUME: &str = include_str!("../../../../kdl-examples/volume.kdl");
