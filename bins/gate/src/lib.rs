@@ -148,11 +148,11 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         nonce: incarnation_id.nonce.to_string(),
     };
     prove::write(&paths::file(&args.group, "claim"), &incarnation_id)?;
-    if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
-        return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
-    }
     if let Err(error) = prove::save_config(args) {
         eprintln!("cannot keep a copy of {}: {error}, proceeding", args.config.display());
+    }
+    if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
+        return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
     }
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
         eprintln!("cannot lock memory: {error}, proceeding");
