@@ -180,9 +180,14 @@ let
           )
           ++ [ (inventory.nameFor unit) ]
         );
-      unknown = lib.attrNames (
-        lib.filterAttrs hasUnknownState (builtins.groupBy ownerOf derived.members.services)
-      );
+      servicesByOwner = builtins.groupBy ownerOf derived.members.services;
+      # The service of such a socket, timer or path comes from a package.
+      startsOpaqueService = unit: !lib.all inventory.exists (inventory.triggers unit);
+      unknown =
+        lib.attrNames (lib.filterAttrs hasUnknownState servicesByOwner)
+        ++ subtractLists (lib.attrNames (servicesByOwner // group.state)) (
+          sortedSet (map ownerOf (filter startsOpaqueService derived.members.units))
+        );
 
       # The state that lies below a job's paths, but on another file system.
       skippedBy =

@@ -31,12 +31,45 @@ let
 
   optionOf = name: "services.hotspare.groups.${name}";
   nameFor = unit: if exceptions.isAcme unit then "security.acme" else inventory.nameFor unit;
-  # The name of a module would also exclude those of its units that must stay in the group.
+  # A name selects every unit of its file. This returns the other modules in that file that `names` do not include.
+  siblingsOf =
+    names: name:
+    let
+      inherit (membership.resolve name) files;
+      sharesFile = module: overlap files (membership.resolve module).files;
+      isNamed = module: lib.any (it: lib.hasPrefix "${shorten it}." "${shorten module}.") names;
+      shorten = lib.removePrefix "services.";
+    in
+    filter (module: !isNamed module) (
+      sortedSet (
+        map (it: it.name) (lib.concatMap inventory.modulesIn files)
+        ++ filter sharesFile (topology.concatLocalGroups (_: group: group.modules))
+      )
+    );
+  siblingWarnings =
+    name: group:
+    lib.concatMap (
+      entry:
+      let
+        siblings = siblingsOf group.exclude entry;
+      in
+      optional (siblings != [ ]) ''
+        ${optionOf name}.exclude: ${entry} also excludes ${commas siblings}, because one file defines their units.
+        Replace it with the units that each node should run for itself, out of: ${nixList (sortedSet (membership.ownUnits entry))}''
+    ) (filter (entry: !lib.hasPrefix "/" entry) group.exclude);
+
+  # The name of a module would also exclude its siblings, and those of its units that must stay in the group.
   exclusions =
     kept: units:
     nixList (
       sortedSet (
-        map (unit: if overlap kept (membership.ownUnits (nameFor unit)) then unit else nameFor unit) units
+        map (
+          unit:
+          let
+            name = nameFor unit;
+          in
+          if overlap kept (membership.ownUnits name) || siblingsOf [ name ] name != [ ] then unit else name
+        ) units
       )
     );
 
@@ -101,6 +134,7 @@ in
 {
   warnings = lib.mkIf cfg.enable (
     unplacedWarning
+    ++ topology.concatLocalGroups siblingWarnings
     ++ concatAttrs (name: group: topology.concatLocalGroups (colocationWarning name group)) (
       lib.filterAttrs (_: group: group.modules ++ group.services != [ ]) topology.localGroups
     )

@@ -13,6 +13,7 @@ let
     concatAttrs
     intersect
     isWithinAny
+    normalize
     sortedSet
     ;
   topology = import ../topology.nix { inherit config lib; };
@@ -70,8 +71,8 @@ let
   analyse =
     name: group: names:
     let
-      excludedPaths = filter (lib.hasPrefix "/") group.exclude;
-      excluded = concatMap membership.ownUnits (lib.subtractLists excludedPaths group.exclude);
+      excludedPaths = map normalize (filter (lib.hasPrefix "/") group.exclude);
+      excluded = concatMap membership.ownUnits (filter (it: !lib.hasPrefix "/" it) group.exclude);
       claimed = concatAttrs (_: other: withSiblings other.services ++ unitsNamed other.modules) (
         removeAttrs cfg.groups [ name ]
       );

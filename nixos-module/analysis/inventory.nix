@@ -203,9 +203,12 @@ rec {
         ++ filter (name: !(rawUnits ? ${name}) && !lib.hasPrefix "cluster-" name) (
           concatMap pulledInByUser (words "wants requires bindsTo upholds")
         );
+      # A definition that is a function, as for a modular service, can only be read after merging.
+      functions = filter (name: lib.any builtins.isFunction (customDefinitionsOf name)) concrete;
       pulledInByUser =
         key:
-        words (concatMap unwrap (lib.concatLists (select key (concatMap customDefinitionsOf concrete))));
+        words (concatMap unwrap (lib.concatLists (select key (concatMap customDefinitionsOf concrete))))
+        ++ concatMap (related [ key ]) functions;
     in
     filter (
       name:

@@ -44,6 +44,18 @@ let
       });
     };
   };
+  twoModules = {
+    _file = "/modules/monitoring.nix";
+    options.services = lib.genAttrs [ "agent" "collector" ] (name: {
+      enable = lib.mkEnableOption name;
+    });
+    config = {
+      services = lib.genAttrs [ "agent" "collector" ] (_: {
+        enable = true;
+      });
+      systemd.services = lib.genAttrs [ "agent" "collector" ] (_: daemon { });
+    };
+  };
   # Returns the list that a warning proposes for `exclude`.
   proposed =
     config:
@@ -99,6 +111,48 @@ in
         }
       )
     )
+  );
+  "a package's unit that a modular service pulls in is reported" =
+    contains "in no group: shop.service, store.service."
+      (
+        messages (withModule {
+          systemd.services.shop = _: daemon { requires = [ "store.service" ]; };
+        })
+      );
+  "a socket whose service comes from a package has unknown state" =
+    let
+      withState =
+        state:
+        messages (
+          withGroup {
+            modules = [
+              "notes"
+              "store.socket"
+            ];
+            inherit state;
+          } { systemd.sockets.store.wantedBy = [ "sockets.target" ]; }
+        );
+    in
+    expect
+      [ true "" ]
+      [
+        (lib.hasInfix "where store.socket keeps its state" (withState { }))
+        (withState { "store.socket" = [ ]; })
+      ];
+  "excluding a part of a module is reported" = contains "notes.settings also excludes notes," (
+    messages (withGroup { exclude = [ "notes.settings" ]; } { })
+  );
+  "excluding one of a file's modules is reported" = contains "agent also excludes collector," (
+    messages (withGroup { exclude = [ "agent" ]; } twoModules)
+  );
+  "all modules of a file can be excluded" = expect [ "" "" ] (
+    map (exclude: messages (withGroup { inherit exclude; } twoModules)) [
+      (proposed (withModule twoModules))
+      [
+        "agent"
+        "services.collector"
+      ]
+    ]
   );
   "the proposed exclusions end the warning" = expect "" (
     messages (withGroup { exclude = proposed (withModule neighbours); } neighbours)
@@ -162,7 +216,7 @@ in
       })).directories;
   "excluding a shared tree does not hide a path in it" = contains "refer to /srv/uploads, which" (
     messages (
-      withGroup { exclude = [ "/srv" ]; } {
+      withGroup { exclude = [ "/srv/" ]; } {
         services.notes.settings = {
           root = "/srv";
           uploads = "/srv/uploads";
