@@ -3,6 +3,14 @@
 use hotspare_local::GATES;
 use std::path::{Path, PathBuf};
 
+/// The directory of the generated units, which systemd empties before it runs the generators.
+pub const GENERATED: &str = "/run/systemd/generator";
+
+/// Returns the generator's copy of the configuration that the group's units in `generated` come from.
+pub fn unit_source(generated: &Path, group: &str) -> PathBuf {
+    generated.join(format!("hotspare-sources/{group}.kdl"))
+}
+
 /// Returns the path of one of the group's state files.
 pub fn file(group: &str, extension: &str) -> PathBuf {
     Path::new(GATES).join(format!("{group}.{extension}"))

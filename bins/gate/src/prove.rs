@@ -10,7 +10,6 @@ use crate::slice::Slice;
 use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
-use hotspare_core::resources::{ResourceId, ResourceSet};
 use hotspare_daemon::reset::reboot;
 use hotspare_daemon::{Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify};
 use hotspare_local::page::PageReader;
@@ -24,18 +23,13 @@ fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
     IncarnationJson { boot: incarnation_id.boot.to_string(), nonce: incarnation_id.nonce.to_string() }
 }
 
-/// Returns the resources of the loaded units, as comma-separated hexadecimal IDs.
-fn loaded_resources() -> String {
-    std::env::var("HOTSPARE_RESOURCES").unwrap_or_default()
-}
-
 /// Records that a gate is about to guard a lease term that it does not know yet. From now on, a restarted lease client
 /// waits for proof that the group has stopped.
 ///
 /// The lease client also learns the resources of the loaded units, which can differ from those in its configuration.
 pub fn announce_claim(group: &str) -> Result<(), Failure> {
     let path = file(group, "resources");
-    atomic_file::write(&path, loaded_resources().as_bytes(), 0o644)
+    atomic_file::write(&path, std::env::var("HOTSPARE_RESOURCES").unwrap_or_default().as_bytes(), 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
     write(&file(group, "claim"), &serde_json::Value::Null)
 }
@@ -80,25 +74,11 @@ fn digest() -> Option<String> {
     std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
 }
 
-/// Returns the text that the units with the `loaded` resources of `group` come from. That is the `active` one, unless
-/// systemd was reloaded after an edit of `path` that has not been applied.
-fn source_of_units(path: &Path, active: Vec<u8>, group: &str, loaded: &str) -> Vec<u8> {
-    let loaded: ResourceSet =
-        loaded.split(',').filter_map(|id| u64::from_str_radix(id, 16).ok()).map(ResourceId).collect();
-    let is_source = |text: &[u8]| {
-        let config = hotspare_config::load_from(path, text);
-        config.is_ok_and(|config| config.group(group).is_some_and(|group| group.resources() == loaded))
-    };
-    match hotspare_config::read(path) {
-        Ok(edit) if edit != active && !is_source(&active) && is_source(&edit) => edit,
-        _ => active,
-    }
-}
-
-/// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here.
+/// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here. If
+/// the generator of an earlier release has left no copy, the active configuration is assumed.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
-    let active = active_config::text(&args.config, digest().as_deref())?;
-    let text = source_of_units(&args.config, active, &args.group, &loaded_resources());
+    let source = paths::unit_source(Path::new(paths::GENERATED), &args.group);
+    let text = hotspare_config::read(&source).or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
     let mut sources = active_config::last_good_paths(&args.config).into_iter().chain([args.config.clone()]);
     let closed = sources.any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
     atomic_file::write(&file(&args.group, "kdl"), &text, if closed { 0o600 } else { 0o644 })
@@ -259,29 +239,4 @@ pub fn write(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> 
     let bytes = serde_json::to_vec(value).map_err(Exit::Software.context("cannot encode the gate's state"))?;
     atomic_file::write(path, &bytes, 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_edit_is_saved_only_if_the_units_come_from_it() {
-        let active = include_str!("../../../kdl-examples/three-node.kdl");
-        let edit = active.replace("nginx.service", "httpd.service");
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("cluster.kdl");
-        let resources = |text: &str| {
-            let config = hotspare_config::load_from(&path, text.as_bytes()).unwrap();
-            let ids = config.group("default").unwrap().resources();
-            Vec::from_iter(ids.iter().map(|id| format!("{:x}", id.0))).join(",")
-        };
-        let saved = |loaded: &str| source_of_units(&path, active.as_bytes().to_vec(), "default", loaded);
-        std::fs::write(&path, &edit).unwrap();
-        assert_eq!(saved(&resources(&edit)), edit.as_bytes());
-        assert_eq!(saved(&resources(active)), active.as_bytes(), "systemd was not reloaded");
-        assert_eq!(saved(""), active.as_bytes(), "units of an earlier release");
-        std::fs::write(&path, "group {").unwrap();
-        assert_eq!(saved(&resources(&edit)), active.as_bytes());
-    }
 }

@@ -31,7 +31,7 @@ use args::Args;
 use fragments::Files;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::active_config::{self, ActiveConfig};
-use hotspare_daemon::{Exit, Failure, Priority, identity, message_id, run};
+use hotspare_daemon::{Exit, Failure, Priority, atomic_file, identity, message_id, run};
 use source::ConfigLoader;
 use std::path::Path;
 use std::process::ExitCode;
@@ -72,6 +72,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         membership::gated(&held.iter().map(|(group, _)| group).chain(others.iter().copied()).collect::<Vec<_>>());
 
     let mut files = Files::new();
+    let mut sources: Vec<(&str, &Config)> = Vec::new();
     let unit_files = unit_files::UnitFiles::system();
     for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
         files.extend(cleanup::render(group, &members[&group.name], &unit_files));
@@ -83,6 +84,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
         for group in others {
             files.extend(units::render_group(&group.on(&me.name), &members[&group.name], origin));
+            sources.push((group.name.as_str(), &found.config));
         }
         files.extend(node::fence_drop_ins(&found.config, &me.name));
         files.extend(node::disk_heartbeat_drop_ins(&found.config, &me.name));
@@ -93,6 +95,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     }
     // These come last, so that a unit that moves to another group stays behind the gate that started it.
     for (group, config) in &held {
+        sources.push((group.name.as_str(), Rc::as_ref(config)));
         let me = identity::this_node(config, args.node.as_deref());
         let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
         files.extend(units::render_group(
@@ -104,7 +107,21 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     if let (Some(found), Some(me)) = (&found, me) {
         files.extend(former::render(&found.config, &me.name, &files, &unit_files));
     }
-    write(&args.normal, &files).map(|()| Exit::Done)
+    write(&args.normal, &files)?;
+    for (group, config) in sources {
+        write_source(&args.normal, group, loader.text_of(config).expect("the loader has read every configuration"))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Leaves the gate a copy of the text that the group's units come from, because the file can change before the gate
+/// opens. Only root may read it, since the original need not be public.
+fn write_source(directory: &Path, group: &str, text: &[u8]) -> Result<(), Failure> {
+    let directory = directory.join("hotspare-sources");
+    let path = directory.join(format!("{group}.kdl"));
+    std::fs::create_dir_all(&directory)
+        .and_then(|()| atomic_file::write(&path, text, 0o600))
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.

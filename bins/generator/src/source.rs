@@ -41,6 +41,11 @@ impl ConfigLoader {
         self.cache.push((text, config.clone()));
         Ok(config)
     }
+
+    /// Returns the text that `config` was loaded from.
+    pub fn text_of(&self, config: &Config) -> Option<&[u8]> {
+        self.cache.iter().find(|(_, cached)| **cached == *config).map(|(text, _)| text.as_slice())
+    }
 }
 
 fn bytes(file: &Path) -> Result<Vec<u8>, String> {

@@ -4,6 +4,7 @@
 
 use assert_cmd::Command;
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 fn golden() -> PathBuf {
@@ -39,6 +40,7 @@ fn read(directory: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
 fn units(directory: &Path) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     read(directory, "", &mut found);
+    found.retain(|name, _| !name.starts_with("hotspare-sources/"));
     found
 }
 
@@ -175,6 +177,23 @@ fn a_held_group_keeps_the_units_it_was_started_with() {
     let out = tempfile::tempdir().unwrap();
     generate(case.path(), out.path(), active.path()).success();
     assert_eq!(units(out.path()), units(&golden().join("01-nginx/expected")));
+}
+
+#[test]
+fn the_gate_finds_the_text_that_each_group_was_generated_from() {
+    let started = std::fs::read_to_string(golden().join("02-two-groups/cluster.kdl")).unwrap();
+    let edited = format!("{started}// edited\n");
+    let (case, out, active) =
+        (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    std::fs::write(active.path().join("db.kdl"), &started).unwrap();
+    std::fs::write(case.path().join("cluster.kdl"), &edited).unwrap();
+    generate(case.path(), out.path(), active.path()).success();
+    std::fs::write(case.path().join("cluster.kdl"), "a second edit").unwrap();
+    for (group, text) in [("db", started), ("web", edited)] {
+        let source = hotspare_gate::paths::unit_source(out.path(), group);
+        assert_eq!(std::fs::read_to_string(&source).unwrap(), text, "{group}");
+        assert_eq!(std::fs::metadata(&source).unwrap().mode() & 0o777, 0o600, "{group}");
+    }
 }
 
 /// Any new file in a watched directory interrupts systemd for up to 20 ms (docs/design.md).

@@ -42,6 +42,7 @@ impl Machine {
                 found.insert(entry.path().strip_prefix(out.path()).unwrap().display().to_string(), text);
             }
         }
+        found.retain(|name, _| !name.starts_with("hotspare-sources/"));
         (found, stderr)
     }
 }
