@@ -30,7 +30,15 @@ pub struct NodeHealth {
 
 /// Describes the first finding of the last start check, even if `group` runs here.
 pub fn start_problem(group: &str) -> Option<String> {
-    start_check_files(group).iter().find_map(|file| Some(read(file).ok()?.first()?.describe()))
+    start_check_files(group).iter().find_map(|file| first_finding(file))
+}
+
+/// The file exists only after a failed check, so an unreadable one is a finding.
+fn first_finding(file: &Path) -> Option<String> {
+    match read(file) {
+        Ok(findings) => findings.first().map(Finding::describe),
+        Err(error) => file.exists().then(|| format!("start check: cannot read {}: {error}", file.display())),
+    }
 }
 
 /// Returns whether the start check of `group` has finished since the boot.
@@ -110,6 +118,15 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
 mod tests {
     use super::*;
     use hotspare_local::health::Grade;
+
+    #[test]
+    fn an_unreadable_result_of_the_start_check_is_a_problem() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop.unfit");
+        assert_eq!(first_finding(&file), None);
+        std::fs::write(&file, "[{").unwrap();
+        assert!(first_finding(&file).unwrap().contains("cannot read"));
+    }
 
     #[test]
     fn a_stopped_or_hung_monitor_hides_nothing() {
