@@ -1,6 +1,7 @@
 //! Checks that a standby could start its groups, without starting them. This runs at boot, on a timer and on
 //! `hotspare doctor`. `hotspare health` reports a problem as critical until a later run finds it fixed.
 
+mod access;
 mod config_test;
 mod helpers;
 mod storage;
@@ -146,12 +147,17 @@ fn find_problems(
     for unit in &with_required_services(loaded, &roots, members) {
         let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
-        let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
+        let text = output("systemctl", &["cat", unit]);
+        let settings = unit::StartSettings::parse(&shown, text.as_deref().unwrap_or_default());
         if let Some(problem) = failed_query(unit, &shown, &loaded.get(unit)) {
             found.push(bad(unit, problem));
         } else if let Some(problem) = settings.unloadable(unit) {
             // A target may want a unit that is not installed.
             seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
+        } else if text.is_none() && unit.ends_with(".service") {
+            // Other types of unit need not have a file.
+            let fix = format!("see `systemctl cat {}`", hotspare_daemon::shell_quote(unit));
+            found.push(bad(unit, unit::Problem::new("the unit's files cannot be read".into(), fix)));
         } else if !(is_dependency && settings.is_conditional) {
             // A running unit shows that the mounted storage has been initialised.
             let is_active = |unit: &str| loaded.get(unit).get("ActiveState") == "active";

@@ -1,5 +1,6 @@
 //! Checks what the generated units for probes and addresses need, because they run only on the primary.
 
+use super::access::Account;
 use super::unit::{Problem, check_program, is_unknown_user};
 use crate::checks::components::find_tool;
 use hotspare_config::{Group, ProbeKind};
@@ -11,11 +12,15 @@ pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<(String
     for (n, probe) in group.probes.iter().enumerate() {
         let user = probe.user.as_ref().filter(|user| !has_dynamic_users && is_unknown_user(user));
         let user = user.map(|user| Problem::new(format!("unknown user {user}"), "create the user".into()));
-        let command = if let ProbeKind::Exec(words) = &probe.kind { check_command(group, words) } else { None };
+        let command = if let ProbeKind::Exec(words) = &probe.kind {
+            check_command(group, words, probe.user.as_deref())
+        } else {
+            None
+        };
         found.extend(user.or(command).map(|problem| (group.probe_unit(n), problem)));
     }
     for (unit, .., attach) in group.attachments() {
-        found.extend(check_command(group, &attach.command).map(|problem| (unit, problem)));
+        found.extend(check_command(group, &attach.command, Some("0")).map(|problem| (unit, problem)));
     }
     for address in group.addresses.iter().filter(|address| address.net.is_ipv6()) {
         let interface = address.interface_on(me);
@@ -29,18 +34,38 @@ pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<(String
     found
 }
 
-fn check_command(group: &Group, words: &[String]) -> Option<Problem> {
+/// Checks a command that runs as `user`, or else as a dynamic user.
+fn check_command(group: &Group, words: &[String], user: Option<&str>) -> Option<Problem> {
     let program = words.first()?;
     if group.mounts().any(|mount| Path::new(program).starts_with(&mount.mount_point)) {
         return None;
     }
     let path = find_tool(program).unwrap_or_else(|| program.into());
-    check_program(&path.to_string_lossy(), "install it on every candidate")
+    check_program(&path.to_string_lossy(), "install it on every candidate").or_else(|| {
+        let (account, name) = match user {
+            Some(user) => (Account::look_up(user, "", &[])?, format!("user {user}")),
+            None => (Account::dynamic(), "a dynamic user".to_owned()),
+        };
+        Some(Problem::denied(&name, &account.denied_component(&path)?))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_probe_must_be_executable_for_its_user() {
+        use std::os::unix::fs::PermissionsExt;
+        let program = tempfile::NamedTempFile::new().unwrap();
+        std::fs::set_permissions(program.path(), std::fs::Permissions::from_mode(0o750)).unwrap();
+        let text = include_str!("../../../../../kdl-examples/volume.kdl");
+        let config = hotspare_config::Config::parse("cluster.kdl", text).unwrap();
+        let words = [program.path().display().to_string()];
+        for (user, is_denied) in [(None, true), (Some("nobody"), true), (Some("0"), false)] {
+            assert_eq!(check_command(&config.groups[0], &words, user).is_some(), is_denied, "{user:?}");
+        }
+    }
 
     #[test]
     fn probes_and_attach_commands_must_be_able_to_run() {

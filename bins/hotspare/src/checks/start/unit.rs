@@ -1,8 +1,9 @@
 //! Checks the prerequisites of a unit that systemd verifies only when starting it.
 
+use super::access::{Account, find_group, find_user};
 use crate::checks::components::SEARCH_PATH;
 use std::collections::BTreeMap;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 pub const PROPERTIES: &str = "LoadState,LoadError,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecSearchPath,\
@@ -26,6 +27,12 @@ impl Problem {
     pub fn new(cause: String, fix: String) -> Problem {
         Problem { cause, fix }
     }
+
+    /// Reports that `account` may not execute or enter `path`.
+    pub fn denied(account: &str, path: &Path) -> Problem {
+        let cause = format!("{account} has no execute permission for {}", path.display());
+        Problem::new(cause, "give it the owner and mode that it has on the primary".into())
+    }
 }
 
 /// The settings that determine whether a unit can start.
@@ -37,7 +44,7 @@ pub struct StartSettings {
     pub commands: Vec<Vec<String>>,
     /// The programs of these commands, and of the others without which the unit does not start.
     programs: Vec<String>,
-    /// The programs that the unit's user must be allowed to execute.
+    /// The programs that the unit's user must be allowed to execute, and the directory that it must be able to enter.
     unprivileged: Vec<String>,
     /// `ExecSearchPath=`.
     search_path: Vec<String>,
@@ -76,7 +83,8 @@ impl StartSettings {
         let programs = programs.filter_map(|words| words.into_iter().next()).collect();
         let keys = ["ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost"];
         let unprivileged = keys.into_iter().filter(|key| !may_bypass_modes(text, key)).flat_map(all);
-        let unprivileged = unprivileged.filter_map(|line| command(&line)?.into_iter().next()).collect();
+        let mut unprivileged: Vec<String> =
+            unprivileged.filter_map(|line| command(&line)?.into_iter().next()).collect();
         let words = |key: &str| one(key).split_whitespace().map(str::to_owned).collect();
         let files: Vec<String> = all("EnvironmentFiles")
             .iter()
@@ -94,6 +102,16 @@ impl StartSettings {
         }
         let dynamic = one("DynamicUser") == "yes";
         let owners = [one("User"), one("Group")].map(|name| if dynamic { String::new() } else { name });
+        let mut directory = one("WorkingDirectory");
+        if directory == "~"
+            && let Some(user) = find_user(&owners[0])
+        {
+            directory = user.dir.to_string_lossy().into_owned();
+        }
+        // A privileged command may change the owner of the directory first.
+        if !keys.into_iter().any(|key| may_bypass_modes(text, key)) {
+            unprivileged.push(directory.clone());
+        }
         let mut managed_directories = vec!["/run/credentials".to_owned()];
         for (key, base) in MANAGED {
             managed_directories.extend(one(key).split_whitespace().map(|name| format!("{base}/{name}")));
@@ -114,22 +132,17 @@ impl StartSettings {
             files,
             credentials: credentials(text),
             outputs: ["StandardOutput", "StandardError"].into_iter().filter_map(|key| output_file(text, key)).collect(),
-            directory: one("WorkingDirectory"),
-            is_conditional: text
-                .lines()
-                .any(|line| line.contains("Condition") && !line.starts_with('#') && !line.contains("/run/hotspare")),
+            directory,
+            is_conditional: has_condition(text),
             chrooted: !image.is_empty() || !["", "/"].contains(&root.as_str()),
         }
     }
 
     /// Returns the unit's uid and gid, or `None` if only systemd can set up its environment.
     pub fn runs_as(&self) -> Option<(u32, u32)> {
-        use nix::unistd::{Group, User};
         let [user, group] = Some(&self.owners).filter(|_| !self.dynamic && !self.chrooted)?;
-        let user = if user.is_empty() { "0" } else { user };
-        let user =
-            user.parse::<u32>().map_or_else(|_| User::from_name(user), |uid| User::from_uid(uid.into())).ok()??;
-        let group = group.parse().ok().or_else(|| Some(Group::from_name(group).ok()??.gid.as_raw()));
+        let user = find_user(if user.is_empty() { "0" } else { user })?;
+        let group = group.parse().ok().or_else(|| Some(find_group(group)?.gid.as_raw()));
         Some((user.uid.as_raw(), group.unwrap_or(user.gid.as_raw())))
     }
 
@@ -181,12 +194,11 @@ impl StartSettings {
         if let Some(problem) = self.programs.iter().find_map(check) {
             return Some(problem);
         }
-        if let Some((uid, _)) = self.runs_as() {
-            let programs = self.unprivileged.iter().map(Path::new);
-            let mut local = programs.filter(|program| program.is_absolute() && !is_primary_only(program));
-            if let Some(path) = local.find_map(|program| private_component(program, uid)) {
-                let cause = format!("user {user} has no execute permission for {}", path.display());
-                return Some(Problem::new(cause, "give it the owner and mode that it has on the primary".into()));
+        if let Some(account) = Account::look_up(user, group, &self.supplementary_groups) {
+            let paths = self.unprivileged.iter().map(Path::new);
+            let mut local = paths.filter(|path| path.is_absolute() && !is_primary_only(path));
+            if let Some(path) = local.find_map(|path| account.denied_component(path)) {
+                return Some(Problem::denied(&format!("user {user}"), &path));
             }
         }
         let directory = Some(&self.directory).filter(|directory| !directory.is_empty());
@@ -229,25 +241,25 @@ fn may_bypass_modes(text: &str, key: &str) -> bool {
         "PermissionsStartOnly" => key != "ExecStart",
         "ProtectHome" => value.contains("tmpfs"),
         "TemporaryFileSystem" => true,
-        name => name == key && value.contains(['+', '!']),
+        name => name == key && value.split(" ; ").any(has_privileged_prefix),
     })
 }
 
-/// Returns `program` or a directory above it, if only an owner other than `uid` may execute that. The group's bits are
-/// also the mask of an ACL, so no ACL grants more.
-fn private_component(program: &Path, uid: u32) -> Option<PathBuf> {
-    let is_private = |path: &&Path| path.metadata().is_ok_and(|it| it.uid() != uid && it.mode() & 0o011 == 0);
-    let program = program.canonicalize().ok().filter(|_| uid != 0)?;
-    program.ancestors().find(is_private).map(Path::to_path_buf)
+/// Returns whether a command line has the prefix `+` or `!`. In an argument, these characters mean nothing to systemd.
+fn has_privileged_prefix(command: &str) -> bool {
+    command.trim_start().trim_start_matches(['"', '\'', '-', '@', ':', '|']).starts_with(['+', '!'])
+}
+
+/// Returns whether a unit's files set a condition other than those of hotspare's drop-ins.
+fn has_condition(text: &str) -> bool {
+    text.lines().filter_map(|line| line.split_once('=')).any(|(name, value)| {
+        let is_condition = name.trim().starts_with("Condition") || name.trim() == "ExecCondition";
+        is_condition && !value.trim().is_empty() && !value.contains("/run/hotspare")
+    })
 }
 
 fn is_unknown_group(group: &str) -> bool {
-    is_unknown_account(group, nix::unistd::Group::from_name)
-}
-
-/// Returns whether systemd could not resolve `name`. A lookup fails while a directory service is down, also for systemd.
-fn is_unknown_account<T>(name: &str, look_up: impl FnOnce(&str) -> nix::Result<Option<T>>) -> bool {
-    !name.is_empty() && name.parse::<u32>().is_err() && !matches!(look_up(name), Ok(Some(_)))
+    !group.is_empty() && find_group(group).is_none()
 }
 
 /// Returns the file that the last assignment of `key` names, which `systemctl show` omits. Specifiers are not expanded,
@@ -258,8 +270,9 @@ fn output_file(text: &str, key: &str) -> Option<PathBuf> {
     (path.is_absolute() && !path.parent()?.to_string_lossy().contains('%')).then(|| path.into())
 }
 
+/// Returns whether systemd could not resolve `user`. A lookup fails while a directory service is down, also for systemd.
 pub fn is_unknown_user(user: &str) -> bool {
-    is_unknown_account(user, nix::unistd::User::from_name)
+    !user.is_empty() && find_user(user).is_none()
 }
 
 /// Returns why `program` cannot be executed. `fix` applies if it is missing.
@@ -335,7 +348,9 @@ mod tests {
             (&program("/etc/passwd", "no"), "", "/etc/passwd is not executable"),
             ("User=nobody-here\n", "", "unknown user nobody-here"),
             ("User=nobody-here\nDynamicUser=yes\n", "", ""),
-            ("User=4711\nGroup=nobody-here\n", "", "unknown group nobody-here"),
+            ("User=0\nGroup=nobody-here\n", "", "unknown group nobody-here"),
+            ("User=4711\n", "", "unknown user 4711"),
+            ("User=0\nGroup=4711\n", "", "unknown group 4711"),
             ("EnvironmentFiles=/nowhere/env (ignore_errors=yes)\n", "", ""),
             ("EnvironmentFiles=/nowhere/env (ignore_errors=no)\n", "", "/nowhere/env does not exist"),
             ("WorkingDirectory=/nowhere\n", "", "/nowhere does not exist"),
@@ -386,10 +401,27 @@ mod tests {
     }
 
     #[test]
-    fn an_account_is_unknown_while_its_lookup_fails() {
-        assert!(is_unknown_account::<()>("app", |_| Err(nix::errno::Errno::ENOENT)));
-        assert!(!is_unknown_account::<()>("4711", |_| Err(nix::errno::Errno::ENOENT)));
-        assert!(!is_unknown_account("app", |_| Ok(Some(()))));
+    fn only_a_condition_setting_makes_a_unit_conditional() {
+        for (text, expected) in [
+            ("ConditionPathExists=/etc/app\n", true),
+            ("ExecCondition = /bin/true\n", true),
+            ("Description=Air Conditioning\n;ConditionHost=alpha\n  # ConditionHost=beta\nExecCondition=\n", false),
+            ("ConditionPathExists=/run/hotspare-gate/shop.open\n", false),
+        ] {
+            assert_eq!(has_condition(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_user_must_be_able_to_enter_the_working_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().canonicalize().unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let shown = format!("User=nobody\nWorkingDirectory={}\n", path.display());
+        assert_eq!(problem(&shown, ""), format!("user nobody has no execute permission for {}", path.display()));
+        assert_eq!(problem(&shown, "ExecStartPre=-+/bin/chown nobody .\n"), "");
+        let at_home = StartSettings::parse("User=nobody\nWorkingDirectory=~\n", "");
+        assert_eq!(Path::new(&at_home.directory), find_user("nobody").unwrap().dir.as_path());
     }
 
     #[test]
@@ -401,10 +433,11 @@ mod tests {
         std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(0o700)).unwrap();
         let start = format!("ExecStart={{ path={} ; argv[]=x ; ignore_errors=no ; pid=0 }}\n", program.display());
         let as_nobody = format!("{start}User=nobody\n");
-        for (mode, private) in [(0o744, &program), (0o755, &parent)] {
+        for (mode, private) in [(0o744, &program), (0o750, &program), (0o755, &parent)] {
             std::fs::set_permissions(&program, std::fs::Permissions::from_mode(mode)).unwrap();
             let expected = format!("user nobody has no execute permission for {}", private.display());
             assert_eq!(problem(&as_nobody, "ExecStartPre=+/bin/true\n"), expected);
+            assert_eq!(problem(&as_nobody, "ExecStart=app -XX:+UseG1GC\n"), expected);
             assert_eq!(problem(&as_nobody, "ExecStart=+app\n"), "");
             assert_eq!(problem(&as_nobody, "AmbientCapabilities=CAP_DAC_OVERRIDE\n"), "");
             assert_eq!(problem(&start, ""), "", "root");
