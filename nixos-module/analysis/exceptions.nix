@@ -34,8 +34,8 @@ let
     let
       flags = words (
         lib.replaceStrings
-          [ " -v " " -v=" " --volume " " --mount " ]
-          [ " --volume=" " --volume=" " --volume=" " --mount=" ]
+          [ " -v " " -v=" " -v" " --volume " " --mount " ]
+          [ " --volume=" " --volume=" " --volume=" " --volume=" " --mount=" ]
           " ${toString container.extraOptions}"
       );
       after = prefix: values: map (lib.removePrefix prefix) (lib.filter (lib.hasPrefix prefix) values);

@@ -24,12 +24,21 @@ let
   # The settings and the directives of web servers whose arguments are paths of URLs.
   isUrlKey = matches ".*(ur[il]s?|endpoints?|routes?|(context|http|metrics|telemetry|cookie|url).?path|(path|route|url).?prefix|context.?root)|locations|tryfiles|index|return";
   isUrlLine = matches "[[:space:]]*(location|rewrite|return|try_files|error_page|auth_request|handle|handle_path|route|redir|respond|reverse_proxy|uri|acl|ProxyPass[[:alpha:]]*|Rewrite[[:alpha:]]*|<Location)[[:space:]][^{;]*[{;]?[[:space:]]*";
+  # A short option can be attached to its argument, as in -d/srv/data.
+  withoutOption =
+    word:
+    let
+      argument = builtins.match "-[[:alpha:]]+(/.*)" word;
+    in
+    if argument == null then word else lib.head argument;
   # Two slashes start the host of a URL, and three start its path.
   tokensOf =
     text:
     filter (matches "[-+]?(/|///+)[^/^].*") (
-      splitOn "[][:space:]'\"`=:,;(<>?|&\\[]+|[)]+([^/]|$)" (
-        lib.replaceStrings [ "</" "{/" ] [ " " " /" ] text
+      map withoutOption (
+        splitOn "[][:space:]'\"`=:,;(<>?|&\\[]+|[)]+([^/]|$)" (
+          lib.replaceStrings [ "</" "{/" ] [ " " " /" ] text
+        )
       )
     );
   isPathWithSpaces = matches "/[^[:space:]:;]+( [^/[:space:]:;][^[:space:]:;]*)+";

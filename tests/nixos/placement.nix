@@ -204,6 +204,22 @@ in
           BindReadOnlyPaths = "/pool/c:/inside";
         };
       });
+  "a path that is attached to a short option is reported" =
+    contains "refer to /pool/a, /pool/b, which"
+      (withUnit {
+        postStop = "save -d/pool/a -xC/pool/b old-data/relative";
+      });
+  "a container's mount that is attached to -v is state" = contains "/pool/uploads" (
+    toString
+      (derived (
+        withGroup { modules = [ "podman-app" ]; } {
+          virtualisation.oci-containers.containers.app = {
+            image = "app";
+            extraOptions = [ "-v/pool/uploads:/data" ];
+          };
+        }
+      )).directories
+  );
   "a daemon's directory among the backups is reported" =
     contains "refer to /var/backup/laptops, which"
       (withUnit {
