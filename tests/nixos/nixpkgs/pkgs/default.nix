@@ -49,6 +49,7 @@ let
       "curl"
       "e2fsprogs"
       "findutils"
+      "gawk"
       "iproute2"
       "jq"
       "kmod"
@@ -56,6 +57,7 @@ let
       "nginx"
       "podman"
       "procps"
+      "rsync"
       "strace"
       "tcpdump"
       "clippy"
@@ -71,6 +73,7 @@ let
       gnugrep = "grep";
       gnused = "sed";
       lvm2 = "lvm2 dmsetup";
+      ocf-resource-agents = "resource-agents";
       postgresql = "postgresql-17 postgresql-client-17";
       util-linux = "util-linux mount bsdutils";
     }
