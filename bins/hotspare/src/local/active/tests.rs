@@ -4,6 +4,10 @@
 use std::path::{Path, PathBuf};
 
 const DIRECT_READERS: &[&str] = &[
+    // A standalone witness applies the file itself, and keeps no last good copy.
+    "bins/arbiter/src/witness/node.rs",
+    "bins/arbiter/src/witness/supervisor.rs",
+    "bins/arbiter/src/witness.rs",
     "bins/hotspare/src/change/apply.rs",
     "bins/hotspare/src/change/edit.rs",
     "bins/hotspare/src/change/impact.rs",
@@ -17,8 +21,8 @@ const DIRECT_READERS: &[&str] = &[
     "bins/hotspare/src/local/active.rs",
     "bins/hotspare/src/main.rs",
     "bins/leased/src/group/strays.rs",
-    "bins/leased/src/lib.rs",
     "crates/daemon/src/active_config.rs",
+    "crates/daemon/src/reload.rs",
 ];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {
