@@ -6,6 +6,7 @@ pub mod connection;
 pub mod dial;
 mod dialer;
 pub mod export;
+mod inbox;
 pub mod lending;
 pub mod link_choice;
 pub mod nbd;

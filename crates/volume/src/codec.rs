@@ -1,10 +1,10 @@
 //! Encoding and decoding of the messages between replicas.
 //!
 //! ```text
-//!  message   [length 4][kind 1][fields][crc32c of each 4096 bytes of data][data]
+//!  message   [length 4][kind 1][fields][crc32c of each 4096 bytes of data, in kinds 2 and 3][data]
 //! ```
-//! Checksums are computed where data enters the system and verified before it is written to a peer's disk (R9).
-//! Encryption protects the data in transit, and the checksums cover the path before and after.
+//! The stream's cipher authenticates every message (R9). Releases before 0.4.0 also require checksums, so the messages
+//! with data have one kind with them and one without.
 //!
 //! Messages that carry history ([`crate::history`]) or [`SectorSizes`] have their own kinds. Without these fields, the
 //! encoding is that of the first release. They are only sent to peers that announce support in the handshake.
@@ -22,6 +22,9 @@ pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
 pub const MESSAGE_MAX: usize = DATA_MAX + (64 << 20);
 /// The number of bytes per checksum.
 const CHECKSUM_CHUNK: usize = 4096;
+/// The kinds of a write and of a resync's copy without checksums.
+const PLAIN_WRITE: u8 = 14;
+const PLAIN_COPY: u8 = 15;
 
 /// A decoded message in either direction, with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +36,24 @@ pub enum Message<'a> {
 /// Encodes the header and checksums of a message. The caller sends `data` unchanged after them.
 #[must_use]
 pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
+    let mut w = encode_header(message);
+    data.chunks(CHECKSUM_CHUNK).for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
+    finish(w, data.len())
+}
+
+/// Encodes the header of a message for a peer that needs no checksums. The caller sends `data` unchanged after it.
+#[must_use]
+pub fn encode_without_checksums(message: &ToReplica, data: &[u8]) -> Vec<u8> {
+    let mut w = encode_header(message);
+    match message {
+        ToReplica::Write { .. } => w.0[4] = PLAIN_WRITE,
+        ToReplica::Copy { .. } => w.0[4] = PLAIN_COPY,
+        _ => {}
+    }
+    finish(w, data.len())
+}
+
+fn encode_header(message: &ToReplica) -> Writer {
     let mut w = Writer(vec![0; 4]);
     match message {
         ToReplica::Hello { volume, size, epoch, generation, terms, known, starts, sectors } => {
@@ -94,8 +115,7 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             w.0.extend(digest);
         }
     }
-    data.chunks(CHECKSUM_CHUNK).for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
-    finish(w, data.len())
+    w
 }
 
 fn put_mark(w: &mut Writer, mark: HistoryMark) {
@@ -222,7 +242,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
             let sectors = (kind == 12).then(|| read_sectors(&mut r)).transpose()?;
             ToReplica::Hello { volume, size, epoch: Epoch(epoch), generation, terms, known, starts, sectors }
         }
-        2 => {
+        2 | PLAIN_WRITE => {
             let number = r.u64()?;
             let what = match r.u8()? {
                 0 => WriteKind::Data,
@@ -233,7 +253,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
             let range = Range { at: r.u64()?, len: r.u64()? };
             ToReplica::Write { number, what, range, durable: r.bool()? }
         }
-        3 => {
+        3 | PLAIN_COPY => {
             let [copy, last] = [r.u64()?, r.u64()?];
             ToReplica::Copy { copy, last, range: Range { at: r.u64()?, len: r.u64()? } }
         }
@@ -249,7 +269,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     };
     let data = match &message {
         ToReplica::Write { what: WriteKind::Data, range, .. } | ToReplica::Copy { range, .. } => {
-            read_data(&mut r, range.len)?
+            read_data(&mut r, range.len, !matches!(kind, PLAIN_WRITE | PLAIN_COPY))?
         }
         _ => &[],
     };
@@ -285,9 +305,9 @@ fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<FlushProgress, Malform
     Ok(FlushProgress { nodes, noted: Checkpoint::from_bits(r.u64()?), size })
 }
 
-fn read_data<'a>(r: &mut Reader<'a>, length: u64) -> Result<&'a [u8], Malformed> {
+fn read_data<'a>(r: &mut Reader<'a>, length: u64, has_sums: bool) -> Result<&'a [u8], Malformed> {
     let length = usize::try_from(length).ok().filter(|length| *length <= DATA_MAX).ok_or(Malformed::TooLong(length))?;
-    let sums = length.div_ceil(CHECKSUM_CHUNK) * 4;
+    let sums = if has_sums { length.div_ceil(CHECKSUM_CHUNK) * 4 } else { 0 };
     let missing = (sums + length).saturating_sub(r.0.len());
     if missing > 0 {
         return Err(Malformed::Short(missing));
@@ -452,6 +472,10 @@ mod tests {
                 _ => Vec::new(),
             };
             let bytes = encoded(&message, &data);
+            let plain = [encode_without_checksums(&message, &data).as_slice(), &data].concat();
+            prop_assert_eq!(bytes.len() - plain.len(), 4 * data.len().div_ceil(CHECKSUM_CHUNK));
+            prop_assert_eq!(u32::from_be_bytes(plain[..4].try_into().unwrap()) as usize, plain.len() - 4);
+            prop_assert_eq!(decode(&plain[4..], 100), decode(&bytes[4..], 100));
             prop_assert_eq!(decode(&bytes[4..], 100), Ok(Message::ToReplica(message, &data)));
         }
 

@@ -112,7 +112,15 @@ impl Decryptor {
         assert!(out.len() >= record.len(), "the buffer must also fit the authentication tag");
         let out = &mut out[..record.len()];
         out.copy_from_slice(record);
-        let opened = self.0.key.open_in_place(nonce(self.0.next), Aad::empty(), out);
+        self.decrypt_within(out, 0)
+    }
+
+    /// Decrypts the record in `bytes[start..]` to the beginning of `bytes`, and returns the plaintext length.
+    ///
+    /// # Errors
+    /// As [`Decryptor::decrypt`]. The content of `bytes` is then unspecified.
+    pub fn decrypt_within(&mut self, bytes: &mut [u8], start: usize) -> Result<usize, StreamError> {
+        let opened = self.0.key.open_within(nonce(self.0.next), Aad::empty(), bytes, start..);
         let length = opened.map_err(|_| StreamError::Authentication)?.len();
         self.0.advance();
         Ok(length)

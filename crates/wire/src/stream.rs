@@ -27,9 +27,10 @@ pub struct PeerFeatures(u8);
 impl PeerFeatures {
     const AES: u8 = 4;
     const HOLES: u8 = 8;
+    const NO_CHECKSUMS: u8 = 32;
 
-    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, and AES-256-GCM
-    /// if the processor accelerates it.
+    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, data without
+    /// checksums, and AES-256-GCM if the processor accelerates it.
     #[must_use]
     pub fn local() -> PeerFeatures {
         #[cfg(target_arch = "x86_64")]
@@ -38,7 +39,7 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(1 | 2 | Self::HOLES | if aes { Self::AES } else { 0 })
+        PeerFeatures(1 | 2 | Self::HOLES | Self::NO_CHECKSUMS | if aes { Self::AES } else { 0 })
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -57,6 +58,11 @@ impl PeerFeatures {
     #[must_use]
     pub fn finds_holes(self) -> bool {
         self.0 & Self::HOLES != 0
+    }
+
+    #[must_use]
+    pub fn needs_checksums(self) -> bool {
+        self.0 & Self::NO_CHECKSUMS == 0
     }
 
     #[must_use]
@@ -201,6 +207,7 @@ mod tests {
         );
         assert!(!PeerFeatures::from_record(&[0]).has_history(), "older releases announce no features");
         assert!(protocol_features.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
+        assert!(!protocol_features.needs_checksums() && PeerFeatures::from_record(&[0, 15]).needs_checksums());
         ((ours, theirs), (seal, unseal))
     }
 

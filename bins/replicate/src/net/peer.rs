@@ -1,9 +1,10 @@
 //! An established, encrypted connection to a peer replica.
 
 use crate::buffer::Shared;
-use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue};
+use crate::net::inbox::Inbox;
+use crate::net::sockets::{Interest, Poll, SendQueue};
 use hotspare_core::Checkpoint;
-use hotspare_volume::codec::{MESSAGE_MAX, Message, decode, encode_to_primary, encode_to_replica};
+use hotspare_volume::codec::{Message, decode, encode_to_primary, encode_to_replica, encode_without_checksums};
 use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::{HOLE, SectorSizes, ToPrimary, ToReplica};
 use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
@@ -23,12 +24,9 @@ pub enum SessionEvent {
 pub struct PeerConnection {
     socket: TcpStream,
     seal: Encryptor,
-    unseal: Decryptor,
     /// The protocol features that the peer supports.
     protocol_features: PeerFeatures,
-    inbox: RecvBuffer,
-    /// Decrypted bytes that do not yet form a complete message.
-    plain: RecvBuffer,
+    inbox: Inbox,
     out: SendQueue,
     /// Whether `out` holds a message that the peer waits for.
     urgent: bool,
@@ -49,19 +47,15 @@ impl PeerConnection {
         protocol_features: PeerFeatures,
         dialer: Option<Sender<SessionEvent>>,
     ) -> PeerConnection {
-        let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
-        let (urgent, checkpoint, writes) = (false, Checkpoint::default(), false);
         PeerConnection {
             socket,
             seal,
-            unseal,
             protocol_features,
-            inbox,
-            plain,
-            out,
-            urgent,
-            checkpoint,
-            writes,
+            inbox: Inbox::new(unseal),
+            out: SendQueue::default(),
+            urgent: false,
+            checkpoint: Checkpoint::default(),
+            writes: false,
             traffic: 0,
             dialer,
         }
@@ -99,7 +93,9 @@ impl PeerConnection {
         };
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         self.traffic += bytes.len() as u64;
-        let head = encode_to_replica(&message, bytes);
+        let encode =
+            if self.protocol_features.needs_checksums() { encode_to_replica } else { encode_without_checksums };
+        let head = encode(&message, bytes);
         self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
@@ -119,31 +115,10 @@ impl PeerConnection {
     /// # Errors
     /// Fails on a connection or protocol error.
     pub fn read(&mut self, extents: usize, mut take: impl FnMut(Message<'_>)) -> io::Result<()> {
-        self.inbox.fill(&mut self.socket)?;
-        while let Some((length, rest)) = self.inbox.rest().split_first_chunk::<2>() {
-            let length = usize::from(u16::from_be_bytes(*length));
-            let Some(record) = rest.get(..length) else { break };
-            let opened = self.unseal.decrypt(record, self.plain.reserve(length)).map_err(io::Error::other)?;
-            self.plain.commit(opened);
-            self.inbox.skip(2 + length);
-        }
-        self.messages(extents, &mut take)
-    }
-
-    fn messages(&mut self, extents: usize, take: &mut impl FnMut(Message<'_>)) -> io::Result<()> {
-        let mut rest = self.plain.rest();
-        while let Some((length, more)) = rest.split_first_chunk::<4>() {
-            let length = u32::from_be_bytes(*length) as usize;
-            if length > MESSAGE_MAX {
-                return Err(io::Error::other(format!("message too long ({length} bytes)")));
-            }
-            let Some(message) = more.get(..length) else { break };
+        self.traffic += self.inbox.read(&mut self.socket, |message| {
             take(decode(message, extents).map_err(io::Error::other)?);
-            rest = &more[length..];
-        }
-        let taken = self.plain.rest().len() - rest.len();
-        self.traffic += taken as u64;
-        self.plain.skip(taken);
+            Ok(())
+        })? as u64;
         Ok(())
     }
 

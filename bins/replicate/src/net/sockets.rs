@@ -42,6 +42,10 @@ impl RecvBuffer {
         &self.bytes[self.start..self.end]
     }
 
+    pub fn rest_mut(&mut self) -> &mut [u8] {
+        &mut self.bytes[self.start..self.end]
+    }
+
     pub fn skip(&mut self, length: usize) {
         self.start += length;
         assert!(self.start <= self.end, "consumed more than was received");
