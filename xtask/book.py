@@ -11,6 +11,8 @@ from urllib.parse import unquote, urlsplit
 
 REPO = Path(__file__).resolve().parents[1]
 LINK = re.compile(r"\[([^]]*)\]\(([^)#\s:]+)(?:#[^)]*)?\)")
+# The book lists the pages in the table of this page as its subchapters.
+SERVICES = "docs/guides/services.md"
 SETTINGS = """
 book.title = "hotspare"
 # The default would rename each README.md without updating the links to it.
@@ -32,11 +34,19 @@ def linked_files() -> list[Path]:
     return [path.relative_to(REPO) for path in found]
 
 
+def chapter(title: str, link: str) -> str:
+    text = f"- [{title}]({link})\n"
+    if link == SERVICES:
+        table = "".join(row for row in (REPO / link).read_text().splitlines() if row.startswith("|"))
+        text += "".join(f"  - [{name}]({Path(link).parent / guide})\n" for name, guide in LINK.findall(table))
+    return text
+
+
 def summary(pages: list[Path]) -> str:
     text = "# Summary\n\n[Introduction](README.md)\n"
     for row in (REPO / "README.md").read_text().split("## Documentation")[1].splitlines():
         if row.startswith("|") and (links := LINK.findall(row)):
-            text += f"\n# {row.split('|')[1].strip()}\n\n" + "".join(f"- [{title}]({link})\n" for title, link in links)
+            text += f"\n# {row.split('|')[1].strip()}\n\n" + "".join(chapter(title, link) for title, link in links)
     text += "\n# Appendix\n\n"
     for page in pages:
         if f"({page})" not in text:
