@@ -121,7 +121,12 @@ fn print_status(status: &Status) {
         say!("  {sectors}");
     }
     if status.room > status.bytes {
-        say!("  capacity is {} bytes; to use it, run: hotspare volume resize {}", status.room, status.volume);
+        say!(
+            "  capacity is {0} bytes; to use it, run: hotspare volume grow {1} (without ssh: \
+             hotspare volume resize {1})",
+            status.room,
+            status.volume
+        );
     }
     say!("  {} bytes would need a resync if this node crashed now", status.after_a_crash);
     if let Some(usec) = status.write_usec {

@@ -218,7 +218,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     if moved {
         let capacity = backing.capacity;
         tracing::info!(
-            "{shown} has grown to a capacity of {capacity} bytes. To use it, run: hotspare volume resize {}",
+            "{shown} has grown to a capacity of {capacity} bytes. To use it, run: hotspare volume grow {0} \
+             (without ssh: hotspare volume resize {0})",
             spec.name
         );
     }

@@ -68,7 +68,8 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
     }
     if let Some((_, volume)) = config.volumes().next() {
         return Err(usage_error(format!(
-            "cannot add {name}: it needs a replica of volume {}\nTo move a replica to it, see `hotspare volume replace-peer --help`.",
+            "cannot add {name}: it needs a replica of volume {}\nFollow \"Add a third replica\" or \"Move a replica to \
+             another node\" in volumes.md.",
             volume.name
         )));
     }
