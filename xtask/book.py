@@ -50,7 +50,8 @@ def summary(pages: list[Path]) -> str:
     text += "\n# Appendix\n\n"
     for page in pages:
         if f"({page})" not in text:
-            title = (REPO / page).read_text().splitlines()[0].removeprefix("# ")
+            first = (REPO / page).read_text().splitlines()[0]
+            title = first.removeprefix("# ") if first.startswith("# ") else str(page)
             text += f"- [{title}]({page})\n"
     return text
 
