@@ -10,6 +10,7 @@
 
 pub mod cleanup;
 mod client;
+mod driver;
 pub mod flush;
 mod ioctl;
 mod kernel;

@@ -298,7 +298,7 @@ pub struct AbandonedGeneration {
 /// The interface through which applications access a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frontend {
-    /// A block device: ublk if the kernel has the required features, otherwise NBD.
+    /// A block device: NBD, unless only ublk can show the volume's sector sizes or partitions on this kernel.
     Device,
     /// A block device of the kernel's ublk driver.
     Ublk,

@@ -1,5 +1,6 @@
 //! Creates, names, finds and removes the block device of a volume, using ublk or the kernel's NBD client.
 
+use super::driver::{self, Driver, KernelSupport};
 use super::queue::Queue;
 use super::topology::{self, BlockDevice};
 use super::{netlink, ublk};
@@ -63,21 +64,24 @@ impl Device {
     /// Fails if the driver is missing or rejects the device.
     pub fn create(frontend: Frontend, volume: &str, id: u64, export: Export) -> io::Result<(Device, Transport)> {
         let path = Path::new("/dev/hotspare").join(volume);
-        let ublk = match frontend {
-            Frontend::Ublk => Some(ublk::create(id, export)?),
-            Frontend::Nbd => None,
-            _ if !ublk::is_supported() => None,
-            _ => ublk::create(id, export)
-                .inspect_err(|error| tracing::warn!("cannot create a ublk device, falling back to NBD: {error}"))
-                .ok(),
-        };
-        let (name, transport) = match ublk {
-            Some((index, queue)) => (format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))),
-            None => {
-                let (index, socket) = netlink::connect(&identifier(volume), export)?;
-                (format!("{NBD}{index}"), Transport::Socket(socket))
+        let attach = |chosen: Driver| -> io::Result<(String, Transport)> {
+            match chosen {
+                Driver::Ublk => {
+                    let (index, queue) = ublk::create(id, export)?;
+                    Ok((format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))))
+                }
+                Driver::Nbd => {
+                    let (index, socket) = netlink::connect(&identifier(volume), export)?;
+                    Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
+                }
             }
         };
+        let (preferred, fallback) = driver::choose(frontend, export.sectors, KernelSupport::probe());
+        let (name, transport) = attach(preferred).or_else(|error| {
+            let Some(fallback) = fallback else { return Err(error) };
+            tracing::warn!("{volume}: cannot use the preferred block driver, trying the other one: {error}");
+            attach(fallback)
+        })?;
         let device = Device { name, path, open: true };
         fs::write(label_path(&device.name), label(volume))?;
         Ok((device, transport))
