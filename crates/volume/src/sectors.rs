@@ -14,7 +14,7 @@ pub struct SectorSizes {
     physical: u32,
 }
 
-/// The sizes of a volume that was created in a file or by the first release.
+/// The sizes that are assumed for a file, and those of a volume that the first release created.
 impl Default for SectorSizes {
     fn default() -> SectorSizes {
         SectorSizes { logical: 512, physical: 4096 }
@@ -46,6 +46,12 @@ impl SectorSizes {
     #[must_use]
     pub fn physical(self) -> u32 {
         self.physical
+    }
+
+    /// Returns these sizes with the physical size reduced to the logical one.
+    #[must_use]
+    pub fn logical_only(self) -> SectorSizes {
+        SectorSizes { physical: self.logical, ..self }
     }
 
     /// Returns the base-2 logarithms of both sizes, as they are stored and sent.

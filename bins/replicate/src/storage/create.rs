@@ -13,7 +13,7 @@ use crate::storage::backing::Backing;
 use crate::storage::{length, local_backing};
 use crate::tools::make_file_system;
 use existing::{ExistingReplica, VoterRecord};
-use hotspare_config::{Group, Node, Volume};
+use hotspare_config::{Frontend, Group, Node, Volume};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_volume::geometry::BLOCK;
@@ -48,7 +48,13 @@ impl CreateOptions<'_> {
 
     /// Chooses the volume's sector sizes. Preserved data may come from another disk, so the size that it `needs`, or
     /// had as a volume, takes precedence over that of `disk`.
-    fn sectors(&self, disk: SectorSizes, existing: &ExistingReplica, needs: Option<u32>) -> SectorSizes {
+    ///
+    /// A new file system is aligned to the disk, because `--format` runs directly on it. Its volume therefore omits the
+    /// physical size by default, so that the faster NBD driver can provide the device.
+    fn sectors(&self, frontend: Frontend, disk: SectorSizes, existing: &ExistingReplica, needs: Option<u32>) -> SectorSizes {
+        if frontend == Frontend::Device && self.format.is_some() && self.sector_size.is_none() {
+            return disk.logical_only();
+        }
         let had =
             existing.content().and_then(|content| content.sectors).or(existing.was_used().then(SectorSizes::default));
         let usual = had.filter(|_| self.keeps_data()).unwrap_or(disk);
@@ -93,7 +99,7 @@ pub fn create(
         .iter()
         .filter(|signature| !destroyed.contains(signature))
         .find_map(|signature| signature.needs_sector(head.bytes()));
-    let sectors = options.sectors(backing.disk().sectors().map_err(unread())?, &existing, needs);
+    let sectors = options.sectors(volume.frontend, backing.disk().sectors().map_err(unread())?, &existing, needs);
     say!("{shown}: {}", describe_plan(&volume.name, options, &existing, &found, &destroyed));
     if !destroyed.is_empty() || options.format.is_some() {
         let size = backing.capacity;
@@ -466,6 +472,19 @@ pub fn add_new_peers(backing: &Backing, content: &mut Superblock, group: &Group,
 mod tests {
     use super::*;
     use crate::storage::backing::internal_metadata;
+
+    #[test]
+    fn only_a_formatted_volume_with_default_settings_omits_the_physical_sector_size() {
+        let disk = SectorSizes::new(512, 4096).unwrap();
+        let physical = |frontend, format, sector_size| {
+            let options = CreateOptions { first: true, again: false, format, destroy: &[], sector_size };
+            options.sectors(frontend, disk, &ExistingReplica::None, None).physical()
+        };
+        assert_eq!(physical(Frontend::Device, Some("ext4"), None), 512);
+        assert_eq!(physical(Frontend::Device, None, None), 4096, "adopted data");
+        assert_eq!(physical(Frontend::Device, Some("ext4"), Some(512)), 4096);
+        assert_eq!(physical(Frontend::Ublk, Some("ext4"), None), 4096);
+    }
 
     #[test]
     fn abandon_applies_only_to_a_consistent_replica_of_that_generation() {
