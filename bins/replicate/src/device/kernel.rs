@@ -9,6 +9,7 @@ use hotspare_config::Frontend;
 use hotspare_daemon::block;
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -17,6 +18,9 @@ use std::time::{Duration, Instant};
 const UDEV_TIMEOUT: Duration = Duration::from_secs(30);
 const UBLK: &str = "ublkb";
 const NBD: &str = "nbd";
+/// The indices of our NBD devices. Scripts for tools such as qemu-nbd connect and disconnect /dev/nbd0 and its
+/// neighbours without checking who uses them.
+const NBD_INDICES: Range<u32> = 100..1000;
 
 /// A kernel block device.
 pub struct Device {
@@ -57,6 +61,12 @@ fn index(name: &str) -> io::Result<u32> {
     name.trim_start_matches(|letter: char| !letter.is_ascii_digit()).parse().map_err(io::Error::other)
 }
 
+/// Returns an unused NBD index. The search starts at one that depends on `id`, because volumes start concurrently.
+fn free_nbd_index(id: u64, exists: impl Fn(u32) -> bool) -> Option<u32> {
+    let offset = u32::try_from(id % u64::from(NBD_INDICES.end - NBD_INDICES.start)).expect("below the divisor");
+    (NBD_INDICES.start + offset..NBD_INDICES.end).chain(NBD_INDICES).find(|index| !exists(*index))
+}
+
 impl Device {
     /// Creates a device for `volume` with the geometry of `export`.
     ///
@@ -71,7 +81,10 @@ impl Device {
                     Ok((format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))))
                 }
                 Driver::Nbd => {
-                    let (index, socket) = netlink::connect(&identifier(volume), export)?;
+                    let connect = |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
+                    let exists = |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
+                    // Another process may take the index first.
+                    let (index, socket) = connect(free_nbd_index(id, exists)).or_else(|_| connect(None))?;
                     Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
                 }
             }
@@ -196,4 +209,17 @@ pub fn retired(volume: &str, id: u64) -> Vec<BlockDevice> {
         (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
     });
     removed.chain(find_stale(volume, id).iter().map(|name| BlockDevice::new(name))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nbd_indices_avoid_low_and_existing_devices() {
+        assert_eq!(free_nbd_index(0, |_| false), Some(100));
+        assert_eq!(free_nbd_index(907, |index| index == 107), Some(108));
+        assert_eq!(free_nbd_index(899, |index| index == 999), Some(100));
+        assert_eq!(free_nbd_index(u64::MAX, |_| true), None);
+    }
 }

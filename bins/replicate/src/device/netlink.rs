@@ -90,15 +90,17 @@ fn family() -> io::Result<u16> {
     id.map(|id| u16::from_ne_bytes(*id)).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Creates a device tagged with `identifier`. Returns its index and the socket on which its requests arrive.
+/// Creates a device tagged with `identifier`, at `index` or else at any free one. Returns its index and the socket on
+/// which its requests arrive.
 ///
 /// # Errors
 /// Fails if the NBD driver is missing or rejects the device.
-pub fn connect(identifier: &str, export: Export) -> io::Result<(u32, UnixStream)> {
+pub fn connect(index: Option<u32>, identifier: &str, export: Export) -> io::Result<(u32, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let fd = u32::try_from(theirs.as_raw_fd()).map_err(io::Error::other)?;
     let item = attribute(NBD_SOCK_ITEM | NESTED, &attribute(NBD_SOCK_FD, &fd.to_ne_bytes()));
     let attributes = [
+        index.map(|index| attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).unwrap_or_default(),
         attribute(NBD_ATTR_SIZE_BYTES, &export.size.to_ne_bytes()),
         attribute(NBD_ATTR_BLOCK_SIZE_BYTES, &u64::from(export.sectors.logical()).to_ne_bytes()), // it has no other
         attribute(NBD_ATTR_TIMEOUT, &0_u64.to_ne_bytes()), // requests wait: this program never loses one
