@@ -50,6 +50,8 @@ use std::time::{Duration, Instant};
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the relay may take to fail all pending requests.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an orderly NBD disconnect may take before the socket is shut down.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Delay between attempts to connect to the engine.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -150,6 +152,9 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     }
     let mut open = None;
     let ended = server.serve(frontend, &mut open);
+    if let Some(device) = &mut open {
+        server.disconnect_if_idle(device);
+    }
     server.revoke();
     if let Some(device) = &mut open {
         server.close(device);
@@ -475,6 +480,25 @@ impl DeviceServer {
     fn shutdown_control(&self, how: std::net::Shutdown) {
         if let Some(socket) = &*self.control.lock().unwrap_or_else(PoisonError::into_inner) {
             let _ = socket.shutdown(how);
+        }
+    }
+
+    /// Disconnects an idle NBD device during a planned stop. The kernel logs errors if its socket is shut down first.
+    ///
+    /// The disconnect waits for any request that is blocked on the socket, which only a shutdown releases (R10).
+    fn disconnect_if_idle(self: &Arc<Self>, device: &mut kernel::Device) {
+        if !self.is_set(&self.stopping) || self.is_set(&self.revoked) || !device.is_idle_nbd() {
+            return;
+        }
+        let server = self.clone();
+        let timer = spawn("disconnect", move || {
+            std::thread::sleep(DISCONNECT_TIMEOUT);
+            server.revoke();
+        });
+        if timer.is_ok()
+            && let Err(error) = device.remove()
+        {
+            tracing::error!("{}: cannot remove {}: {error}", self.volume, device.name);
         }
     }
 
