@@ -2,6 +2,7 @@
 
 use crate::net::nbd::Export;
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_GENERIC};
+use socket2::SockRef;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -31,6 +32,9 @@ const NBD_SOCK_FD: u16 = 1;
 const NESTED: u16 = 0x8000;
 /// Deletes the device once it is disconnected and its last user has closed it.
 const DESTROY_ON_DISCONNECT: u64 = 1;
+/// The send buffer of both sockets, in bytes. The default holds less than three requests or four replies of 64 KiB. The
+/// kernel limits this to `net.core.wmem_max` and then doubles it.
+const SEND_BUFFER: usize = 512 << 10;
 
 /// Encodes a netlink attribute.
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
@@ -97,6 +101,9 @@ fn family() -> io::Result<u16> {
 /// Fails if the NBD driver is missing or rejects the device.
 pub fn connect(index: Option<u32>, identifier: &str, export: Export) -> io::Result<(u32, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
+    for socket in [&ours, &theirs] {
+        SockRef::from(socket).set_send_buffer_size(SEND_BUFFER)?;
+    }
     let fd = u32::try_from(theirs.as_raw_fd()).map_err(io::Error::other)?;
     let item = attribute(NBD_SOCK_ITEM | NESTED, &attribute(NBD_SOCK_FD, &fd.to_ne_bytes()));
     let attributes = [
