@@ -1,7 +1,7 @@
 # Memory is short on the node that leads, and what would free some has to go through the volume first: the file system on it is dirty, a
 # program takes more than there is, and the machine swaps. The way of a write waits for no memory: everything ends, nobody is killed.
 # lab-machines: alpha beta
-# lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "user.service"
+# lab-config: volume "data" { backing "/dev/vdb"; frontend "nbd"; mount "/srv/data" type="ext4"; }; unit "user.service"
 from volumes import create_copies, use_volume, wait_equal
 
 SLOW = 300  # an emulated processor

@@ -1,6 +1,6 @@
-# The engine serves the kernel's NBD device directly. Its crashes are only pauses, and I/O still fails in time if it hangs (R10).
+# A new volume is an NBD device, which the engine serves directly. Its crashes are only pauses, and I/O still fails in time if it hangs (R10).
 # lab-machines: alpha beta
-# lab-config: volume "data" { backing "/dev/vdb"; frontend "nbd"; mount "/srv/data" type="ext4"; }; unit "log.service"; hold-down "1s"; outage-budget "10s"
+# lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "log.service"; hold-down "1s"; outage-budget "10s"
 from volumes import create_copies, use_volume, wait_equal
 
 TIMEOUT = 180
@@ -28,7 +28,7 @@ for node in (alpha, beta):
 create_copies(alpha, beta, kind="ext4")
 alpha.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
 wait_equal(alpha, beta, timeout=TIMEOUT)
-t.assertIn("/dev/nbd", alpha.succeed("readlink -f /dev/hotspare/data"))
+t.assertRegex(alpha.succeed("readlink -f /dev/hotspare/data").strip(), r"^/dev/nbd\d{3}$")
 t.assertIn("[none]", alpha.succeed("cat /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/scheduler"))
 
 with subtest("I/O does not pass through the device server"):
@@ -54,6 +54,13 @@ with subtest("a switchover removes the device"):
     alpha.succeed("hotspare switchover", timeout=TIMEOUT)
     expect_failover(alpha, beta, last)
     wait_equal(beta, alpha, timeout=TIMEOUT)
+
+with subtest("attaching, engine restarts and a switchover cause no kernel errors"):
+    t.assertIn("NBD_DISCONNECT", alpha.succeed("journalctl --sync; journalctl -k -o cat"))
+    for node in (alpha, beta):
+        lines = node.succeed("journalctl --sync; journalctl -k -o cat -p warning").splitlines()
+        # The driver logs this warning for every disconnect.
+        t.assertEqual([line for line in lines if "nbd" in line and "shutting down sockets" not in line], [])
 
 for old, new, hangs in ((beta, alpha, False), (alpha, beta, True)):
     with subtest(f"a partitioned primary whose engine {'hangs' if hangs else 'runs'} fails its I/O and stops without a reset"):

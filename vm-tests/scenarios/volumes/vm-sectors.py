@@ -1,7 +1,7 @@
 # A volume has the sectors of the disk on which it began, on every node: a partition table that was made on a disk with sectors of 4096 bytes
 # is read where the copy has ones of 512, and single sectors of 512 bytes are written where it has ones of 4096.
 # lab-machines: alpha beta
-# lab-config: volume "large" { backing "/dev/copy/large" metadata="/var/lib/hotspare-replicate/large.metadata"; }; volume "small" { backing "/dev/copy/small"; frontend "ublk"; }; volume "told" { backing "/dev/copy/told"; frontend "ublk"; }; volume "native" { backing "/dev/copy/native"; frontend "ublk"; }; unit "user.service"; hold-down "1s"
+# lab-config: volume "large" { backing "/dev/copy/large" metadata="/var/lib/hotspare-replicate/large.metadata"; }; volume "small" { backing "/dev/copy/small"; frontend "ublk"; }; volume "told" { backing "/dev/copy/told"; frontend "ublk"; }; volume "auto" { backing "/dev/copy/auto"; }; volume "native" { backing "/dev/copy/native"; frontend "ublk"; }; unit "user.service"; hold-down "1s"
 from volumes import use_volume, wait_equal
 
 SLOW = 180
@@ -11,6 +11,7 @@ VOLUMES = {
     "large": (4096, 512, "--first", [4096, 4096]),
     "small": (512, 4096, "--first", [512, 512]),
     "told": (4096, 4096, "--first --sector-size 512", [512, 4096]),
+    "auto": (4096, 512, "--first --sector-size 512", [512, 4096]),
     "native": (4096, 512, "--first", [4096, 4096]),
 }
 LOAD = "--name=load --offset=2M --size=1M --direct=1 --ioengine=libaio --iodepth=32 --rw=randwrite --verify=crc32c --verify_fatal=1"
@@ -24,11 +25,16 @@ def looks_as_it_began(node, other) -> None:
         t.assertEqual([int(word) for word in node.succeed(f"blockdev --getss --getpbsz {device}").split()], sectors, volume)
         wait_equal(node, other, volume=volume, timeout=SLOW)
         node.succeed(f"fio {LOAD} --filename={device} --bs={sectors[0]}; hotspare-replicate verify {volume}", timeout=SLOW)
+    t.assertIn("/dev/nbd", node.succeed("readlink -f /dev/hotspare/large"))
+    t.assertIn("/dev/ublkb" if HAS_UBLK else "/dev/nbd", node.succeed("readlink -f /dev/hotspare/auto"))
     node.succeed("sfdisk --dump /dev/hotspare/large | grep 'name=\"mine\"'")
 
 
 for node in (witness, alpha, beta):
     node.start()
+HAS_UBLK = [int(part) for part in alpha.succeed("uname -r | grep -oE '^[0-9]+[.][0-9]+'").split(".")] >= [6, 16]
+if not HAS_UBLK:
+    VOLUMES["auto"] = (*VOLUMES["auto"][:3], [512, 512])
 for side, node in enumerate((alpha, beta)):
     use_volume(node, "user", USER, "*")
     node.succeed("mkdir -p /dev/copy; mkfs.ext4 -q /dev/vdb; mount /dev/vdb /mnt")
