@@ -87,7 +87,7 @@ in
           "nbd"
           "socket"
         ])
-        "Kernel driver that provides {file}`/dev/hotspare/NAME`. The default is `ublk` on Linux 6.16 and later, and `nbd` otherwise. `socket` provides only an NBD export on a UNIX socket.";
+        "Kernel driver that provides {file}`/dev/hotspare/NAME`. The default is `nbd`. On Linux 6.16 and later, it is `ublk` if the volume's physical and logical sector sizes differ or the NBD driver is unavailable. `socket` provides only an NBD export on a UNIX socket.";
     asynchronous = {
       nodes = example [ "gamma" ] (
         listOf types.str "Candidates that replicate asynchronously and are never promoted automatically. The first candidate cannot be one of them."
