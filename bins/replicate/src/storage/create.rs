@@ -5,6 +5,7 @@
 
 mod blank;
 mod existing;
+mod sectors;
 pub mod signatures;
 
 pub use blank::{create_if_blank, has_metadata};
@@ -13,7 +14,7 @@ use crate::storage::backing::Backing;
 use crate::storage::{length, local_backing};
 use crate::tools::make_file_system;
 use existing::{ExistingReplica, VoterRecord};
-use hotspare_config::{Frontend, Group, Node, Volume};
+use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_volume::geometry::BLOCK;
@@ -44,22 +45,6 @@ impl CreateOptions<'_> {
     /// Returns whether the data on the backing is preserved.
     fn keeps_data(&self) -> bool {
         self.first && self.format.is_none()
-    }
-
-    /// Chooses the volume's sector sizes. Preserved data may come from another disk, so the size that it `needs`, or
-    /// had as a volume, takes precedence over that of `disk`.
-    ///
-    /// A new file system is aligned to the disk, because `--format` runs directly on it. Its volume therefore omits the
-    /// physical size by default, so that the faster NBD driver can provide the device.
-    fn sectors(&self, frontend: Frontend, disk: SectorSizes, existing: &ExistingReplica, needs: Option<u32>) -> SectorSizes {
-        if frontend == Frontend::Device && self.format.is_some() && self.sector_size.is_none() {
-            return disk.logical_only();
-        }
-        let had =
-            existing.content().and_then(|content| content.sectors).or(existing.was_used().then(SectorSizes::default));
-        let usual = had.filter(|_| self.keeps_data()).unwrap_or(disk);
-        let logical = self.sector_size.or(needs.filter(|_| self.keeps_data()));
-        logical.and_then(|logical| SectorSizes::new(logical, usual.physical().max(logical))).unwrap_or(usual)
     }
 
     fn may_destroy(&self, kind: &str) -> bool {
@@ -95,11 +80,16 @@ pub fn create(
     backing.capacity = backing.capacity_of(backing.total);
     let head = backing.read(Range { at: 0, len: backing.capacity.min(signatures::PROBE_LEN) }).map_err(unread())?;
     let destroyed = check_signatures(&shown, options, &existing, &found, head.bytes(), &backing)?;
-    let needs = found
-        .iter()
-        .filter(|signature| !destroyed.contains(signature))
-        .find_map(|signature| signature.needs_sector(head.bytes()));
-    let sectors = options.sectors(volume.frontend, backing.disk().sectors().map_err(unread())?, &existing, needs);
+    let kept = || found.iter().filter(|signature| !destroyed.contains(signature));
+    let content = sectors::BackingContent {
+        previous: existing
+            .content()
+            .and_then(|content| content.sectors)
+            .or(existing.was_used().then(SectorSizes::default)),
+        needs: kept().find_map(|signature| signature.needs_sector(head.bytes())),
+        is_file_system: kept().any(Signature::is_file_system),
+    };
+    let sectors = sectors::choose(options, volume.frontend, backing.disk().sectors().map_err(unread())?, content);
     say!("{shown}: {}", describe_plan(&volume.name, options, &existing, &found, &destroyed));
     if !destroyed.is_empty() || options.format.is_some() {
         let size = backing.capacity;
@@ -472,19 +462,6 @@ pub fn add_new_peers(backing: &Backing, content: &mut Superblock, group: &Group,
 mod tests {
     use super::*;
     use crate::storage::backing::internal_metadata;
-
-    #[test]
-    fn only_a_formatted_volume_with_default_settings_omits_the_physical_sector_size() {
-        let disk = SectorSizes::new(512, 4096).unwrap();
-        let physical = |frontend, format, sector_size| {
-            let options = CreateOptions { first: true, again: false, format, destroy: &[], sector_size };
-            options.sectors(frontend, disk, &ExistingReplica::None, None).physical()
-        };
-        assert_eq!(physical(Frontend::Device, Some("ext4"), None), 512);
-        assert_eq!(physical(Frontend::Device, None, None), 4096, "adopted data");
-        assert_eq!(physical(Frontend::Device, Some("ext4"), Some(512)), 4096);
-        assert_eq!(physical(Frontend::Ublk, Some("ext4"), None), 4096);
-    }
 
     #[test]
     fn abandon_applies_only_to_a_consistent_replica_of_that_generation() {

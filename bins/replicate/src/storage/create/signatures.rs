@@ -49,6 +49,11 @@ impl Signature {
         self.kind.eq_ignore_ascii_case(kind)
     }
 
+    /// Returns whether this is a file system, as opposed to a container or a partition table.
+    pub fn is_file_system(&self) -> bool {
+        self.usage.as_deref() == Some("filesystem")
+    }
+
     /// Returns the end offset recorded in the `head` of the disk. `None` means unknown, so assume the whole disk.
     pub fn end(&self, head: &[u8]) -> Option<u64> {
         let short = |at: usize| Some(u64::from(u32::from_le_bytes(*head.get(at..)?.first_chunk()?)));
