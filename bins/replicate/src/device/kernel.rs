@@ -142,7 +142,8 @@ impl Device {
     /// Returns whether this is an NBD device without requests in flight.
     pub fn is_idle_nbd(&self) -> bool {
         let in_flight = BlockDevice::new(&self.name).attribute("inflight");
-        self.name.starts_with(NBD) && in_flight.is_some_and(|counts| counts.split_whitespace().all(|count| count == "0"))
+        self.name.starts_with(NBD)
+            && in_flight.is_some_and(|counts| counts.split_whitespace().all(|count| count == "0"))
     }
 
     /// Removes the device and describes its users, for example "pid 123 (postgres)" or "mounted on /srv".
