@@ -1,7 +1,6 @@
 //! The NBD clients that the engine serves directly. The device server keeps their sockets and request logs, so that it
 //! can lend them to the next engine, or shut them down without the engine's help (R10).
 
-use crate::memlock::LENT_BYTES;
 use crate::net::lending;
 use crate::net::request_log::{self, RequestLog};
 use crate::net::sockets::{Interest, Poll, Registration};
@@ -10,9 +9,6 @@ use std::fs::File;
 use std::io;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-
-/// The length of the kernel's largest requests by default.
-const KERNEL_REQUEST: usize = 4 << 20;
 
 /// A client whose socket is, or will be, lent to the engine.
 pub struct LentClient {
@@ -57,8 +53,9 @@ impl Lender {
     fn lend(&self, first: u64) {
         let Some(channel) = &self.channel else { return };
         let clients = || self.clients.range(first..).map(|(_, client)| client);
+        let device = clients().position(|client| client.device);
         // After a broken pipe, the end of the channel follows.
-        if let Err(error) = lending::lend(channel, clients().map(|client| (&client.socket, &client.log)))
+        if let Err(error) = lending::lend(channel, clients().map(|client| (&client.socket, &client.log)), device)
             && !matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
         {
             tracing::warn!("cannot pass an NBD client to the replication daemon: {error}");
@@ -90,9 +87,7 @@ impl Lender {
 /// Allocates the memory for the kernel's requests in the background, and keeps it locked until this process exits.
 fn reserve(log: RequestLog) -> io::Result<()> {
     let thread = std::thread::Builder::new().spawn(move || {
-        if let Err(error) = log.reserve(2 * LENT_BYTES + KERNEL_REQUEST, KERNEL_REQUEST) {
-            tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
-        }
+        log.reserve_for_device();
         std::mem::forget(log);
     });
     thread.map(drop)

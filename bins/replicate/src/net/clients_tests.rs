@@ -214,7 +214,7 @@ fn lent_clients_resume_with_their_writes_first_and_outlive_the_engine() {
     let mut borrow = |channel: &UnixStream, engine_end| {
         fixture.clients.disconnect_all();
         fixture.clients.add_lender(engine_end, &fixture.poll).unwrap();
-        lending::lend(channel, [&first, &second].into_iter().zip(&logs)).unwrap();
+        lending::lend(channel, [&first, &second].into_iter().zip(&logs), None).unwrap();
         let (token, mut segments) = (fixture.clients.lender.as_ref().unwrap().0, Vec::new());
         fixture.clients.read(token, &fixture.poll, &mut segments);
         assert_eq!(segments.iter().map(|segment| segment.op == Op::Read).collect::<Vec<_>>(), [false, true]);

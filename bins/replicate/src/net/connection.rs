@@ -105,6 +105,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Maps the log's memory into this process, as [`RequestLog::reserve_for_device`] describes.
+    pub fn reserve_for_device(&self) {
+        self.log.reserve_for_device();
+    }
+
     /// Registers the socket with `poll` under the token `number`.
     ///
     /// # Errors

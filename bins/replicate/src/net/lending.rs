@@ -2,6 +2,9 @@
 //!
 //! The engine may use them only while it keeps the channel open. Once the device server reads the end of the channel, it
 //! can therefore give them to another process.
+//!
+//! A message is one byte: the position of the kernel's device among its clients, counted from 1, or 0 if there is none.
+//! Releases before 0.4.0 send 0 and ignore it.
 
 use crate::net::connection::Connection;
 use crate::net::nbd::{CONNECTIONS_MAX, protocol_error};
@@ -12,16 +15,22 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 
-/// Sends sockets and their logs in one message, so that the engine resumes them together.
+/// Sends sockets and their logs in one message, so that the engine resumes them together. `device` is the index of
+/// the kernel's device among them.
 ///
 /// # Errors
 /// Fails if the engine has exited or does not read the channel.
-pub fn lend<'a>(channel: &UnixStream, clients: impl Iterator<Item = (&'a UnixStream, &'a File)>) -> io::Result<()> {
+pub fn lend<'a>(
+    channel: &UnixStream,
+    clients: impl Iterator<Item = (&'a UnixStream, &'a File)>,
+    device: Option<usize>,
+) -> io::Result<()> {
+    let position = device.and_then(|index| u8::try_from(index + 1).ok()).unwrap_or(0);
     let descriptors: Vec<RawFd> = clients.flat_map(|(socket, log)| [socket.as_raw_fd(), log.as_raw_fd()]).collect();
     if !descriptors.is_empty() {
         let (rights, flags) =
             ([ControlMessage::ScmRights(&descriptors)], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
-        sendmsg::<()>(channel.as_raw_fd(), &[IoSlice::new(&[0])], &rights, flags, None)?;
+        sendmsg::<()>(channel.as_raw_fd(), &[IoSlice::new(&[position])], &rights, flags, None)?;
     }
     Ok(())
 }
@@ -46,7 +55,11 @@ pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
     let descriptors: Vec<OwnedFd> = descriptors.into_iter().map(|raw| unsafe { OwnedFd::from_raw_fd(raw) }).collect();
     let (mut descriptors, mut connections) = (descriptors.into_iter(), Vec::new());
     while let (Some(socket), Some(log)) = (descriptors.next(), descriptors.next()) {
-        connections.push(Connection::resume(socket.into(), &log.into())?);
+        let connection = Connection::resume(socket.into(), &log.into())?;
+        if connections.len() + 1 == usize::from(byte[0]) {
+            connection.reserve_for_device();
+        }
+        connections.push(connection);
     }
     Ok(connections)
 }

@@ -10,6 +10,7 @@
 //! Only one process uses a log at a time. An upgraded engine reads the log of its predecessor, so a change of the layout
 //! needs a new [`crate::net::nbd::LEND_OPTION`].
 
+use crate::memlock::LENT_BYTES;
 use nix::libc;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, munmap};
@@ -26,6 +27,8 @@ const AREA: usize = 64 << 20;
 /// The space for the header, which is a multiple of every page size.
 const HEADER: usize = 64 << 10;
 const LENGTH: usize = HEADER + 3 * AREA;
+/// The length of the kernel's largest requests by default.
+const KERNEL_REQUEST: usize = 4 << 20;
 /// The index of the output area.
 const OUTPUT: usize = 2;
 
@@ -98,6 +101,13 @@ impl RequestLog {
             unsafe { madvise(self.start_of(area).cast(), length.min(AREA), Advice::LinuxPopulateWrite) }?;
         }
         Ok(())
+    }
+
+    /// Reserves what a kernel device uses. The engine repeats this for its own mapping, whose page tables need memory too.
+    pub fn reserve_for_device(&self) {
+        if let Err(error) = self.reserve(2 * LENT_BYTES + KERNEL_REQUEST, KERNEL_REQUEST) {
+            tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
+        }
     }
 
     fn start_of(&self, area: usize) -> *mut u8 {
