@@ -18,7 +18,7 @@ fn two_clusters_in_one_process() {
     let key = hotspare_wire::Key([7; 32]);
     let (private, public) = hotspare_daemon::identity::format_key(&key);
     std::fs::write(directory.path().join("node.key"), private).unwrap();
-    let text = include_str!("../../../kdl-examples/vip-only.kdl")
+    let text = include_str!("../../../../kdl-examples/vip-only.kdl")
         .replace("8IvsFFjHK1Lwj6NbRq2EvnWHBlkl5zpKFpUWgSgKA1Y=", &public);
     let state = directory.path().join("state");
     let mut command = program();
@@ -59,7 +59,7 @@ fn descriptor_use_does_not_grow_with_groups() {
     let directory = tempfile::tempdir().unwrap();
     let (private, public) = hotspare_daemon::identity::format_key(&hotspare_wire::Key([7; 32]));
     std::fs::write(directory.path().join("node.key"), private).unwrap();
-    let text = include_str!("../../../kdl-examples/vip-only.kdl")
+    let text = include_str!("../../../../kdl-examples/vip-only.kdl")
         .replace("8IvsFFjHK1Lwj6NbRq2EvnWHBlkl5zpKFpUWgSgKA1Y=", &public);
     let more = (0..60).map(|n| format!("group \"g{n}\" {{ candidates \"alpha\" \"beta\"; }}\n")).collect::<String>();
     let file = directory.path().join("cluster.kdl");

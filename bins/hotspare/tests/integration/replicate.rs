@@ -1,9 +1,7 @@
 //! Tests replica creation and the error messages of `hotspare-replicate`.
 
-mod common;
-
+use crate::common::{config, expect_exit, program};
 use assert_cmd::Command;
-use common::{config, expect_exit, program};
 use std::fs::File;
 
 #[test]

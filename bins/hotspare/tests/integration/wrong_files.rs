@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tempfile::TempDir;
 
-const GOOD: &str = include_str!("../../../tests/golden/01-nginx/cluster.kdl");
+const GOOD: &str = include_str!("../../../../tests/golden/01-nginx/cluster.kdl");
 
 /// Temporary directories for the configuration, the generated units and the gates.
 struct Machine {

@@ -147,7 +147,7 @@ fn install_adds_and_removes_the_support_files() {
 /// Names must not inject headers into the example mail hook, and the body must arrive unchanged.
 #[test]
 fn the_mail_hook_preserves_its_text() {
-    let script = include_str!("../../../integrations/notify/mail").replace("sendmail -i -t", "cat");
+    let script = include_str!("../../../../integrations/notify/mail").replace("sendmail -i -t", "cat");
     let text = "DOWN C:\\new \\c 100 % $(id)\n.\nnext: \"ä\"";
     let mut mail = std::process::Command::new("sh");
     mail.args(["-c", &script]).env("HOTSPARE_CLUSTER", "a\\nBcc: b").env("HOTSPARE_GROUP", "default");
@@ -177,7 +177,7 @@ fn bash_completes_configured_names() {
 
 #[test]
 fn the_postgresql_umbrella_unit_is_refused_only_on_debian() {
-    let text = include_str!("../../../kdl-examples/three-node.kdl").replace("nginx.service", "postgresql.service");
+    let text = include_str!("../../../../kdl-examples/three-node.kdl").replace("nginx.service", "postgresql.service");
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
     assert!(hotspare_config::load(file.path()).is_ok(), "on NixOS it is the database");

@@ -1,6 +1,6 @@
 //! Golden tests of the generator: `tests/golden/NAME/cluster.kdl` must produce `tests/golden/NAME/expected/`.
 //!
-//! `UPDATE=1 cargo test -p hotspare --test generator` regenerates the expected files; review the diff.
+//! `UPDATE=1 cargo test -p hotspare --test integration generator::` regenerates the expected files; review the diff.
 
 use assert_cmd::Command;
 use std::collections::BTreeMap;

@@ -1,9 +1,7 @@
 //! `create` must not change a byte of foreign data, or of the only up-to-date replica, without a flag that names it.
 //! `signatures/disks.txt` holds signatures written by the real tools.
 
-mod common;
-
-use common::{config, expect_exit, program};
+use crate::common::{config, expect_exit, program};
 use hotspare_core::Epoch;
 use hotspare_volume::layout::{self, METADATA_BLOCK, Superblock};
 use std::fs::{self, File};
@@ -12,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 const SIZE: u64 = 64 << 20;
 /// The sample disks, labelled with their `--destroy` names.
-const DISKS: &str = include_str!("signatures/disks.txt");
+const DISKS: &str = include_str!("../signatures/disks.txt");
 
 /// Creates the sample disk `kind`.
 fn disk(dir: &Path, kind: &str) -> PathBuf {
