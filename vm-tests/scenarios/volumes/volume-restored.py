@@ -49,7 +49,14 @@ with subtest("the primary's disk and its /var/lib are restored while both machin
     alpha.start()
     alpha.wait_for_unit("cluster-up.service", timeout=90)
     nothing_is_lost(alpha, max(before, acknowledged(beta)))
-    wait_equal(alpha, beta, timeout=150)  # beta backs off for 60 s after its failed promotion
+    wait_equal(alpha, beta, ready=False)
+    knows = '.groups[] | select(.name == "default") | .role == "standby" and (.copies | index("beta")) != null'
+    beta.wait_until_succeeds(f"hotspare status --json | jq -e '{knows}'")
+    for old, new in ((alpha, beta), (beta, alpha)):  # the first switchover ends beta's backoff after its failed promotion
+        new.succeed("hotspare switchover")
+        new.wait_for_unit("cluster-up.service")
+        nothing_is_lost(new, acknowledged(old))
+        wait_equal(new, old)
     wait_writes(alpha)
 
 with subtest("all copies go back to the backup: nobody leads before an operator has said so"):
