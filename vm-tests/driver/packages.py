@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import subprocess
 import tempfile
@@ -17,6 +18,7 @@ def built() -> Path:
     return BUILT
 
 
+@functools.cache
 def build(version: str, programs: Path = BUILT) -> Path:
     """A folder with the packages of this version."""
     out = Path(MADE.name) / version
