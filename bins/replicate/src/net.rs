@@ -5,6 +5,7 @@ pub mod clients;
 pub mod connection;
 pub mod dial;
 mod dialer;
+pub mod events;
 pub mod export;
 mod inbox;
 pub mod lending;

@@ -1,6 +1,6 @@
 //! The connection to the local lease client, which receives the replica's state and reports the in-sync set.
 
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use crate::net::sockets::EventSender;
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

@@ -1,7 +1,7 @@
 //! Accepts requests on the control socket and forwards them to the engine.
 
 use crate::control::path;
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use crate::net::sockets::EventSender;
 use hotspare_local::calls::{self, Call};
 use std::io;

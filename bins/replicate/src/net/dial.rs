@@ -1,6 +1,6 @@
 //! Establishes one encrypted TCP connection per peer replica. The node with the lower id connects.
 
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use crate::net::origins::PeerOrigins;
 use crate::net::peer::{PeerConnection, SessionEvent};
 use crate::net::sockets::{EventSender, accepted};

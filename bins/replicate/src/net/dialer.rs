@@ -4,7 +4,7 @@ use super::dial::{PeerNetwork, TIMEOUT, initiate};
 use super::link_choice::LinkChooser;
 use super::peer::SessionEvent;
 use crate::backoff::Backoff;
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use hotspare_config::Node;
 use hotspare_daemon::resolver;
 use hotspare_local::status::links::{self, LinkStatus};

@@ -1,6 +1,6 @@
 //! The engine's NBD listener. It performs the handshake and passes clients to the engine's loop.
 
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use crate::net::nbd::{Export, Mode, TIMEOUT, server_handshake};
 use crate::net::sockets::{EventSender, accepted};
 use hotspare_volume::SectorSizes;

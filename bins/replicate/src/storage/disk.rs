@@ -2,7 +2,7 @@
 //! engine.
 
 use crate::buffer::Shared;
-use crate::events::EngineEvent;
+use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
 use crate::storage::backing::Backing;
 use crate::storage::job::Job;
