@@ -43,6 +43,9 @@ use std::time::Duration;
 use storage::backing::Backing;
 use storage::{adopt, create, disk, fingerprint, length, local_backing, udev};
 
+// The reserved memory must hold a full ublk queue.
+const _: () = assert!(device::queue::DEPTH as usize * device::queue::BUFFER as usize == memlock::MAX_IN_FLIGHT_BYTES);
+
 /// How long writes wait for an unreachable in-sync replica. Long enough to upgrade its daemon.
 const GRACE: Duration = Duration::from_secs(2);
 /// How long a new primary waits for the previous primary's replica.

@@ -53,17 +53,16 @@ fn prefault_heap(times: usize) {
 mod tests {
     use super::*;
     use crate::buffer::Buffer;
-    use crate::device::queue::{BUFFER, DEPTH};
     use nix::sys::resource::{UsageWho, getrusage};
 
     #[test]
     fn in_flight_buffers_cause_no_page_faults() {
-        assert_eq!(usize::from(DEPTH) * BUFFER as usize, MAX_IN_FLIGHT_BYTES);
+        const DEPTH: usize = 128;
         let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().minor_page_faults();
         disable_heap_trimming();
         prefault_heap(2);
         let before = faults();
-        for length in [4096, BUFFER as usize] {
+        for length in [4096, MAX_IN_FLIGHT_BYTES / DEPTH] {
             let all = (0..DEPTH).map(|_| Buffer::from(vec![7; length].as_slice()));
             drop(all.collect::<Vec<_>>());
         }
