@@ -82,6 +82,16 @@ jobs:
       - uses: actions/checkout@v4
       - run: make proof
 
+  rustdoc:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo doc --locked --workspace --no-deps
+        env:
+          RUSTDOCFLAGS: -D warnings
+
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

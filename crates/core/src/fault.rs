@@ -1,6 +1,6 @@
 //! Fault injection: disables one protocol rule at a time to verify that the simulator detects it (`make faults`).
 //!
-//! It needs the `faults` feature, which no shipped program uses. Without it, [`is_disabled`] is constant.
+//! It needs the `faults` feature, which no shipped program uses. Without it, `is_disabled` is constant.
 
 /// A rule that can be disabled. `docs/protocol.md` lists the invariant that each one protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,7 +17,7 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
 /// Like [`write()`], but `prepare` sets up the new file while it is still empty and private.
 ///
 /// # Errors
-/// As [`write`].
+/// As [`write()`].
 pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     if std::fs::metadata(path)
         .is_ok_and(|found| found.file_type().is_char_device() || found.file_type().is_block_device())

@@ -15,7 +15,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 const CHUNK: usize = 1 << 20;
-/// The fact that [`write`] has passed its checks.
+/// The fact that [`write()`] has passed its checks.
 const OVERWRITING: &str = "overwriting";
 /// Takes the place of the image's id in the marker while the replica is being written.
 const INCOMPLETE: &str = "incomplete";
@@ -160,7 +160,7 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
     local.set_restoring(Some(&facts.id))
 }
 
-/// Undoes [`write`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
+/// Undoes [`write()`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
 pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
     if local.recall(OVERWRITING) != Some(true) {
         return Ok(());
