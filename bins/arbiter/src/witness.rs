@@ -2,6 +2,9 @@
 //!
 //! It is installed under the name `hotspare`, because the cluster's commands run `hotspare node` over SSH. The voter is
 //! the same as everywhere else.
+//!
+//! The main loop, in `supervisor`, polls the configuration and the child process that runs the arbiter. It restarts the
+//! child when the configuration has changed or the child has exited.
 
 pub mod node;
 mod revisions;
