@@ -1,32 +1,14 @@
 //! Relays the messages and findings of hotspare-footprint.service. Neither reaches the lease state machine.
 
 use crate::{Daemon, Outgoing};
-use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_local::ControlReply;
 use hotspare_wire::footprint::MESSAGE_MAX;
 use hotspare_wire::{Frame, FrameBody};
-use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The number of messages that are kept for the monitor, or sent for one request.
 const QUEUE_MAX: usize = 16;
-/// How long findings outlive a monitor that has stopped.
-const NOTICE_LIFETIME: Duration = Duration::from_secs(60);
-
-/// The state of the relay for one group.
-#[derive(Default)]
-pub struct FootprintRelay {
-    received: VecDeque<(String, Vec<u8>)>,
-    notices: Option<(Instant, Vec<String>)>,
-}
-
-impl FootprintRelay {
-    pub fn reasons(&self) -> impl Iterator<Item = Reason> {
-        let current = self.notices.iter().filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
-        current.flat_map(|(_, texts)| texts).map(|text| Reason::new(Cause::Notice, text))
-    }
-}
 
 impl Daemon {
     pub fn on_footprint_message(&mut self, group: GroupId, from: NodeId, message: Vec<u8>) {

@@ -3,6 +3,7 @@
 mod addresses;
 mod data_change;
 mod eligibility;
+mod footprint;
 mod gate_files;
 mod guard;
 mod pin;

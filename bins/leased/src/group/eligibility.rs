@@ -35,7 +35,7 @@ pub struct Eligibility {
     pub accounts: Accounts,
     pub machine: MachineCheck,
     pub timers: TimerRuns,
-    pub footprint: crate::footprint::FootprintRelay,
+    pub footprint: super::footprint::FootprintRelay,
     pub bad_links: Vec<Reason>,
     /// The health monitor is stopped or hung.
     pub health_monitor: Option<Reason>,

@@ -1,0 +1,22 @@
+//! The messages and findings that a group keeps for hotspare-footprint.service.
+
+use hotspare_core::eligibility::{Cause, Reason};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// How long findings outlive a monitor that has stopped.
+const NOTICE_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The state of the relay for one group.
+#[derive(Default)]
+pub struct FootprintRelay {
+    pub received: VecDeque<(String, Vec<u8>)>,
+    pub notices: Option<(Instant, Vec<String>)>,
+}
+
+impl FootprintRelay {
+    pub fn reasons(&self) -> impl Iterator<Item = Reason> {
+        let current = self.notices.iter().filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
+        current.flat_map(|(_, texts)| texts).map(|text| Reason::new(Cause::Notice, text))
+    }
+}
