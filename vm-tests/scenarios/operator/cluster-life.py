@@ -1,4 +1,4 @@
-# A sudo user sets up a cluster with a witness beyond NAT, upgrades it from aebd3ae, repairs a missed push, rolls back, rotates keys, moves the vote and grows to five voters; the client sees no outage.
+# A sudo user sets up a cluster with a witness beyond NAT, upgrades it from 0.2.0, repairs a missed push, rolls back, rotates keys, moves the vote and grows to five voters; the client sees no outage.
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-spares: cloud delta echo
 # lab-release: aebd3ae
