@@ -53,7 +53,7 @@ pub enum SimEvent {
         group: usize,
         boot: u64,
     },
-    GateLooks {
+    GatePolls {
         node: usize,
         group: usize,
         serial: u64,
@@ -273,7 +273,7 @@ impl World {
             }
             SimEvent::Paths { node, group, boot } => self.paths(node, group, boot),
             SimEvent::Give { node, group, boot } => self.give(node, group, boot),
-            SimEvent::GateLooks { node, group, serial } => self.gate_polls(node, group, serial),
+            SimEvent::GatePolls { node, group, serial } => self.gate_polls(node, group, serial),
             SimEvent::Fault => crate::faults::inject(self),
             SimEvent::Rejoin { node, group, boot } => {
                 if self.nodes[node].boot == boot {
@@ -327,7 +327,7 @@ impl World {
         }
         let sender = self.nodes[from].id;
         let mut named = None;
-        for frame in decode(packet).expect("what the production codec wrote, it reads") {
+        for frame in decode(packet).expect("the codec decodes its own output") {
             if let FrameBody::Voters(list) = frame.body {
                 named = Some(list);
                 continue;
@@ -444,7 +444,7 @@ impl World {
         let wake = state.clock.true_time_of(wake);
         self.wake_lease_at(node, group, wake);
         self.depth += 1;
-        assert!(self.depth < 60, "the daemons feed each other without end");
+        assert!(self.depth < 60, "the daemons exchange inputs in an endless loop");
         for command in commands {
             self.execute(node, group, command);
         }
@@ -532,7 +532,7 @@ impl World {
         match event {
             CoreEvent::Acquired { epoch, .. } => {
                 self.stats.acquisitions += 1;
-                let value = self.nodes[node].parts[group].page.expect("published before it is told").value;
+                let value = self.nodes[node].parts[group].page.expect("the page is published before the event").value;
                 assert_eq!(value.epoch, epoch);
                 crate::invariants::epochs_grow::check(&self.acquired[group], value);
                 crate::invariants::only_eligible_acquire::check(self, node, group);

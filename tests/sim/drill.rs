@@ -196,7 +196,7 @@ pub fn drill(name: &str, search: Search, table: Option<&str>) -> ExitCode {
             None => format!("{} | | |", other_detection(fault).unwrap_or("**nothing**")),
         };
         missed += usize::from(found.is_none() && other_detection(fault).is_none());
-        writeln!(text, "| {} | {rule} | {what} | {row} |", fault.name()).expect("a string takes all");
+        writeln!(text, "| {} | {rule} | {what} | {row} |", fault.name()).expect("writing to a string cannot fail");
     }
     println!("{} faults, {} found, {missed} not found", all.len(), all.len() - missed);
     if let Some(path) = table

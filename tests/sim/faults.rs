@@ -75,7 +75,7 @@ fn one_way(world: &mut World, victim: usize) {
             world.cut[other][victim] = true;
         }
     }
-    world.log(|| format!("node {victim}: {} only", if out { "hears" } else { "speaks" }));
+    world.log(|| format!("node {victim}: {} only", if out { "receives" } else { "sends" }));
     heal_later(world);
 }
 
@@ -185,7 +185,7 @@ fn still(world: &mut World, node: usize, wakes: u64) -> bool {
             *since += wakes - now; // a suspended node cannot release its lease
         }
         if let Some(gate) = world.nodes[node].parts[group].gate {
-            world.at(wakes, SimEvent::GateLooks { node, group, serial: gate.serial });
+            world.at(wakes, SimEvent::GatePolls { node, group, serial: gate.serial });
         }
         world.wake_lease_at(node, group, wakes + 1);
         world.wake_voter_at(node, group, wakes + 1);
@@ -254,7 +254,7 @@ fn service_fails(world: &mut World, node: usize, group: usize) {
     if part.manager.is_active(units.service) {
         part.populated.retain(|unit| *unit != units.service);
         part.manager.stopped(&units.graph, units.service, true);
-        world.log(|| format!("node {node}.{group}: the service fails for good"));
+        world.log(|| format!("node {node}.{group}: the service fails permanently"));
         world.settle(node, group);
     }
 }
@@ -299,7 +299,7 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let settled = off && idle && booted && manager.state(units.gate) != State::Deactivating;
     assert!(
         reported || !settled || !awake(world, node),
-        "off_only_on_request: node {node} is off, and nobody stopped it"
+        "off_only_on_request: node {node} is off without a stop request"
     );
     if awake(world, node) && off && manager.state(units.multi_user) == State::Active {
         world.job((node, group), units.standby, Kind::Start, Mode::Fail);
@@ -375,7 +375,7 @@ fn place(world: &mut World, any: usize, group: usize) {
         let first = world.rng.below(order.len() as u64);
         order.rotate_left(usize::try_from(first).expect("small"));
         let better = order.iter().filter(|other| **other != id(node) && world.rng.one_in(2)).copied().collect();
-        world.log(|| format!("node {node}: another order, and better off on {better:?}"));
+        world.log(|| format!("node {node}: placement changes, and prefers {better:?}"));
         world.lease(node, group, Input::Place(GroupPlacement { order, better }));
     }
 }
@@ -437,7 +437,7 @@ fn corrupt_disk(world: &mut World, node: usize) {
         let after = world.rng.below(span(world.profile.lease) * 10);
         world.at(world.now + after, SimEvent::ReplaceVoter(node));
     }
-    world.log(|| format!("node {node}: its disk rots (one byte: {one_byte})"));
+    world.log(|| format!("node {node}: its disk is corrupted (one byte: {one_byte})"));
     restart_voter(world, node);
 }
 

@@ -67,7 +67,7 @@ impl World {
     }
 
     fn apply_voter_list(&mut self, node: usize, voters: Vec<NodeId>) {
-        self.log(|| format!("node {node}: its file says that {voters:?} vote"));
+        self.log(|| format!("node {node}: its configuration lists the voters {voters:?}"));
         self.nodes[node].voters = voters;
         restart_voter(self, node);
         restart_lease(self, node);

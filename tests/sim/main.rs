@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 
 const USAGE: &str = "hotspare-sim [--seed N] [--record N] [--profile NAME] [--seconds N] [--from SEED] [--threads N] [--faults [NAME] [--table FILE]]
 
-  --seed N       tells the trace of one seed, in every profile or in the one named
+  --seed N       prints the trace of one seed, in every profile or in the named one
   --record N     prints the protocol steps of seed N in the named profile, for `make proof`
   --profile NAME selects one profile; `outcomes` selects all that judge only outcomes
-  --seconds N    explores seeds for so long, all profiles in turn (default 10)
-  --from SEED    where to begin (default 1)
-  --threads N    how many cores to use (default 2)
-  --faults NAME  takes one rule out, or all one after the other, and looks for a seed that notices; with --seed,
-                 tells the trace of that seed without the rule; --profile and --from direct the search
-  --table FILE   writes what was found as a Markdown table";
+  --seconds N    runs seeds of all profiles in turn for N seconds (default 10)
+  --from SEED    sets the first seed (default 1)
+  --threads N    sets the number of threads (default 2)
+  --faults NAME  disables one rule, or each in turn, and searches for a seed that detects it; with --seed,
+                 prints the trace of that seed without the rule; --profile and --from direct the search
+  --table FILE   writes the results as a Markdown table";
 
 #[derive(Default)]
 struct Args {
@@ -57,7 +57,7 @@ fn parse() -> Result<Args, String> {
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is no number"));
+        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is not a number"));
         match arg.as_str() {
             "--seed" => all.seed = Some(number()?),
             "--record" => all.record = Some(number()?),
@@ -125,7 +125,7 @@ fn print_trace(profiles: &[Profile], seed: u64) -> ExitCode {
                 println!("BROKEN: {broken}");
                 code = ExitCode::FAILURE;
             }
-            None => println!("all promises kept: {:?}", outcome.stats),
+            None => println!("all invariants hold: {:?}", outcome.stats),
         }
     }
     code
@@ -154,7 +154,7 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
         std::thread::scope(|scope| {
             let workers: Vec<_> = (0..args.threads).map(|_| scope.spawn(work)).collect();
             for worker in workers {
-                let (stats, count) = worker.join().expect("a run does not panic outside of its own net");
+                let (stats, count) = worker.join().expect("a run catches its own panics");
                 total.add(&stats);
                 broken += count;
             }

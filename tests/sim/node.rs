@@ -245,7 +245,7 @@ pub struct GroupState {
     /// The view of the other replicas while this node is primary.
     pub writer: Writer,
     pub unit: ReplicaUnit,
-    /// The longest lease that the register says may have been granted.
+    /// The longest lease that may have been granted, according to the register.
     pub disk_lease: Duration,
 }
 
@@ -376,7 +376,7 @@ pub struct Node {
     pub run_full: bool,
     /// Whether the uplink works.
     pub uplink: bool,
-    /// Its configuration says that the groups have data.
+    /// Whether the groups have data in its configuration.
     pub data: bool,
     /// Its configuration has the other length of the lease.
     pub new_config: bool,
@@ -437,7 +437,7 @@ impl Node {
         self.clock.true_time_of(stamp.wake_before(begin).min(stamp.boot + ms(1000))).max(now + 1_000)
     }
 
-    /// Whether the gate has to kill now: the page says so, or its time is up.
+    /// Whether the gate has to kill now: the page demands it, or the deadline has passed.
     pub fn gate_must_kill(&self, group: usize, now: u64) -> bool {
         let part = &self.parts[group];
         let (Some(gate), Some(page)) = (&part.gate, &part.page) else { return false };

@@ -2,7 +2,7 @@
 //!
 //! It runs the production voter, its start-up and the lease client without a model of systemd. Every run draws its own
 //! mix of faults, which follow protocol messages and can hit one kind of message. An operator acts in between. At the
-//! end a minority dies for good, and nobody helps.
+//! end a minority fails permanently, and no operator intervenes.
 
 mod client;
 mod faults;

@@ -382,10 +382,13 @@ impl World {
             self.nodes[node].parts[group].started_by_operator = false;
             let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()));
             assert!(!late, "opens_in_time: the gate of node {node} opens on a deadline that is past");
-            assert!(!self.nodes[node].parts[group].acts(), "opens_in_time: something of a former life runs on {node}");
+            assert!(
+                !self.nodes[node].parts[group].acts(),
+                "opens_in_time: a process of an earlier incarnation runs on {node}"
+            );
         }
         if open.is_none() {
-            self.log(|| format!("node {node}.{group}: the gate stays shut"));
+            self.log(|| format!("node {node}.{group}: the gate stays closed"));
             return self.gate_fails(node, group, false);
         }
         let units = self.units.clone();
@@ -396,8 +399,8 @@ impl World {
         part.incarnation_id = Some(incarnation_id);
         part.manager.started(&units.graph, units.gate, true);
         self.log(|| format!("node {node}.{group}: the gate is open"));
-        let look = self.nodes[node].next_gate_poll(group, self.now);
-        self.at(look, SimEvent::GateLooks { node, group, serial });
+        let next_poll = self.nodes[node].next_gate_poll(group, self.now);
+        self.at(next_poll, SimEvent::GatePolls { node, group, serial });
         self.settle(node, group);
     }
 
@@ -407,8 +410,8 @@ impl World {
         }
         let Some(gate) = self.nodes[node].parts[group].gate.filter(|gate| gate.serial == serial) else { return };
         if !self.nodes[node].gate_must_kill(group, self.now) {
-            let look = self.nodes[node].next_gate_poll(group, self.now);
-            return self.at(look, SimEvent::GateLooks { node, group, serial });
+            let next_poll = self.nodes[node].next_gate_poll(group, self.now);
+            return self.at(next_poll, SimEvent::GatePolls { node, group, serial });
         }
         self.stats.kills += 1;
         self.log(|| format!("node {node}.{group}: the gate kills"));

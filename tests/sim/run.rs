@@ -69,7 +69,7 @@ impl std::fmt::Display for Stats {
             ..
         } = self;
         write!(f, "runs {runs}, failovers {acquisitions}, faults {faults}, crashes {crashes}, kills {kills}, ")?;
-        write!(f, "voters replaced {rejoined}, shots {fence_actions}, writes {writes}, sets of copies {sets}, ")?;
+        write!(f, "voters replaced {rejoined}, fence actions {fence_actions}, writes {writes}, in-sync sets {sets}, ")?;
         write!(f, "voter changes {voter_changes}, fsyncs {fsyncs}, events {events}, hours {};", seconds / 3600)
     }
 }
@@ -126,7 +126,7 @@ fn play(world: &mut World) {
     // Liveness: nothing goes wrong any more, and it heals.
     world.faults_on = false;
     world.apply(SimEvent::Heal);
-    world.log(|| "the faults end".into());
+    world.log(|| "fault injection stops".into());
     if world.profile.changes {
         await_voter_change(world); // A transfer may still need a holder (C4), which the following steps bring back.
     } else {
@@ -167,7 +167,7 @@ fn play(world: &mut World) {
     let healed = calm + invariants::heals::bound(world);
     play_until(world, healed);
     invariants::heals::check(world);
-    assert!(!world.profile.changes || world.is_change_finished(), "heals: the change of the voters is stuck");
+    assert!(!world.profile.changes || world.is_change_finished(), "heals: the voter change is stuck");
     invariants::converges::check(world);
     // Calm: routine operations must not cause a failover.
     let before = invariants::stays::holders(world);
@@ -181,7 +181,7 @@ fn play(world: &mut World) {
     if world.profile.changes {
         world.begin_change();
         await_voter_change(world);
-        assert!(world.is_change_finished(), "heals: a change of the voters without faults is stuck");
+        assert!(world.is_change_finished(), "heals: a voter change without faults is stuck");
         play_until(world, world.now + span(world.longest_lease()) * 2);
         invariants::stays::check(world, &before);
         invariants::converges::check(world);

@@ -331,7 +331,7 @@ impl Manager {
                     return;
                 }
                 if target {
-                    // One that stops when nobody needs it is over at once (cluster-yield.target).
+                    // A unit that stops when it is unneeded does so at once (cluster-yield.target).
                     let stays = !graph.transient.contains(&unit);
                     self.states[unit] = if stays { State::Active } else { State::Inactive };
                     self.jobs.remove(&unit);

@@ -140,7 +140,7 @@ impl World {
             let kept = match part.open_disk() {
                 Ok(kept) => kept,
                 Err(why) => {
-                    assert!(self.corrupted == Some(node), "a register was refused that nobody spoilt: {why:?}");
+                    assert!(self.corrupted == Some(node), "an uncorrupted register was refused: {why:?}");
                     self.log(|| format!("node {node}.{group}: the register is refused ({why:?})"));
                     continue;
                 }
@@ -284,7 +284,7 @@ impl World {
 
     /// The machine of a voter is replaced, or its disk was: it starts with nothing.
     pub fn replace_voter(&mut self, node: usize) {
-        self.log(|| format!("node {node}: its registers are lost for good, and it begins anew"));
+        self.log(|| format!("node {node}: its registers are lost permanently, and it starts empty"));
         for part in &mut self.nodes[node].parts {
             (part.disk, part.memory, part.register) = (Disk::blank(), None, Register::default());
             part.recorded_list = None;

@@ -12,15 +12,15 @@ pub fn check(world: &World) {
         }
         for (group, part) in node.parts.iter().enumerate() {
             let late = part.acts() && node.past_all_beliefs(group, world.now);
-            assert!(!late, "active_within_lease: node {number} acts in group {group} past U");
+            assert!(!late, "active_within_lease: node {number} is active in group {group} past U");
             let held = part.page.is_some_and(|page| page.held);
             if !held || !node.past_belief(group, world.now) {
                 continue;
             }
-            // leased does not wait for the gate to tell it: there is a step between the kill and U.
+            // leased does not wait for the gate to notify it: there is a step between the kill and U.
             let awake = part.lease.is_some() && world.now >= node.stopped_until + 20_000_000;
             let believes = awake && part.phase() == Some(PhaseName::Held);
-            assert!(!believes, "active_within_lease: leased of node {number} believes in group {group} past U");
+            assert!(!believes, "active_within_lease: leased of node {number} claims the lease of group {group} past U");
         }
     }
 }

@@ -15,7 +15,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Notes that `voter` said it accepted `value` under `ballot`, in a vote among `list`.
+    /// Records that `voter` reported accepting `value` under `ballot`, in a vote among `list`.
     pub fn note(&mut self, (voter, now): (usize, u64), ballot: Ballot, value: LeaseRecord, list: &[NodeId]) {
         let (known, voters) = self.accepted.entry(ballot).or_insert_with(|| (value, BTreeSet::new()));
         assert!(*known == value, "chosen_once: {ballot:?} carries {known:?} and {value:?}");

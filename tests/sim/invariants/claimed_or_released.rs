@@ -14,7 +14,7 @@ pub fn check(part: &mut GroupState, now: u64, claimed: bool) {
     let longest = span(CLAIM_TIMEOUT) * 3 / 2;
     assert!(
         now < since + longest,
-        "claimed_or_released: held for {} ms and nobody took charge",
+        "claimed_or_released: held for {} ms without being claimed",
         (now - since) / 1_000_000
     );
 }

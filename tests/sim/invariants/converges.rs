@@ -10,7 +10,7 @@ pub fn check(world: &World) {
             world.profile.data && value.holder == world.nodes[group % world.profile.candidates].id
         };
         let lacks = newest.filter(|value| can_start_generation(*value) && value.copies.generation == 0);
-        assert!(lacks.is_none(), "converges: {lacks:?} has led without its data");
+        assert!(lacks.is_none(), "converges: {lacks:?} was primary without its data");
         if world.profile.data {
             continue; // a missed change of the set is repaired only when needed (H8)
         }

@@ -27,7 +27,7 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
     if world.profile.fence_votes {
         // F3: in a fence pair, every majority includes the holder's voter unless the holder was fenced.
         let own = active_grant(holder.parts[group].owes);
-        assert!(own, "deadline_is_granted: node {node} believes, and its own voter does not owe it so much");
+        assert!(own, "deadline_is_granted: node {node} claims a longer lease than its own voter granted");
         return;
     }
     // During a change, the deadline may stem from any of its lists.
@@ -36,6 +36,6 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
     let left = (before - world.now) as f64 / 1e6;
     assert!(
         is_covered || left <= 0.001,
-        "deadline_is_granted: node {node} believes for {left:.1} ms more, and no majority owes it so much"
+        "deadline_is_granted: node {node} claims the lease for {left:.1} ms more, which no majority granted"
     );
 }

@@ -13,6 +13,6 @@ pub fn check(world: &World, node: usize, group: usize, message: &PeerMessage) {
     let page = state.parts[group].page.filter(|page| page.held);
     assert!(
         page.is_none_or(|page| page.value.epoch >= *later),
-        "later_epoch_stops: node {node} holds {page:?} and was told of epoch {later:?}"
+        "later_epoch_stops: node {node} holds {page:?} and has learned of epoch {later:?}"
     );
 }

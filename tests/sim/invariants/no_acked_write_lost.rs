@@ -42,7 +42,7 @@ pub fn check_promoted(world: &World, node: usize, group: usize) {
     let log = &world.nodes[node].parts[group].replica.log;
     assert!(
         log.starts_with(acked),
-        "no_acked_write_lost: node {node} may lead and has {} writes, {} were acknowledged (last {:?} and {:?})",
+        "no_acked_write_lost: node {node} is eligible and has {} writes, {} were acknowledged (last {:?} and {:?})",
         log.len(),
         acked.len(),
         log.last(),

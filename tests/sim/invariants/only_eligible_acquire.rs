@@ -7,7 +7,7 @@ pub fn check(world: &World, node: usize, group: usize) {
     let part = &world.nodes[node].parts[group];
     assert!(
         part.could_take_over(&world.units),
-        "only_eligible_acquire: node {node} took group {group} and does not stand by"
+        "only_eligible_acquire: node {node} took group {group} and is not a standby"
     );
     // The predecessor may have designated this node before it learned of the pause.
     let named = part.asked || part.named;
@@ -16,5 +16,5 @@ pub fn check(world: &World, node: usize, group: usize) {
     assert!(named || reclaims || !part.paused, "only_eligible_acquire: node {node} took group {group} while paused");
     // The backoff uses the node's clocks, so it cannot be checked if they exceed the drift bound.
     let backs_off = part.backoff_until > world.now && world.profile.clocks_hold();
-    assert!(named || !backs_off, "only_eligible_acquire: node {node} took group {group} while it abstains");
+    assert!(named || !backs_off, "only_eligible_acquire: node {node} took group {group} while backing off");
 }

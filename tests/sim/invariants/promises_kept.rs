@@ -9,8 +9,8 @@ use hotspare_core::voter::Register;
 use hotspare_core::{Ballot, LeaseRecord, NodeId};
 
 /// Checks a reply that a voter has decided on. Call this before its register is written, which replaces the lease.
-pub fn check(world: &World, node: usize, group: usize, asked: Option<ToVoter>, said: FromVoter) {
-    if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = said {
+pub fn check(world: &World, node: usize, group: usize, asked: Option<ToVoter>, reply: FromVoter) {
+    if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = reply {
         let value = if let Some(ToVoter::Accept { value, .. }) = asked { Some(value) } else { None };
         check_vote(world, node, group, ballot, value);
     }
@@ -41,7 +41,7 @@ fn check_vote(world: &World, node: usize, group: usize, ballot: Ballot, value: O
 }
 
 /// Records the lease that a voter has granted with its reply.
-pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, said: FromVoter) {
+pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, reply: FromVoter) {
     let (now, spread) = (world.now, world.profile.clock_spread_ppm);
     let part = &mut world.nodes[node].parts[group];
     let released = part.memory.and_then(|memory| memory.released);
@@ -53,7 +53,7 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Opt
         let before = part.owes.filter(|(known, _)| *known == incarnation_id).map_or(0, |(_, until)| until);
         part.owes = Some((incarnation_id, until.max(before)));
     };
-    match (asked, said) {
+    match (asked, reply) {
         // A late accept of a lease term that is over grants nothing.
         (Some(ToVoter::Accept { value, .. }), FromVoter::Accepted { lease, .. }) if !is_released(&value) => {
             grant((value.holder, value.incarnation), lease);

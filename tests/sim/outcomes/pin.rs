@@ -103,7 +103,7 @@ impl World {
             let is_effective = self.lease(primary).is_some_and(|lease| lease.pin_status().effective);
             assert!(is_effective, "pins: the pin of a healthy cluster is not effective");
         }
-        // A takeover from a primary that is heard must be refused.
+        // A takeover from a primary that is reachable must be refused.
         self.take_over(standby, primary);
         self.expect_to_stay(primary, LEASE);
         let span = LEASE_MAX * 4;

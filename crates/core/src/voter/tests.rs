@@ -354,7 +354,7 @@ fn a_proof_that_is_parked_is_kept_with_the_bid() {
     let mut voter = held_by_a();
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&voter.handle(at(700), B, fenced_bid(other, true))), Refusal::Parked);
-    assert!(voter.tick(at(800)).is_empty(), "it was for another life");
+    assert!(voter.tick(at(800)).is_empty(), "it was for another incarnation");
     assert!(matches!(answer(&voter.tick(at(1001))), FromVoter::Promise { .. }), "and the lease ends as ever");
 }
 

@@ -27,14 +27,14 @@ impl LatentFaults {
     pub(super) fn update_placement(&mut self, node: usize) {
         let seen: Vec<_> = (0..self.world.profile.groups).filter_map(|group| self.observe(node, group)).collect();
         let now = self.world.now;
-        let patience = span(self.world.profile.lease) * 2 * (1 + node as u64);
+        let delay = span(self.world.profile.lease) * 2 * (1 + node as u64);
         let mut preempting = Vec::new();
         for (group, (group_id, _, seen)) in seen.iter().enumerate() {
             let Some(since) = self.full.get_mut(&(node, group)) else { continue };
             if seen.primary_node.is_some() || seen.ready != [id(node)] {
                 *since = now;
             }
-            preempting.extend((now >= *since + patience).then_some(*group_id));
+            preempting.extend((now >= *since + delay).then_some(*group_id));
         }
         let plan = PlacementPlan::new(&seen, &self.rooms);
         let fitting = plan.with_room(id(node), &preempting);

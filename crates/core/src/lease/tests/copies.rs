@@ -117,7 +117,7 @@ fn d3_writes_wait_for_leaving_replica_until_vote() {
     cluster.run(300);
     cluster.partitioned.extend(VOTERS);
     cluster.input(A, Input::InSync(set(&[A])));
-    assert_eq!(ack_set(&cluster, A), Some(set(&[A, B])), "nobody has agreed yet");
+    assert_eq!(ack_set(&cluster, A), Some(set(&[A, B])), "no voter has accepted it yet");
     cluster.partitioned.clear();
     cluster.run(400);
     assert_eq!((recorded(&cluster).rev, recorded(&cluster).insync), (2, set(&[A])));
@@ -151,7 +151,7 @@ fn unacknowledged_obsolete_change_is_reverted() {
         cluster.accepted_is_lost = true;
         cluster.input(A, Input::InSync(set(&[A])));
         cluster.run(after);
-        assert_eq!(recorded(&cluster).insync, set(&[A]), "chosen, and nobody here knows");
+        assert_eq!(recorded(&cluster).insync, set(&[A]), "chosen, but the holder has not learned it");
         assert_eq!(ack_set(&cluster, A), Some(set(&[A, B])));
         cluster.input(A, Input::InSync(set(&[A, B]))); // requests the last set that is known to be chosen
         cluster.accepted_is_lost = false;
@@ -193,7 +193,7 @@ fn checkpoint_carries_over_to_next_term() {
     assert_eq!((recorded(&cluster).noted(), recorded(&cluster).insync), (noted, set(&[A, B])));
     cluster.input(A, Input::Noted(Checkpoint::at(Epoch(1), 6)));
     cluster.run(300);
-    assert_eq!(recorded(&cluster).noted(), noted, "an older one is no news");
+    assert_eq!(recorded(&cluster).noted(), noted, "an older one is ignored");
     cluster.partitioned.insert(A);
     cluster.leases.remove(&A);
     cluster.run(2000);

@@ -157,7 +157,7 @@ fn ignores_foreign_claim_and_repeated_role_up() {
     let up = Event::RoleUp { epoch: Epoch(1), took: Duration::from_millis(150) };
     assert_eq!(cluster.reported(A).iter().filter(|event| **event == up).count(), 1);
     cluster.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
-    assert_eq!(cluster.phase(A), PhaseName::Held, "the proof of another life proves nothing");
+    assert_eq!(cluster.phase(A), PhaseName::Held, "the proof of another incarnation proves nothing");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn waits_for_hellos_at_startup() {
     assert_eq!((cluster.phase(A), cluster.acquired(B)), (PhaseName::Held, None));
     cluster.partitioned.insert(A);
     cluster.run(5_000);
-    assert_eq!(cluster.phase(B), PhaseName::Held, "it hears nobody else");
+    assert_eq!(cluster.phase(B), PhaseName::Held, "it reaches no other node");
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn the_successors_gate_waits_when_the_lease_comes() {
     assert_eq!(prepared(&cluster, B), 1, "while the role stops at A");
     cluster.input(B, Input::Standby(false));
     cluster.run(500);
-    assert!(cluster.status(A).peers[0].ready, "it says so still, between its standby role and its gate");
+    assert!(cluster.status(A).peers[0].ready, "it still reports ready, between its standby role and its gate");
     gate_comes(&mut cluster, B);
     assert!(cluster.status(B).expects && cluster.status(A).peers[0].ready);
     cluster.run(3 * 1200);
@@ -74,7 +74,7 @@ fn cancelled_handover_sends_no_request() {
         }
         cluster.run(700); // its next hello omits it
         if !gate_is_there {
-            assert!(forgotten(&cluster, B), "nobody need be started");
+            assert!(forgotten(&cluster, B), "no gate needs to be started");
             gate_comes(&mut cluster, B); // it was on its way
         }
         assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
@@ -160,7 +160,7 @@ fn holder_death_during_handover_fails_over() {
         }
         cluster.run(3000);
         assert_eq!(cluster.phase(B) == PhaseName::Held, !paused, "an announcement is not a request: a pause holds");
-        assert!(!paused || !cluster.status(B).expects, "and the gate is told to go");
+        assert!(!paused || !cluster.status(B).expects, "and the gate is stopped");
     }
 }
 
@@ -314,7 +314,7 @@ fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
         for from in VOTERS {
             cluster.input(B, Input::Voter { from, message });
         }
-        assert_eq!(forgotten(&cluster, B), !gate_is_there, "nobody need be started");
+        assert_eq!(forgotten(&cluster, B), !gate_is_there, "no gate needs to be started");
         if !gate_is_there {
             gate_comes(&mut cluster, B); // it was on its way
         }

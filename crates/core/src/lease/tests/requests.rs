@@ -162,7 +162,7 @@ fn request_ends_backoff() {
     cluster.run(1000);
     assert_eq!(cluster.primary_node(), Some(B));
     assert!(cluster.status(A).backoff_left.is_some_and(|left| left > Duration::from_secs(58)));
-    assert!(!cluster.status(B).peers[0].ready, "who abstains is not ready");
+    assert!(!cluster.status(B).peers[0].ready, "a node that is backing off is not ready");
     assert_eq!(cluster.ask(A, None), [Verdict::Held(Epoch(3))]);
     assert_eq!(cluster.status(A).backoff_left, None);
 }
