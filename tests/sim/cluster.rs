@@ -164,7 +164,8 @@ pub struct World {
 impl World {
     pub fn new(profile: Profile, seed: u64, trace: bool) -> World {
         let mut rng = Rng::new(seed);
-        let (n, groups) = (profile.voters, profile.groups);
+        let n = profile.voters;
+        let groups = profile.groups;
         let units = Rc::new(Units::load(seed % 4 != 3));
         let mut nodes: Vec<Node> =
             (0..n).map(|i| Node::new(id(i), i < profile.candidates, groups, &units, &mut rng)).collect();
@@ -504,11 +505,13 @@ impl World {
                 part.take = true;
                 part.prepared |= command == Command::PrestartRole;
                 part.ordered |= command == Command::PrestartRole;
-                let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(5)));
+                let boot = self.nodes[node].boot;
+                let delay = self.rng.below(ms(5));
                 self.at(self.now + delay, SimEvent::Paths { node, group, boot });
             }
             Command::StartStandby => {
-                let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(5)));
+                let boot = self.nodes[node].boot;
+                let delay = self.rng.below(ms(5));
                 self.at(self.now + delay, SimEvent::Give { node, group, boot });
             }
             Command::Answer { request, verdict } => {
@@ -516,7 +519,8 @@ impl World {
                 self.answered(node, group, request, verdict);
             }
             Command::CheckFailedUnits => {
-                let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(50)));
+                let boot = self.nodes[node].boot;
+                let delay = self.rng.below(ms(50));
                 self.at(self.now + delay, SimEvent::CheckFailedUnits { node, group, boot });
             }
             Command::Copies(copies) => self.copies(node, group, copies),

@@ -98,7 +98,8 @@ pub fn restart_lease(world: &mut World, node: usize) {
         part.backoff_until = 0;
         part.asked |= part.manager.state(world.units.gate) == State::Activating;
     }
-    let (boot, delay) = (world.nodes[node].boot, restart_time(world));
+    let boot = world.nodes[node].boot;
+    let delay = restart_time(world);
     world.at(world.now + delay, SimEvent::StartLease { node, boot });
 }
 
@@ -111,7 +112,8 @@ pub fn restart_voter(world: &mut World, node: usize) {
         .parts
         .iter_mut()
         .for_each(|part| (part.voter, part.joining, part.membership) = (None, None, None));
-    let (boot, delay) = (world.nodes[node].boot, restart_time(world));
+    let boot = world.nodes[node].boot;
+    let delay = restart_time(world);
     world.at(world.now + delay, SimEvent::StartVoter { node, boot });
 }
 
@@ -123,7 +125,8 @@ fn restart_time(world: &mut World) -> u64 {
 
 /// Suspends a node: the boot clock advances, the raw clock stops and nothing runs. On resume, the gate runs first.
 fn suspend(world: &mut World, node: usize, lease: u64) {
-    let (now, span) = (world.now, world.rng.below(lease * 3));
+    let now = world.now;
+    let span = world.rng.below(lease * 3);
     let wakes = now.max(world.nodes[node].asleep_until) + span;
     if still(world, node, wakes) {
         world.nodes[node].clock.suspend(now, wakes);
@@ -134,7 +137,8 @@ fn suspend(world: &mut World, node: usize, lease: u64) {
 /// NTP slews the boot clock by 10 %: twice what leases allow for. The raw clock keeps its rate, and that is why there are
 /// two (docs/design.md).
 fn slew(world: &mut World, node: usize, lease: u64) {
-    let (now, span) = (world.now, lease + world.rng.below(lease * 4));
+    let now = world.now;
+    let span = lease + world.rng.below(lease * 4);
     let ppm = if world.rng.one_in(2) { 100_000 } else { -100_000 };
     if world.nodes[node].runs(now) {
         world.nodes[node].clock.slew(now, now + span, ppm);
@@ -154,7 +158,8 @@ fn fill_run(world: &mut World, node: usize, group: usize) {
 /// Makes a faulty candidate propose its own value under another node's ballot.
 fn impostor(world: &mut World, any: usize) {
     let Some((group, ballot, value)) = world.last_accept else { return };
-    let (me, to) = (any % world.profile.candidates, world.nodes.len() - 1);
+    let me = any % world.profile.candidates;
+    let to = world.nodes.len() - 1;
     let me = crate::cluster::id(me);
     if ballot.node != me {
         world.log(|| format!("{me:?} uses the ballot {ballot:?}"));
@@ -166,7 +171,8 @@ fn impostor(world: &mut World, any: usize) {
 
 /// Pauses a virtual machine, which stops both of its clocks.
 fn pause_machine(world: &mut World, node: usize, lease: u64) {
-    let (now, span) = (world.now, world.rng.below(lease * 3));
+    let now = world.now;
+    let span = world.rng.below(lease * 3);
     let wakes = now.max(world.nodes[node].asleep_until) + span;
     if still(world, node, wakes) {
         world.nodes[node].clock.pause(now, wakes);
@@ -382,7 +388,8 @@ fn place(world: &mut World, any: usize, group: usize) {
 
 /// Fences a node manually, regardless of the cluster's state.
 fn operator_fences(world: &mut World, any: usize, group: usize) {
-    let (by, other) = (any % world.profile.candidates, 1 + world.rng.below(world.profile.candidates as u64 - 1));
+    let by = any % world.profile.candidates;
+    let other = 1 + world.rng.below(world.profile.candidates as u64 - 1);
     let node = id((by + usize::try_from(other).expect("small")) % world.profile.candidates);
     if !awake(world, by) || world.now < world.nodes[by].stopped_until {
         return;

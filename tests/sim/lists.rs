@@ -41,7 +41,8 @@ impl World {
             self.list(node).is_compatible(named)
         };
         if !agreed && matches!(body, FrameBody::ToVoter(_)) {
-            let (ballot, why) = (Ballot::default(), Refusal::OtherVoters);
+            let ballot = Ballot::default();
+            let why = Refusal::OtherVoters;
             self.send(
                 node,
                 from,

@@ -135,10 +135,12 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
     Seeded::enforce(None);
     let (mut all, mut broken_in_all, started) = (Stats::default(), 0, Instant::now());
     for profile in profiles {
-        let (began, next) = (Instant::now(), AtomicU64::new(args.from));
+        let began = Instant::now();
+        let next = AtomicU64::new(args.from);
         let budget = Duration::from_secs(args.seconds) / u32::try_from(profiles.len()).expect("few");
         let work = || {
-            let (mut total, mut broken) = (Stats::default(), 0_u64);
+            let mut total = Stats::default();
+            let mut broken = 0_u64;
             while began.elapsed() < budget {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
                 let outcome = run(profile, seed, false);
@@ -150,7 +152,8 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
             }
             (total, broken)
         };
-        let (mut total, mut broken) = (Stats::default(), 0);
+        let mut total = Stats::default();
+        let mut broken = 0;
         std::thread::scope(|scope| {
             let workers: Vec<_> = (0..args.threads).map(|_| scope.spawn(work)).collect();
             for worker in workers {

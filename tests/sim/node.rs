@@ -37,7 +37,8 @@ fn within(spans: &[(u64, u64)], now: u64) -> u64 {
 impl Clock {
     pub fn new(now: u64, spread_ppm: u64, rng: &mut Rng) -> Clock {
         let mut rate = || 1_000_000 - spread_ppm + rng.below(2 * spread_ppm + 1);
-        let (boot_rate_ppm, raw_rate_ppm) = (rate(), rate());
+        let boot_rate_ppm = rate();
+        let raw_rate_ppm = rate();
         let (suspends, pauses, slews) = (Vec::new(), Vec::new(), Vec::new());
         Clock { booted_at: now, boot_rate_ppm, raw_rate_ppm, suspends, pauses, slews }
     }
@@ -429,7 +430,8 @@ impl Node {
     /// deadline on the faster clock, and frequently after that.
     pub fn next_gate_poll(&self, group: usize, now: u64) -> u64 {
         let Some(page) = &self.parts[group].page else { return now };
-        let (table, stamp) = (Timetable::new(page.lease), self.clock.read(now));
+        let table = Timetable::new(page.lease);
+        let stamp = self.clock.read(now);
         let begin = page.sent.plus(table.begin_stop());
         if stamp.any_past(begin) {
             return now + span(table.step()) / 10;

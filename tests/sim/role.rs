@@ -251,7 +251,8 @@ impl World {
             self.nodes[node].parts[group].manager.over(&units.graph, unit);
         }
         if unit == units.enter {
-            let (primary, standby) = (units.primary, units.standby);
+            let primary = units.primary;
+            let standby = units.standby;
             let manager = &self.nodes[node].parts[group].manager;
             if !manager.is_active(primary) && !manager.has_job(primary) {
                 self.job((node, group), standby, Kind::Start, Mode::Fail);
@@ -346,7 +347,8 @@ impl World {
                 let incarnation_id = page.value.incarnation;
                 (part.shell.attached, part.shell.gone, part.take) = (true, None, false);
                 self.lease(node, group, Input::Claimed(incarnation_id));
-                let (gate, delay) = (self.units.gate, self.gate_delay());
+                let gate = self.units.gate;
+                let delay = self.gate_delay();
                 self.step_in((node, group), gate, delay, Step::GateOpens(incarnation_id));
             }
             _ => self.gate_fails(node, group, true),

@@ -556,7 +556,8 @@ impl Transaction {
             let mut clashing = None;
             for one in 0..self.jobs.len() {
                 for other in one + 1..self.jobs.len() {
-                    let (a, b) = (self.jobs[one], self.jobs[other]);
+                    let a = self.jobs[one];
+                    let b = self.jobs[other];
                     if a.alive && b.alive && a.unit == b.unit && clash(a.kind, b.kind) {
                         clashing = Some((one, other));
                     }

@@ -99,7 +99,8 @@ impl World {
 
     /// Writes a register; `torn`: the power fails somewhere in the middle.
     pub fn persist(&mut self, node: usize, group: usize, register: Register, torn: bool) {
-        let (boot, lease) = (self.nodes[node].boot, self.timetable(node).lease);
+        let boot = self.nodes[node].boot;
+        let lease = self.timetable(node).lease;
         let voters = Some(self.register_list(node, group));
         let stamp = self.nodes[node].clock.read(self.now);
         let part = &mut self.nodes[node].parts[group];
@@ -131,7 +132,8 @@ impl World {
         if self.nodes[node].boot != boot || !self.nodes[node].powered || !self.changes.runs_voter(node) {
             return;
         }
-        let (candidates, table) = (self.candidates(), self.timetable(node));
+        let candidates = self.candidates();
+        let table = self.timetable(node);
         let stamp = self.nodes[node].clock.read(self.now);
         let peer_voter_boot = self.nodes.get(1 - node.min(1)).map_or(0, |peer_voter| peer_voter.boot);
         for group in 0..self.profile.groups {

@@ -13,7 +13,8 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
     let holder = &world.nodes[node];
     let end = lease_term.sent.plus(Timetable::new(lease_term.lease).holder_validity());
     // The first instant of real time at which either clock has reached the end, to a microsecond.
-    let (mut before, mut after) = (world.now, world.now + 2 * crate::node::span(lease_term.lease));
+    let mut before = world.now;
+    let mut after = world.now + 2 * crate::node::span(lease_term.lease);
     while after - before > 1_000 {
         let middle = before.midpoint(after);
         if holder.clock.read(middle).any_past(end) {

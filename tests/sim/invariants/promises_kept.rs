@@ -42,7 +42,8 @@ fn check_vote(world: &World, node: usize, group: usize, ballot: Ballot, value: O
 
 /// Records the lease that a voter has granted with its reply.
 pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, reply: FromVoter) {
-    let (now, spread) = (world.now, world.profile.clock_spread_ppm);
+    let now = world.now;
+    let spread = world.profile.clock_spread_ppm;
     let part = &mut world.nodes[node].parts[group];
     let released = part.memory.and_then(|memory| memory.released);
     let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_same_term(value));
