@@ -234,6 +234,6 @@ pub fn control(text: &str) -> bool {
     if let Ok(placed) = &placed {
         assert_eq!(placed.to_string().parse::<InterfaceAddress>().as_ref(), Ok(placed));
     }
-    let tell = serde_json::from_str::<ControlReply>(text).is_ok() | serde_json::from_str::<StopProof>(text).is_ok();
-    ask.is_ok() || placed.is_ok() || tell || hotspare_config::parse_duration(text).is_some()
+    let is_reply = serde_json::from_str::<ControlReply>(text).is_ok() | serde_json::from_str::<StopProof>(text).is_ok();
+    ask.is_ok() || placed.is_ok() || is_reply || hotspare_config::parse_duration(text).is_some()
 }

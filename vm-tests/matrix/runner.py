@@ -70,7 +70,7 @@ def run_controls(testbed: Testbed, history: History, results: dict[str, Result])
 
 
 def run_job(job: str, args: argparse.Namespace) -> None:
-    """Runs as process 1 of the job's namespaces."""
+    """Runs as PID 1 of the job's namespaces."""
     nspawn.enter_namespace()
     os.environ["SYSTEMD_NSPAWN_API_VFS_WRITABLE"] = "network"  # guides set sysctls of their own network namespace
     testbed = Testbed(workload_of(job), Log(args.verbose, f"{job:<15}"))

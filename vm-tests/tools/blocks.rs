@@ -178,10 +178,10 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
             return Ok(());
         }
         *newest = incarnation_id;
-        let said = act(&disk, device, request)?;
+        let response = act(&disk, device, request)?;
         drop(newest);
         let mut wire = wire;
-        wire.write_all(&said.into_iter().flat_map(u64::to_be_bytes).collect::<Vec<_>>())?;
+        wire.write_all(&response.into_iter().flat_map(u64::to_be_bytes).collect::<Vec<_>>())?;
     }
 }
 
@@ -204,15 +204,15 @@ fn serve(device: &str, port: u16) -> io::Result<()> {
 struct Connection<'a> {
     target: &'a str,
     client: u64,
-    lives: u64,
+    generation: u64,
     wire: Option<TcpStream>,
 }
 
 impl Connection<'_> {
     fn new(target: &str, client: u64) -> Connection<'_> {
         // Later runs of the same client use higher generations.
-        let lives = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()) << 20;
-        Connection { target, client, lives, wire: None }
+        let generation = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()) << 20;
+        Connection { target, client, generation, wire: None }
     }
 
     fn connect(&mut self) -> io::Result<TcpStream> {
@@ -220,8 +220,8 @@ impl Connection<'_> {
         let wire = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
         wire.set_nodelay(true)?;
         wire.set_read_timeout(Some(TIMEOUT))?;
-        self.lives += 1;
-        Request { act: Operation::Begin, client: self.client, number: self.lives, at: 0, len: 0 }.send(&wire)?;
+        self.generation += 1;
+        Request { act: Operation::Begin, client: self.client, number: self.generation, at: 0, len: 0 }.send(&wire)?;
         receive(&wire, 1)?;
         Ok(wire)
     }
@@ -243,13 +243,13 @@ impl Connection<'_> {
     fn ask(&mut self, act: Operation, number: u64, place: &Range<u64>) -> io::Result<Option<Vec<u64>>> {
         let (client, at, len) = (self.client, place.start, place.end - place.start);
         let wire = self.begin()?;
-        let said = Request { act, client, number, at, len }.send(wire);
-        let said = said.and_then(|()| receive(wire, if act == Operation::Read { len } else { 1 }));
-        if said.is_err() {
+        let response = Request { act, client, number, at, len }.send(wire);
+        let response = response.and_then(|()| receive(wire, if act == Operation::Read { len } else { 1 }));
+        if response.is_err() {
             self.wire = None;
             self.begin()?;
         }
-        Ok(said.ok())
+        Ok(response.ok())
     }
 }
 
@@ -306,11 +306,11 @@ impl ExpectedContent {
         }
     }
 
-    fn learn(&mut self, act: Operation, number: u64, place: &Range<u64>, said: Option<&[u64]>) -> io::Result<()> {
+    fn learn(&mut self, act: Operation, number: u64, place: &Range<u64>, response: Option<&[u64]>) -> io::Result<()> {
         let written = if act == Operation::Write { number } else { 0 };
         for (nth, sector) in place.clone().enumerate() {
             let known = &mut self.sectors[usize::try_from(sector).expect("small")];
-            match (act, said) {
+            match (act, response) {
                 (Operation::Flush, _) | (Operation::Read, None) => {}
                 (Operation::Read, Some(found)) if known.contains(&found[nth]) => *known = vec![found[nth]],
                 (Operation::Read, Some(found)) => {
@@ -328,7 +328,7 @@ impl ExpectedContent {
             }
         }
         self.done[act as usize] += 1;
-        self.doubts += u64::from(said.is_none());
+        self.doubts += u64::from(response.is_none());
         self.busy.retain(|other| other != place);
         Ok(())
     }
@@ -347,8 +347,8 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
         let (mut way, mut rng) = (Connection::new(target, client), Rng::new(seed << 8 | client));
         while !ended.load(SeqCst) {
             let (act, number, place) = known.lock().expect("not poisoned").choose(&mut rng);
-            let said = way.ask(act, number, &place)?;
-            known.lock().expect("not poisoned").learn(act, number, &place, said.as_deref())?;
+            let response = way.ask(act, number, &place)?;
+            known.lock().expect("not poisoned").learn(act, number, &place, response.as_deref())?;
         }
         Ok(())
     };
@@ -381,8 +381,8 @@ fn check(target: &str, file: &str) -> io::Result<()> {
     let all = known.sectors.len() as u64;
     for at in (0..all).step_by(usize::try_from(MAX_SECTORS).expect("small")) {
         let place = at..(at + MAX_SECTORS).min(all);
-        let said = way.ask(Operation::Read, 0, &place)?.ok_or(io::ErrorKind::NotConnected)?;
-        known.learn(Operation::Read, 0, &place, Some(&said))?;
+        let response = way.ask(Operation::Read, 0, &place)?.ok_or(io::ErrorKind::NotConnected)?;
+        known.learn(Operation::Read, 0, &place, Some(&response))?;
     }
     known.save(file)
 }

@@ -105,21 +105,21 @@ impl Client {
         }
         let wire = self.wire.as_mut().expect("just made");
         let mut answer = String::new();
-        let said = wire.get_mut().write_all(line.as_bytes()).and_then(|()| wire.read_line(&mut answer));
-        let said = said.and_then(|_| answer.trim().parse().map_err(|_| io::ErrorKind::UnexpectedEof.into()));
-        if said.is_err() {
+        let response = wire.get_mut().write_all(line.as_bytes()).and_then(|()| wire.read_line(&mut answer));
+        let response = response.and_then(|_| answer.trim().parse().map_err(|_| io::ErrorKind::UnexpectedEof.into()));
+        if response.is_err() {
             self.wire = None;
         }
-        Some(said)
+        Some(response)
     }
 
     /// Writes what `number` says or reads, and notes it. Whether there was an answer.
     fn operate(&mut self, key: u64, number: Option<u64>) -> bool {
         let from = now();
         let line = number.map_or(format!("read {key}\n"), |number| format!("write {key} {number}\n"));
-        let said = self.exchange(&line);
-        let answered = matches!(said, Some(Ok(_)));
-        let note = match (said, number) {
+        let response = self.exchange(&line);
+        let answered = matches!(response, Some(Ok(_)));
+        let note = match (response, number) {
             (None, _) | (Some(Err(_)), None) => return false,
             (Some(Err(_)), Some(number)) => {
                 self.shared.key.fetch_max(key + 1, SeqCst);

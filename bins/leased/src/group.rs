@@ -348,12 +348,12 @@ impl GroupDriver {
             restrictions: &[],
         };
         let text = self.explain_refusal(config, me, verdict).unwrap_or_else(|| words.verdict(verdict));
-        let tell = match verdict {
+        let control_reply = match verdict {
             Verdict::Held(_) if waiting.gate => return self.set_guard(waiting.caller, waiting.answer),
             Verdict::Held(_) | Verdict::HandedTo(_) => ControlReply::Done { text },
             _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
         };
-        let _ = waiting.answer.try_send(tell);
+        let _ = waiting.answer.try_send(control_reply);
     }
 
     /// Attaches a gate or `hotspare-lease hold` and returns the resulting inputs.

@@ -18,9 +18,9 @@ fn members(xml: &str) -> Vec<String> {
 }
 
 fn compare<T: Interface + Default>(file: &str) {
-    let mut said = String::new();
-    T::default().introspect_to_writer(&mut said, 0);
-    assert_eq!(members(&said), members(file), "{said}");
+    let mut printed = String::new();
+    T::default().introspect_to_writer(&mut printed, 0);
+    assert_eq!(members(&printed), members(file), "{printed}");
     assert!(!members(file).is_empty());
 }
 

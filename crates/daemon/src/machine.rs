@@ -231,10 +231,10 @@ mod tests {
         std::fs::create_dir(&tunnel).unwrap();
         std::fs::write(tunnel.join("addr_assign_type"), "1\n").unwrap();
         assert!(!matches(), "no driver is loaded");
-        let card = directory.path().join("eth0");
-        std::fs::create_dir_all(card.join("device")).unwrap();
+        let interface_directory = directory.path().join("eth0");
+        std::fs::create_dir_all(interface_directory.join("device")).unwrap();
         assert!(!matches(), "udev has renamed the interface while it was read");
-        std::fs::write(card.join("addr_assign_type"), "3\n").unwrap();
+        std::fs::write(interface_directory.join("addr_assign_type"), "3\n").unwrap();
         assert!(matches(), "the MAC address was pinned");
     }
 

@@ -48,9 +48,10 @@ fn is_detected(what: &str, wrong: Register, limit: Duration) -> bool {
     let began = Instant::now();
     let checked = wrong.checker().threads(2).timeout(limit).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let broken: Vec<_> = checked.discoveries().into_keys().filter(|name| name.starts_with('I')).collect();
-    let said = if broken.is_empty() { "NOT noticed".into() } else { format!("breaks \"{}\"", broken.join("\", \"")) };
+    let summary =
+        if broken.is_empty() { "NOT noticed".into() } else { format!("breaks \"{}\"", broken.join("\", \"")) };
     println!(
-        "without {what}: {said} after {} states, {:.1} s",
+        "without {what}: {summary} after {} states, {:.1} s",
         checked.unique_state_count(),
         began.elapsed().as_secs_f64()
     );

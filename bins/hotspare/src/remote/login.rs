@@ -184,10 +184,10 @@ fn connect(name: &str) -> Result<(Login, Output), RemoteError> {
         for invoker in Invoker::candidates() {
             (login.destination, login.invoker) = (Some(destination.clone()), invoker);
             let result = login.test()?;
-            let says = |text| result.status.code() == Some(SSH_FAILED) && stderr(&result).contains(text);
-            if says("Could not resolve") {
+            let failed_with = |text| result.status.code() == Some(SSH_FAILED) && stderr(&result).contains(text);
+            if failed_with("Could not resolve") {
                 last = Some((login.clone(), result));
-            } else if says("Permission denied") || says("Host key verification") {
+            } else if failed_with("Permission denied") || failed_with("Host key verification") {
                 resolved = Some((login.clone(), result));
             } else {
                 return Ok((login, result));

@@ -85,7 +85,7 @@ fn enough_meets_every_majority() {
 }
 
 #[test]
-fn strangers_and_old_rounds_are_not_heard() {
+fn unknown_nodes_and_old_rounds_are_ignored() {
     let mut joining = fresh();
     assert_eq!(hear(&mut joining, 9, JoinStage::Fresh, Register::default()), None);
     assert_eq!(joining.on_recalled(NodeId(2), 1, JoinStage::Fresh, Register::default(), 1), None);

@@ -68,11 +68,11 @@ impl<'a> Plan<'a> {
         require_automatic_recovery(config, what)?;
         require_ok(snapshot, state)?;
         let primary = state.primary().map(|primary| primary.name.clone()).unwrap_or_default();
-        let leads = |facts: &&GroupState| facts.primary().is_some_and(|candidate| candidate.name == primary);
+        let has_this_primary = |facts: &&GroupState| facts.primary().is_some_and(|candidate| candidate.name == primary);
         let also: Vec<&GroupState> = match what {
             Fault::Switchover => Vec::new(),
             Fault::Disk => Vec::new(),
-            _ => facts.iter().filter(leads).filter(|facts| facts.group.name != args.group).collect(),
+            _ => facts.iter().filter(has_this_primary).filter(|facts| facts.group.name != args.group).collect(),
         };
         also.iter().try_for_each(|facts| require_ok(snapshot, facts))?;
         let goes = matches!(what, Fault::Power | Fault::Link) && primary == snapshot.me;
@@ -247,8 +247,8 @@ fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result<(), Failure> {
 }
 
 fn inspect_primary(primary: &str, group: &str) -> Result<agent::PrimaryInfo, Failure> {
-    let look = NodeRequest::Drill { act: DrillAction::Inspect { group: group.into() } };
-    match remote::call(primary, &look).map_err(|error| error.into_failure(primary))? {
+    let inspect_request = NodeRequest::Drill { act: DrillAction::Inspect { group: group.into() } };
+    match remote::call(primary, &inspect_request).map_err(|error| error.into_failure(primary))? {
         NodeReply::Text { text } => {
             serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{primary}: unexpected reply")))
         }

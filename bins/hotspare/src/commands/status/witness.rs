@@ -37,12 +37,12 @@ fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
     let Some(record) = group.record() else { return };
     let epoch = record.epoch;
     let left = record.left_ms.map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
-    let leads = match (&record.holder, &record.recorded) {
+    let holder_text = match (&record.holder, &record.recorded) {
         (Some(holder), _) => paint.bold(holder),
         (None, Some(last)) => format!("{}; the last was {last}", paint.bold("none")),
         (None, None) => paint.bold("none"),
     };
-    let _ = writeln!(text, "  primary     {leads} (epoch {epoch}{left})");
+    let _ = writeln!(text, "  primary     {holder_text} (epoch {epoch}{left})");
     let copies = record.copies.join(", ");
     if !copies.is_empty() {
         let _ = writeln!(text, "  in sync     {copies}");

@@ -18,7 +18,7 @@ fn slow_to_stop() -> VirtualCluster {
 }
 
 /// `from` announces a handover to `to`.
-fn says(cluster: &mut VirtualCluster, from: NodeId, epoch: u64, to: Option<NodeId>) {
+fn send_hello(cluster: &mut VirtualCluster, from: NodeId, epoch: u64, to: Option<NodeId>) {
     let sent = SendTime { boot: from.0, at: cluster.now.boot };
     let (holding, pause) = (Some(Epoch(epoch)), Pause::default());
     let message = PeerMessage::Hello { ready: None, holding, yielding: to, pause, sent };
@@ -68,7 +68,7 @@ fn has_asked(cluster: &VirtualCluster) -> bool {
 fn cancelled_handover_sends_no_request() {
     for gate_is_there in [true, false] {
         let mut cluster = slow_to_stop();
-        says(&mut cluster, A, 1, Some(B));
+        send_hello(&mut cluster, A, 1, Some(B));
         if gate_is_there {
             gate_comes(&mut cluster, B);
         }
@@ -93,7 +93,7 @@ fn cancelled_handover_sends_no_request() {
 #[test]
 fn gate_that_was_started_early_sends_no_request_after_a_restart() {
     let mut cluster = slow_to_stop();
-    says(&mut cluster, A, 1, Some(B));
+    send_hello(&mut cluster, A, 1, Some(B));
     assert!(cluster.leases[&B].has_prestart());
     let mut restarted = Lease::new(config(B, &[A, B]), cluster.now, B.0, 99);
     restarted.cancel_previous_prestart();
@@ -110,11 +110,11 @@ fn ignores_announcement_of_other_epoch_or_node() {
     cluster.run(2000);
     cluster.gates = false;
     for (from, epoch) in [(A, 0), (A, 2), (C, 1)] {
-        says(&mut cluster, from, epoch, Some(B));
+        send_hello(&mut cluster, from, epoch, Some(B));
         assert_eq!(prepared(&cluster, B), 0, "{from:?} {epoch}");
     }
     cluster.input(B, Input::Pause(true));
-    says(&mut cluster, A, 1, Some(B));
+    send_hello(&mut cluster, A, 1, Some(B));
     assert_eq!(prepared(&cluster, B), 0, "it takes nothing by itself");
 }
 

@@ -210,15 +210,15 @@ fn reordered_hello_is_ignored() {
     let mut cluster = VirtualCluster::led_by_a();
     let ready = |cluster: &VirtualCluster| cluster.status(A).peers[0].ready;
     assert!(ready(&cluster));
-    let says = |boot, at| {
+    let hello_from = |boot, at| {
         let sent = SendTime { boot, at };
         let message =
             PeerMessage::Hello { ready: None, holding: None, yielding: None, pause: Default::default(), sent };
         Input::Peer { from: B, message }
     };
-    cluster.input(A, says(B.0, at(1500).boot));
+    cluster.input(A, hello_from(B.0, at(1500).boot));
     assert!(ready(&cluster), "B has said since that it is ready");
-    cluster.input(A, says(B.0 + 1, at(1).boot));
+    cluster.input(A, hello_from(B.0 + 1, at(1).boot));
     assert!(!ready(&cluster), "in another boot: that one knows better");
 }
 
