@@ -4,7 +4,7 @@
 # 1. The processor time that the monitor leaves over. It runs under this load for two rounds, and its cgroup counts the time for reading
 #    events, comparing files and running child processes. The time that other daemons take to answer it is not included.
 # 2. The speed of the file requests with the monitor, relative to that without it. This shows the cost in the kernel. The monitor is started
-#    and stopped in turns for TIME (130 s), with two slices of 0.2 s in each state. Every few milliseconds, nginx also answers requests that
+#    and stopped in turns for TIME (900 s), with two slices of 0.2 s in each state. Every few milliseconds, nginx also answers requests that
 #    touch no file, and dividing by their duration cancels changes in the host's speed. The estimate is a trimmed mean over the pairs.
 #
 # An A/A control compares the two slices of each state, to detect aftereffects of starting or stopping. The benchmark passes only if the
@@ -20,7 +20,7 @@ import statistics
 from cluster import REPO
 from machine_leads import machine_leads
 
-SECONDS = int(os.environ.get("TIME") or 130)
+SECONDS = int(os.environ.get("TIME") or 900)
 BOUND = 0.99
 PAIRS_MIN = 30
 TRIMMED = 0.1  # at each end
