@@ -63,15 +63,18 @@ def yardstick(programs: str) -> Path:
     return socket
 
 
-def pause(node, how: str) -> str:
+def pause(node, how: str, size: int) -> str:
     """The longest of many writes while the engine of `node` is replaced: nobody gets an error."""
-    command = fio.command(f"--ioengine=nbd --uri='nbd+unix:///?socket={sockets['volume']}' --size={SIZE}", fio.JOBS["4 KiB random write, depth 32"], 3)
+    # Let the extents of earlier jobs cool, so that a crash leaves only `size` bytes to compare.
+    for replica in (alpha, beta):
+        replica.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.after_a_crash == 0'", timeout=60)
+    command = fio.command(f"--ioengine=nbd --uri='nbd+unix:///?socket={sockets['volume']}' --size={size}", fio.JOBS["4 KiB random write, depth 32"], 3)
     load = subprocess.Popen(["sh", "-c", command], stdout=subprocess.PIPE, text=True)
     node.succeed(f"sleep 1.5; systemctl {how} hotspare-replicate@data")  # in the middle of the load
     job = fio.told(load.communicate()[0])
     assert job["error"] == 0 and load.returncode == 0, job
     alpha.wait_until_succeeds(EQUAL, timeout=60)
-    return f"{how} of the engine on {node.name}: the longest of {job['write']['total_ios']} writes took {job['write']['clat_ns']['max'] / 1e6:.0f} ms"
+    return f"{how} of the engine on {node.name}, writing to {size >> 20} MiB: the longest of {job['write']['total_ios']} writes took {job['write']['clat_ns']['max'] / 1e6:.0f} ms"
 
 
 for node in (witness, alpha, beta):
@@ -93,8 +96,10 @@ try:
     for job, how in fio.JOBS.items():
         compare(f"{job} (IOPS)", {name: partial(iops, socket, how) for name, socket in sockets.items()})
     for node, how in ((alpha, "restart"), (alpha, "kill -s KILL"), (beta, "restart"), (beta, "kill -s KILL")):
-        print(pause(node, how), flush=True)
-    print(alpha.succeed("journalctl -o cat -u hotspare-replicate@data | grep ' to beta' | tail -n 4"))
+        for size in (4 << 20, SIZE):
+            print(pause(node, how, size), flush=True)
+    for node in (alpha, beta):
+        print(node.succeed("journalctl -o short-precise -u hotspare-replicate@data -n 80"))
 finally:
     for program in started:
         program.kill()
