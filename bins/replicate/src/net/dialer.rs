@@ -16,6 +16,10 @@ use std::time::{Duration, Instant};
 
 /// Delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+/// The same right after the loss of an in-sync peer. Writes wait for it, and its engine is probably restarting.
+const FAST_RECONNECT_DELAY: Duration = Duration::from_millis(10);
+/// How long that shorter delay applies.
+const FAST_RECONNECT_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum delay when connections keep dropping.
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 /// How long a move waits for the writes on the old link. The peer waits twice as long for the new handshake.
@@ -40,6 +44,7 @@ impl Dialer {
     pub fn run(mut self) {
         let mut seen = BTreeSet::new(); // log each error once per outage, which may last days
         let mut failures = Backoff::default();
+        let mut fast_until = Instant::now();
         let mut link = 0;
         while let Some(addresses) = self.peer.links.get(link).map(resolver::cached) {
             let dialed = link;
@@ -49,6 +54,9 @@ impl Dialer {
                 match self.connect(address).and_then(|socket| self.run_sessions(socket, &mut link)) {
                     Ok(synced) => {
                         seen.clear();
+                        if synced {
+                            fast_until = Instant::now() + FAST_RECONNECT_PERIOD;
+                        }
                         failures = if synced { Backoff::default() } else { failures.after(began.elapsed()) };
                         let pause = failures.pause(MAX_RECONNECT_DELAY);
                         if !pause.is_zero() {
@@ -73,7 +81,7 @@ impl Dialer {
             }
             link = (link + 1) % self.peer.links.len();
             if link == 0 {
-                std::thread::sleep(RECONNECT_DELAY);
+                std::thread::sleep(if Instant::now() < fast_until { FAST_RECONNECT_DELAY } else { RECONNECT_DELAY });
             }
         }
     }
