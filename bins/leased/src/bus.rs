@@ -122,7 +122,7 @@ async fn connected(
             let (manager, item, changes) = (pool.reserve(item.units.len()).await?, item.clone(), changes.clone());
             followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
         }
-        for service in item.units.iter().filter(|unit| unit.ends_with(".service")) {
+        for service in item.units.iter().filter(|unit| unit.ends_with(".service")).chain(&item.engines) {
             let (manager, service) = (pool.reserve(1).await?, service.clone());
             followers.spawn(async move { restarts::wake_on_restart(manager, &service).await });
         }

@@ -47,6 +47,8 @@ pub struct WatchedGroup {
     /// In a fence pair, the path unit and the service that fence the peer.
     pub fence_units: Vec<String>,
     pub units: Vec<String>,
+    /// The replication engines of the group's volumes.
+    pub engines: Vec<String>,
     pub interfaces: Vec<String>,
 }
 

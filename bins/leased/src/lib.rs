@@ -344,6 +344,9 @@ impl Daemon {
                 units: run.units_that_may_fail(),
                 standby_units: run.config.standby_units.clone(),
                 fence_units: fencing::pair_units(&self.config, &self.me),
+                engines: (run.config.volumes.iter())
+                    .map(|volume| format!("hotspare-replicate@{}.service", volume.name))
+                    .collect(),
                 interfaces: run.interfaces(&self.me.name),
             }
         };

@@ -150,6 +150,7 @@ mod tests {
             units: Vec::new(),
             standby_units: Vec::new(),
             fence_units: vec!["hotspare-fence@beta.path".into()],
+            engines: Vec::new(),
             interfaces: Vec::new(),
         };
         tokio::spawn(follow(ManagerProxy::new(&client).await.unwrap(), item, changes));
