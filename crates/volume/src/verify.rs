@@ -168,6 +168,7 @@ impl Volume {
         for (node, range) in marks {
             if let Some(slot) = self.slot(node) {
                 self.bits.mark_one(slot, range, number);
+                self.recovery.forget_standby(slot);
             }
         }
         let missed = NodeSet::from_nodes(verify.missed).expect("the configuration limits the number of replicas");

@@ -5,6 +5,7 @@ mod degrade;
 mod growth;
 mod past;
 mod quiesce;
+mod recovery;
 mod requests;
 mod samples;
 mod sessions;
@@ -112,6 +113,7 @@ struct Harness {
     events: Vec<(NodeId, Event)>,
     tasks: Vec<(NodeId, DiskTask)>,
     sent: Vec<ToReplica>,
+    records: BTreeMap<NodeId, Vec<u64>>,
     queue: VecDeque<(NodeId, Command)>,
 }
 
@@ -136,6 +138,7 @@ impl Harness {
             events: Vec::new(),
             tasks: Vec::new(),
             sent: Vec::new(),
+            records: BTreeMap::new(),
             queue: VecDeque::new(),
         }
     }
@@ -204,6 +207,9 @@ impl Harness {
                         self.request_numbers.push(set_request);
                     }
                 }
+            }
+            Command::Record { index, value } => {
+                self.records.entry(node).or_insert_with(|| vec![0; crate::recovery::RECORD_WORDS])[index] = value;
             }
             Command::Journal(event) => self.events.push((node, event)),
         }

@@ -81,21 +81,25 @@ fn only_overlapping_writes_are_serialised() {
 fn the_intent_is_durable_before_the_write_is_issued() {
     let mut harness = Harness::both();
     harness.failing.insert(A);
-    harness.copies.get_mut(&A).unwrap().handle(harness.now, Input::Tick);
-    let commands = harness.copies.get_mut(&A).unwrap().handle(harness.now, Input::Request(write(1)));
+    let mut handle = |input| {
+        let mut commands = harness.copies.get_mut(&A).unwrap().handle(harness.now, input);
+        commands.retain(|command| !matches!(command, Command::Record { .. }));
+        commands
+    };
+    handle(Input::Tick);
+    let commands = handle(Input::Request(write(1)));
     let [Command::Meta { id, .. }] = commands[..] else { panic!("expected only the intent, got {commands:?}") };
-    let commands = harness.copies.get_mut(&A).unwrap().handle(harness.now, Input::Done { id, ok: false });
+    let commands = handle(Input::Done { id, ok: false });
     let again = commands.iter().find_map(|command| match command {
         Command::Meta { id, .. } => Some(*id),
         _ => None,
     });
     assert!(commands.contains(&Command::Journal(Event::MetaFailed)) && commands.len() == 2, "{commands:?}");
-    let commands =
-        harness.copies.get_mut(&A).unwrap().handle(harness.now, Input::Done { id: again.unwrap(), ok: true });
+    let commands = handle(Input::Done { id: again.unwrap(), ok: true });
     let [Command::Meta { id, at: 0 | 4096, .. }] = commands[..] else {
         panic!("expected a superblock write, got {} commands", commands.len())
     };
-    let commands = harness.copies.get_mut(&A).unwrap().handle(harness.now, Input::Done { id, ok: true });
+    let commands = handle(Input::Done { id, ok: true });
     assert!(matches!(commands[..], [Command::ToReplica { .. }, Command::Disk { .. }, ..]), "{commands:?}");
 }
 
