@@ -77,6 +77,11 @@ pub fn backoff_path(volume: &str) -> PathBuf {
     Path::new(RUNTIME_DIR).join(format!("{volume}.starts"))
 }
 
+/// Returns the path of the engine's crash record.
+pub fn crash_record_path(volume: &str) -> PathBuf {
+    Path::new(RUNTIME_DIR).join(format!("{volume}.record"))
+}
+
 /// Returns the path of the file that exists while the volume is served. The group's units require it to start.
 pub fn open_path(volume: &str) -> PathBuf {
     Path::new(RUNTIME_DIR).join(format!("{volume}.open"))

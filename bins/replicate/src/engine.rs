@@ -32,6 +32,7 @@ use crate::net::export::ExportState;
 use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
 use crate::net::sockets::{Poll, WAKER};
+use crate::storage::crash_record::CrashRecord;
 use crate::storage::disk::{Disk, RING};
 use crate::storage::job::Job;
 use buffers::Buffers;
@@ -107,6 +108,7 @@ pub struct EngineParts {
     pub backing: String,
     pub me: NodeId,
     pub volume: Volume,
+    pub crash_record: CrashRecord,
     pub disk: Disk,
     pub extents: usize,
     pub served: ExportState,
@@ -123,6 +125,7 @@ pub struct Engine {
     pub backing: String,
     pub me: NodeId,
     pub volume: Volume,
+    crash_record: CrashRecord,
     pub disk: Disk,
     pub lease_requests: Sender<ControlRequest>,
     /// The status published on D-Bus.
@@ -172,6 +175,7 @@ impl Engine {
             backing,
             me,
             volume,
+            crash_record,
             disk,
             extents,
             served,
@@ -187,6 +191,7 @@ impl Engine {
             backing,
             me,
             volume,
+            crash_record,
             disk,
             lease_requests,
             publisher,
@@ -480,6 +485,7 @@ impl Engine {
                     noted,
                 });
             }
+            Command::Record { index, value } => self.crash_record.store(index, value),
             Command::Journal(event) => self.journal(event),
         }
     }

@@ -41,6 +41,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 use storage::backing::Backing;
+use storage::crash_record::CrashRecord;
 use storage::{adopt, create, disk, fingerprint, length, local_backing, udev};
 
 // The reserved memory must hold a full ublk queue.
@@ -265,7 +266,13 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     };
     let now = Duration::from_nanos(clock::now().boot);
     let extents = content.geometry(capacity).extents();
-    let volume = Volume::new(volume_config, now, (sequence, content), bits);
+    let mut volume = Volume::new(volume_config, now, (sequence, content), bits);
+    let record_path = control::crash_record_path(&spec.name);
+    let (crash_record, former) = CrashRecord::replace(&record_path, &backing).unwrap_or_else(|error| {
+        tracing::warn!("cannot create {}: {error}; recovery from a crash will take longer", record_path.display());
+        (CrashRecord::default(), Vec::new())
+    });
+    volume.recover(&former);
     let (poll, sender, events) = Poll::new().map_err(Exit::OsErr.context("cannot create the event loop"))?;
     let trims = backing.disk().discards;
     let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.context("cannot start threads"))?;
@@ -314,6 +321,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         backing: shown,
         me: me.id,
         volume,
+        crash_record,
         disk,
         extents,
         served: serving,
@@ -323,6 +331,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     });
     notify::ready("running as a standby");
     engine.run(&poll, &events);
+    let _ = std::fs::remove_file(&record_path); // it does not cover the flush below
     if engine.disk_jobs == 0
         && let Err(error) = fingerprint::record(engine.disk.backing(), &spec.name)
     {

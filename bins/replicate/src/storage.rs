@@ -2,6 +2,7 @@
 
 pub mod adopt;
 pub mod backing;
+pub mod crash_record;
 pub mod create;
 mod direct;
 pub mod disk;

@@ -69,6 +69,11 @@ impl Fingerprint {
     }
 }
 
+/// Returns a value that changes when the backing is replaced or attached again.
+pub fn scope(backing: &Backing) -> Option<String> {
+    WriteCounter::read(backing).map(|counter| counter.scope)
+}
+
 fn path(volume: &str) -> PathBuf {
     length::directory().join(format!("{volume}.fingerprint"))
 }
