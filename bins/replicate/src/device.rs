@@ -461,10 +461,14 @@ impl DeviceServer {
             }
             clock::sleep_until(now.boot + hotspare_core::time::nanos(lease.until_step(ahead, false)));
         }
-        if !self.is_set(&self.stopping) {
-            self.revoke();
-            self.shutdown_control(std::net::Shutdown::Both);
-        }
+        self.on_lease_expired();
+    }
+
+    /// Fails all I/O, also during a planned stop. That may be waiting for a hung engine, which would keep the lent
+    /// sockets open after this process is killed.
+    fn on_lease_expired(&self) {
+        self.revoke();
+        self.shutdown_control(std::net::Shutdown::Both);
     }
 
     fn revoke(&self) {
@@ -527,4 +531,36 @@ fn connect_engine(volume: &str, wanted: Mode) -> std::io::Result<(UnixStream, Ex
     let stream = UnixStream::connect(control::engine_path(volume))?;
     let (export, mode) = nbd::client_handshake(&mut &stream, wanted)?;
     Ok((stream, export, mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+
+    #[test]
+    fn lease_expiry_revokes_io_while_a_planned_stop_waits_for_the_engine() {
+        let clients = Arc::new(AtomicUsize::new(0));
+        let (_, sender) = Relay::new(channel().0, clients.clone()).unwrap();
+        let (mut control, _engine) = UnixStream::pair().unwrap();
+        control.set_nonblocking(true).unwrap();
+        let server = DeviceServer {
+            volume: "data".to_owned(),
+            id: 1,
+            size: AtomicU64::new(0),
+            trims: AtomicBool::new(false),
+            sectors: OnceLock::new(),
+            sender,
+            clients,
+            relays: AtomicBool::new(false),
+            revoked: AtomicBool::new(false),
+            stopping: AtomicBool::new(true),
+            control: Mutex::new(Some(control.try_clone().unwrap())),
+            device: OnceLock::new(),
+            flushed: OnceLock::new(),
+        };
+        server.on_lease_expired();
+        assert!(server.is_set(&server.revoked));
+        assert_eq!(control.read(&mut [0]).unwrap(), 0, "the wait for the engine has ended");
+    }
 }
