@@ -21,6 +21,8 @@ const NBD: &str = "nbd";
 /// The indices of our NBD devices. Scripts for tools such as qemu-nbd connect and disconnect /dev/nbd0 and its
 /// neighbours without checking who uses them.
 const NBD_INDICES: Range<u32> = 100..1000;
+/// How many of those indices are tried.
+const NBD_ATTEMPTS: usize = 3;
 
 /// A kernel block device.
 pub struct Device {
@@ -67,6 +69,23 @@ fn free_nbd_index(id: u64, exists: impl Fn(u32) -> bool) -> Option<u32> {
     (NBD_INDICES.start + offset..NBD_INDICES.end).chain(NBD_INDICES).find(|index| !exists(*index))
 }
 
+/// Calls `connect` with an unused index, and lets the kernel choose one only as a last resort.
+///
+/// An attempt fails if another process takes the index first, or if udev opens the new device before the kernel has
+/// configured it. The device then exists, so the next attempt uses another index.
+fn connect_at_free_index<T>(
+    id: u64,
+    exists: impl Fn(u32) -> bool,
+    connect: impl Fn(Option<u32>) -> io::Result<T>,
+) -> io::Result<T> {
+    for _ in 0..NBD_ATTEMPTS {
+        if let Ok(connected) = connect(free_nbd_index(id, &exists)) {
+            return Ok(connected);
+        }
+    }
+    connect(None)
+}
+
 impl Device {
     /// Creates a device for `volume` with the geometry of `export`.
     ///
@@ -83,8 +102,7 @@ impl Device {
                 Driver::Nbd => {
                     let connect = |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
                     let exists = |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
-                    // Another process may take the index first.
-                    let (index, socket) = connect(free_nbd_index(id, exists)).or_else(|_| connect(None))?;
+                    let (index, socket) = connect_at_free_index(id, exists, connect)?;
                     Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
                 }
             }
@@ -228,5 +246,20 @@ mod tests {
         assert_eq!(free_nbd_index(907, |index| index == 107), Some(108));
         assert_eq!(free_nbd_index(899, |index| index == 999), Some(100));
         assert_eq!(free_nbd_index(u64::MAX, |_| true), None);
+    }
+
+    #[test]
+    fn a_lost_race_for_an_nbd_index_leads_to_the_next_one() {
+        let taken = std::cell::Cell::new(None);
+        let lose_first = |index: Option<u32>| match taken.replace(index) {
+            None => Err(io::Error::from(io::ErrorKind::ResourceBusy)),
+            Some(_) => Ok(index),
+        };
+        assert_eq!(connect_at_free_index(0, |index| taken.get() == Some(index), lose_first).unwrap(), Some(101));
+        let lose_all = |index: Option<u32>| match index {
+            Some(_) => Err(io::Error::from(io::ErrorKind::ResourceBusy)),
+            None => Ok(index),
+        };
+        assert_eq!(connect_at_free_index(0, |_| false, lose_all).unwrap(), None);
     }
 }
