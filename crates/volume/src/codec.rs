@@ -203,6 +203,10 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             put_progress(&mut w, *replica_progress);
         }
         ToPrimary::Restarting => w.u8(24),
+        ToPrimary::Retained { all } => {
+            w.u8(27);
+            w.bool(*all);
+        }
         ToPrimary::Grown { size } => {
             w.u8(23);
             w.u64(*size);
@@ -360,6 +364,7 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
         21 => ToPrimary::Joined { replica_progress: ReplicaProgress::default() },
         26 => ToPrimary::Joined { replica_progress: read_progress(&mut r)? },
         24 => ToPrimary::Restarting,
+        27 => ToPrimary::Retained { all: r.bool()? },
         22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
         23 => ToPrimary::Grown { size: r.u64()? },
         value => return Err(Malformed::Unknown { what: "replication message", value }),
@@ -460,6 +465,7 @@ mod tests {
             any::<u64>().prop_map(|size| ToPrimary::Grown { size }),
             replica_progress().prop_map(|replica_progress| ToPrimary::Joined { replica_progress }),
             Just(ToPrimary::Restarting),
+            any::<bool>().prop_map(|all| ToPrimary::Retained { all }),
             (any::<u64>(), any::<bool>()).prop_map(|(check, same)| ToPrimary::Checked { check, same }),
         ]
     }

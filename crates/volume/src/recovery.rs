@@ -30,11 +30,6 @@ pub(crate) const WRITES_MAX: usize = 1024;
 /// A recorded write has its number of blocks in this many low bits, and its first block above them.
 const LENGTH_BITS: u32 = 16;
 
-/// The standby still has every write that it acknowledged. Earlier releases ignore these sizes, which no volume has.
-pub(crate) const KEPT_ALL: ToPrimary = ToPrimary::Grown { size: 1 };
-/// The same, except that the outcome of a flush is unknown.
-pub(crate) const KEPT_FLUSHED: ToPrimary = ToPrimary::Grown { size: 2 };
-
 /// The completed writes that a disk is known to have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Retained {
@@ -224,9 +219,9 @@ impl Volume {
         let retained = self.recovery.retained(|peers| peers.primary & 1 << slot);
         self.recovery.forget_all();
         match retained {
-            Retained::Unknown => is_disabled(VolumeFault::UnknownIsIntact).then_some(KEPT_ALL),
-            Retained::All if self.recovery.flushes.is_empty() => Some(KEPT_ALL),
-            Retained::All | Retained::Flushed => Some(KEPT_FLUSHED),
+            Retained::Unknown => is_disabled(VolumeFault::UnknownIsIntact).then_some(ToPrimary::Retained { all: true }),
+            Retained::Flushed => Some(ToPrimary::Retained { all: false }),
+            Retained::All => Some(ToPrimary::Retained { all: self.recovery.flushes.is_empty() }),
         }
     }
 

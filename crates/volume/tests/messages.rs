@@ -96,6 +96,8 @@ fn messages_from_a_standby() {
         ("x11 x07 0", refused(SessionRefusal::PrimaryRolledBack)),
         ("x19 1 5 6 7 13", ToPrimary::Flushed { flush: 1, replica_progress }),
         ("x1a 5 6 7 13", ToPrimary::Joined { replica_progress }),
+        ("x1b x00", ToPrimary::Retained { all: false }),
+        ("x1b x01", ToPrimary::Retained { all: true }),
     ];
     for (text, message) in messages {
         let wanted = with_length(text, 0);

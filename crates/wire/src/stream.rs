@@ -27,10 +27,11 @@ pub struct PeerFeatures(u8);
 impl PeerFeatures {
     const AES: u8 = 4;
     const HOLES: u8 = 8;
+    const RETAINED: u8 = 16;
     const NO_CHECKSUMS: u8 = 32;
 
-    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, data without
-    /// checksums, and AES-256-GCM if the processor accelerates it.
+    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, reports of
+    /// retained writes, data without checksums, and AES-256-GCM if the processor accelerates it.
     #[must_use]
     pub fn local() -> PeerFeatures {
         #[cfg(target_arch = "x86_64")]
@@ -39,7 +40,7 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(1 | 2 | Self::HOLES | Self::NO_CHECKSUMS | if aes { Self::AES } else { 0 })
+        PeerFeatures(1 | 2 | Self::HOLES | Self::RETAINED | Self::NO_CHECKSUMS | if aes { Self::AES } else { 0 })
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -58,6 +59,11 @@ impl PeerFeatures {
     #[must_use]
     pub fn finds_holes(self) -> bool {
         self.0 & Self::HOLES != 0
+    }
+
+    #[must_use]
+    pub fn accepts_retained_report(self) -> bool {
+        self.0 & Self::RETAINED != 0
     }
 
     #[must_use]
@@ -208,6 +214,8 @@ mod tests {
         assert!(!PeerFeatures::from_record(&[0]).has_history(), "older releases announce no features");
         assert!(protocol_features.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
         assert!(!protocol_features.needs_checksums() && PeerFeatures::from_record(&[0, 15]).needs_checksums());
+        assert!(protocol_features.accepts_retained_report());
+        assert!(!PeerFeatures::from_record(&[0, !16]).accepts_retained_report());
         ((ours, theirs), (seal, unseal))
     }
 

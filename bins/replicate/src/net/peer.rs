@@ -101,6 +101,9 @@ impl PeerConnection {
     }
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
+        if matches!(message, ToPrimary::Retained { .. }) && !self.protocol_features.accepts_retained_report() {
+            return; // an older release would close the connection, and compares all dirty blocks anyway
+        }
         self.seal.encrypt(&encode_to_primary(message), self.out.tail());
         self.urgent = true;
     }
