@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 const USAGE: &str =
     "hotspare-volume-sim [--seed N] [--profile NAME] [--seconds N] [--from SEED] [--faults [NAME] [--table FILE]]
 
-  --seed N       tells the trace of one seed, in every profile or in the one named
-  --seconds N    explores seeds for so long, all profiles in turn (default 10)
-  --from SEED    where to begin (default 1)
-  --faults NAME  takes one rule out, or all one after the other, and looks for a seed that notices; with --seed,
-                 tells the trace of that seed without the rule
-  --table FILE   writes what was found as a Markdown table";
+  --seed N       print the trace of one seed, in every profile or in the selected one
+  --seconds N    run seeds for N seconds, divided among the profiles (default 10)
+  --from SEED    start at this seed (default 1)
+  --faults NAME  disable one rule, or each in turn, and search for a seed that detects it; with --seed,
+                 print the trace of that seed with the rule disabled
+  --table FILE   write the results as a Markdown table";
 
 #[derive(Default)]
 struct Args {
@@ -65,7 +65,7 @@ fn parse() -> Result<Args, String> {
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is no number"));
+        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is not a number"));
         match arg.as_str() {
             "--seed" => all.seed = Some(number()?),
             "--from" => all.from = number()?,
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
     let profiles: Vec<Profile> = profile::all().into_iter().filter(wanted).collect();
     if profiles.is_empty() {
         let names: Vec<_> = profile::all().iter().map(|profile| profile.name).collect();
-        eprintln!("hotspare-volume-sim: no such profile; there are: {}", names.join(", "));
+        eprintln!("hotspare-volume-sim: unknown profile; available profiles: {}", names.join(", "));
         return ExitCode::from(64);
     }
     std::panic::set_hook(Box::new(|_| {}));
@@ -112,7 +112,7 @@ fn print_trace(profiles: &[Profile], seed: u64) -> ExitCode {
                 println!("BROKEN: {broken}");
                 code = ExitCode::FAILURE;
             }
-            None => println!("all promises kept: {}", outcome.stats),
+            None => println!("all invariants hold: {}", outcome.stats),
         }
     }
     code
@@ -139,7 +139,7 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
         let (mut total, mut broken) = (Stats::default(), 0);
         std::thread::scope(|scope| {
             for worker in [scope.spawn(work), scope.spawn(work)] {
-                let (stats, count) = worker.join().expect("a run does not panic outside of its own net");
+                let (stats, count) = worker.join().expect("each run catches its own panics");
                 total.add(&stats);
                 broken += count;
             }
