@@ -130,7 +130,10 @@ impl Volume {
             self.superblock.history.known[slot] = HistoryMark::default();
             return None;
         }
-        let (last_seen, starts) = (self.superblock.history.known[slot], &self.superblock.history.starts);
+        let last_seen = self.superblock.history.known[slot];
+        // A snapshot that includes memory rolls back the running incarnation too.
+        let mut starts = self.superblock.history.starts;
+        starts.close(self.newest());
         if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }
@@ -151,7 +154,9 @@ impl Volume {
         if peer_rolled_back && member {
             return Some(SessionRefusal::PrimaryRolledBack);
         }
-        if !local_rolled_back && !peer_rolled_back {
+        // A running incarnation can pass `mine` again while its bitmaps are being written.
+        let is_pending = self.full_resync_pages.is_some() && !self.superblock.consistent;
+        if !local_rolled_back && !peer_rolled_back && !is_pending {
             return None;
         }
         let reported = self.superblock.history.restored;

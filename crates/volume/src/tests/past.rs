@@ -43,6 +43,26 @@ fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
 }
 
 #[test]
+fn a_standby_that_is_restored_with_its_memory_is_fully_compared() {
+    let mut harness = Harness::both();
+    work(&mut harness);
+    let snapshot = harness.copies[&B].clone();
+    work(&mut harness);
+    work(&mut harness);
+    harness.disconnect();
+    harness.copies.insert(B, snapshot);
+    harness.connect();
+    assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
+    assert_eq!(harness.copies[&B].promotability(), (false, false));
+    harness.copies.get_mut(&B).unwrap().skip_to(1000); // Its sequence number passes the primary's mark again.
+    harness.run(100);
+    harness.sets(1, &[A], &[A]);
+    harness.run(1000);
+    assert!(harness.happened(|event| matches!(event, Event::ResyncBegins { bytes: SIZE, .. })));
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].full_resync_pages.is_none());
+}
+
+#[test]
 fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     let mut harness = Harness::both();
     work(&mut harness);
