@@ -172,3 +172,14 @@ fn more_writes_than_the_record_holds_cause_a_full_comparison() {
     harness.release(B);
     assert_eq!(resync(&mut harness, 1), ALL);
 }
+
+#[test]
+fn a_pair_is_intact_only_after_both_sides_have_flushed() {
+    let mut harness = busy();
+    crash(&mut harness, A);
+    harness.stalled.insert(A);
+    assert_eq!(resync(&mut harness, 1), 0);
+    assert!(harness.copies[&A].is_joined(B));
+    harness.disconnect();
+    assert_eq!(resync(&mut harness, 1), ALL);
+}
