@@ -82,6 +82,8 @@ struct Promotion {
     since: Duration,
     suspended: bool,
     promoted: bool,
+    /// The replica has just become primary and does not know the in-sync set yet.
+    needs_in_sync_set: bool,
     /// Set when the unit is stopped: the deadline for the replicas to record their position.
     demote_by: Option<Duration>,
 }
@@ -269,6 +271,7 @@ impl Engine {
                 notify::ping_watchdog();
             }
             self.reply();
+            self.finish_promotion();
             self.finish_demotion();
             if ends_at.is_some() {
                 self.connections.values_mut().for_each(|(_, connection)| connection.hurry());
@@ -532,6 +535,7 @@ impl Engine {
                 let reason = self.last_event.clone();
                 self.answer_all(|engine| &mut engine.resizers, &EngineReply::Refused { reason });
             }
+            Event::Promoted { .. } => self.serving.iter_mut().for_each(|serving| serving.needs_in_sync_set = true),
             Event::Serving { epoch, .. } => {
                 backoff::reset(&control::backoff_path(&self.name));
                 self.size.store(self.volume.status().size, Ordering::Release);

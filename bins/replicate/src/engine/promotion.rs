@@ -36,6 +36,13 @@ impl Engine {
         }
     }
 
+    /// Gives a new primary the in-sync set at once. It greets no peer without it, and a standby does not keep it.
+    pub(super) fn finish_promotion(&mut self) {
+        if self.serving.as_mut().is_some_and(|serving| std::mem::take(&mut serving.needs_in_sync_set)) {
+            self.apply_in_sync_set();
+        }
+    }
+
     /// Finishes a planned demotion once the replicas have recorded their position, so that any earlier disk image is
     /// detected as a rollback.
     pub(super) fn finish_demotion(&mut self) {

@@ -50,6 +50,7 @@ impl Engine {
                         since,
                         suspended: false,
                         promoted: false,
+                        needs_in_sync_set: false,
                         demote_by: None,
                     });
                     self.try_promote();
