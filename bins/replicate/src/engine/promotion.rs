@@ -3,11 +3,27 @@
 
 use super::{Engine, IN_SYNC_TIMEOUT, Promotion, TICK};
 use crate::control::{self, EngineReply};
-use hotspare_core::{NodeSet, Timestamp};
+use hotspare_core::{NodeId, NodeSet, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_local::page::LeaseState;
+use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_volume::Input;
 use std::time::Duration;
+
+/// The shortest silence after which a peer counts as unreachable. The default lease expires later than this.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+/// How long a promotion waits for the heartbeat daemon.
+const LINKS_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Returns the peers whose last heartbeat on every link is older than `limit`. A peer that was never reachable may still
+/// be booting, and is not among them.
+fn silent_peers(links: &[LinkStatus], limit: Duration) -> Vec<NodeId> {
+    let is_silent = |peer: &str| {
+        let silence = links.iter().filter(|link| link.peer == peer).filter_map(|link| link.silent_ms).min();
+        silence.is_some_and(|silence| Duration::from_millis(silence) > limit)
+    };
+    links.iter().filter(|link| is_silent(&link.peer)).map(|link| NodeId::from_name(&link.peer)).collect()
+}
 
 /// Returns the time by which the engine follows the lease. It is slightly ahead, so that its errors reach the clients
 /// before the device server shuts their sockets down, and that happens before the gate kills the device server.
@@ -25,6 +41,7 @@ impl Engine {
             serving.promoted = true;
             let (generation, alone) = (copies.generation, copies.chosen == NodeSet::only(self.me));
             let noted = copies.noted.unwrap_or_default();
+            self.handle(Input::Unreachable(self.unreachable_peers()));
             self.handle(Input::Promote { epoch, generation, alone, noted });
         } else if now > serving.since + IN_SYNC_TIMEOUT {
             let reason =
@@ -34,6 +51,19 @@ impl Engine {
             self.answer(EngineReply::Refused { reason });
             self.serving = None;
         }
+    }
+
+    /// Returns the peers that are not worth waiting for: their heartbeats have stopped, and so has replication. If that
+    /// is unknown, or after a switchover, every peer keeps its grace period.
+    fn unreachable_peers(&self) -> NodeSet {
+        let limit = MIN_SILENCE.max(self.config.heartbeat.interval * 2);
+        if self.last_contact.is_none_or(|contact| self.now().saturating_sub(contact) <= limit) {
+            return NodeSet::default();
+        }
+        let Ok(links) = links::query(LINKS_TIMEOUT) else { return NodeSet::default() };
+        let silent = silent_peers(&links, limit);
+        let replicas = self.copies.iter().flat_map(|copies| copies.chosen.iter());
+        NodeSet::from_nodes(replicas.filter(|node| silent.contains(node))).unwrap_or_default()
     }
 
     /// Gives a new primary the in-sync set at once. It greets no peer without it, and a standby does not keep it.
@@ -99,5 +129,35 @@ impl Engine {
         self.handle(Input::Demote);
         self.buffers.segments.clear();
         self.completed.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_core::heartbeat::Health;
+
+    #[test]
+    fn a_peer_is_silent_only_if_it_was_reachable_and_all_its_links_are_silent() {
+        let link = |silent_ms| LinkStatus {
+            peer: "alpha".into(),
+            link: "192.0.2.1".into(),
+            state: Health::Unknown,
+            was: None,
+            round_trip_usec: None,
+            loss_percent: 0,
+            hears_us: false,
+            silent_ms,
+            heard_ms: silent_ms,
+            config: None,
+            quality: None,
+        };
+        let is_silent = |silences: [Option<u64>; 2]| {
+            silent_peers(&silences.map(link), MIN_SILENCE).contains(&NodeId::from_name("alpha"))
+        };
+        assert!(is_silent([Some(1200), Some(1300)]));
+        assert!(is_silent([Some(1200), None]));
+        assert!(!is_silent([Some(1200), Some(400)]));
+        assert!(!is_silent([None, None]));
     }
 }

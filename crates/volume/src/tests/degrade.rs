@@ -131,6 +131,21 @@ fn a_takeover_does_not_wait_long_for_the_former_primary() {
 }
 
 #[test]
+fn a_takeover_drops_an_unreachable_peer_at_once_and_takes_it_back() {
+    let mut harness = Harness::new(replica(A, B, |_| {}), replica(B, A, |_| {}));
+    harness.input(A, Input::Unreachable(set(&[B])));
+    harness.promote(A, 2);
+    harness.sets(2, &[A, B], &[A, B]);
+    assert_eq!(harness.requested_sets, [set(&[A])]);
+    assert!(!harness.copies[&A].status().serving, "the voters have not confirmed the request");
+    harness.sets(2, &[A], &[A]);
+    assert!(harness.copies[&A].status().serving);
+    harness.connect();
+    harness.run(200);
+    assert!(harness.copies[&A].is_joined(B));
+}
+
+#[test]
 fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
     let mut harness = Harness::both();
     harness.stalled.insert(A);
