@@ -67,6 +67,7 @@ class Uml(Virtual):
 
     def __init__(self, name: str, number: int, tree: str, work: Path, log: Log, hosts: str) -> None:
         super().__init__(name, number, tree, work, log, hosts)
+        self.environment: list[str] = []
         # Scenarios know the names that an emulator's devices have.
         self._write("etc/udev/rules.d/59-lab.rules", "".join(f'KERNEL=="ubd{disk}", SYMLINK+="vd{disk}"\n' for disk in "abc"))
         for vlan in NETWORKS:
@@ -76,7 +77,7 @@ class Uml(Virtual):
         # Every guest system call switches between two host processes, which is much cheaper on one processor.
         processors = sorted(os.sched_getaffinity(0))
         pin = ["taskset", "--cpu-list", str(processors[(self.number + hash(self.folder.parent)) % len(processors)])]
-        command = [*pin, str(self.root / PROGRAM), f"mem={MEMORY_MB}M", "seccomp=auto", "noreboot", "panic=1", f"uml_dir={self.folder}"]
+        command = [*pin, "env", *self.environment, str(self.root / PROGRAM), f"mem={MEMORY_MB}M", "seccomp=auto", "noreboot", "panic=1", f"uml_dir={self.folder}"]
         command += [f"ubd{number}={disk}" for number, disk in enumerate(self.disks)]
         command += ["root=/dev/ubda", "rw", "con=null", "con0=null,fd:1", "ssl=null", f"ssl0=fd:{line}"]
         for vlan in NETWORKS:
