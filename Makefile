@@ -68,7 +68,7 @@ torturedb: vmtools ## Inject random faults into replicated databases in virtual 
 bench: labtools  ## Compare failover times with keepalived on an idle machine: RUNS=20
 	vm-tests/run --bench --runs $(or $(RUNS),20)
 benchvolume: vmtools ## Compare volumes with DRBD 8.4 and QEMU, and time their takeover, on an idle machine: RUNS=5
-	SAMPLES=$(RUNS) vm-tests/run bench-volume bench-volume-ublk bench-volume-latency bench-volume-sync bench-volume-host bench-volume-size bench-resync
+	SAMPLES=$(RUNS) vm-tests/run bench-volume bench-volume-ublk bench-volume-latency bench-volume-sync bench-volume-host bench-volume-size bench-resync bench-takeover bench-takeover-vm
 benchpatroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
 benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
