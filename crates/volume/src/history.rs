@@ -108,6 +108,14 @@ impl Incarnations {
 }
 
 impl Volume {
+    /// Returns this replica's history up to its current sequence number. The running incarnation needs that bound too,
+    /// because a snapshot that includes memory rolls it back.
+    pub(crate) fn incarnations(&self) -> Incarnations {
+        let mut starts = self.superblock.history.starts;
+        starts.close(self.newest());
+        starts
+    }
+
     /// Durably marks this replica as rolled back, regardless of how the session continues.
     pub(crate) fn on_rollback(&mut self) {
         if self.superblock.mark_rolled_back() {
@@ -131,9 +139,7 @@ impl Volume {
             return None;
         }
         let last_seen = self.superblock.history.known[slot];
-        // A snapshot that includes memory rolls back the running incarnation too.
-        let mut starts = self.superblock.history.starts;
-        starts.close(self.newest());
+        let starts = self.incarnations();
         if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }

@@ -62,6 +62,30 @@ fn a_standby_that_is_restored_with_its_memory_is_fully_compared() {
     assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].full_resync_pages.is_none());
 }
 
+/// Restores B with its memory, and promotes it in epoch 2 before it has reconnected to A.
+fn promote_after_memory_restore() -> Harness {
+    let mut harness = Harness::both();
+    work(&mut harness);
+    let snapshot = harness.copies[&B].clone();
+    (0..3).for_each(|_| work(&mut harness));
+    harness.disconnect();
+    harness.input(A, Input::Demote);
+    harness.copies.insert(B, snapshot);
+    harness.promote(B, 2);
+    harness.connect();
+    harness.sets(2, &[A, B], &[A, B]);
+    harness
+}
+
+#[test]
+fn a_primary_that_was_restored_with_its_memory_steps_down() {
+    let harness = promote_after_memory_restore();
+    assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
+    let status = harness.copies[&B].status();
+    assert!(status.shut_down && !status.serving && !status.consistent);
+    assert!(harness.copies[&A].promotability().1, "the peer is still promotable");
+}
+
 #[test]
 fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     let mut harness = Harness::both();
