@@ -160,8 +160,9 @@ impl Volume {
         if peer_rolled_back && member {
             return Some(SessionRefusal::PrimaryRolledBack);
         }
-        // A running incarnation can pass `mine` again while its bitmaps are being written.
-        let is_pending = self.full_resync_pages.is_some() && !self.superblock.consistent;
+        // A running incarnation can pass `mine` again between the detection of its rollback and the resync.
+        let is_detected = self.full_resync_pages.is_some() || self.superblock.history.restored;
+        let is_pending = is_detected && !self.superblock.consistent;
         if !local_rolled_back && !peer_rolled_back && !is_pending {
             return None;
         }

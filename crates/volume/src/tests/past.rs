@@ -87,6 +87,19 @@ fn a_primary_that_was_restored_with_its_memory_steps_down() {
 }
 
 #[test]
+fn a_detected_rollback_causes_a_full_comparison_even_if_the_history_has_caught_up() {
+    let mut harness = promote_after_memory_restore();
+    harness.input(B, Input::Demote);
+    harness.copies.get_mut(&B).unwrap().skip_to(1000);
+    harness.events.clear();
+    harness.promote(A, 3);
+    harness.sets(3, &[A], &[A]);
+    harness.run(2000);
+    assert!(harness.happened(|event| matches!(event, Event::ResyncBegins { bytes: SIZE, .. })));
+    assert!(harness.copies[&A].is_joined(B));
+}
+
+#[test]
 fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     let mut harness = Harness::both();
     work(&mut harness);
