@@ -146,6 +146,19 @@ fn a_takeover_drops_an_unreachable_peer_at_once_and_takes_it_back() {
 }
 
 #[test]
+fn a_takeover_waits_only_briefly_for_an_unreachable_peer_whose_connection_is_open() {
+    let mut harness = Harness::new(replica(A, B, |_| {}), replica(B, A, |_| {}));
+    harness.connect();
+    harness.connected = false; // B has lost power, and the connection has not timed out yet.
+    harness.input(A, Input::Unreachable(set(&[B])));
+    harness.promote(A, 2);
+    harness.sets(2, &[A, B], &[A, B]);
+    assert!(harness.requested_sets.is_empty());
+    harness.run(100);
+    assert_eq!(harness.requested_sets, [set(&[A])]);
+}
+
+#[test]
 fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
     let mut harness = Harness::both();
     harness.stalled.insert(A);

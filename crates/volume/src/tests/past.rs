@@ -87,6 +87,24 @@ fn a_primary_that_was_restored_with_its_memory_steps_down() {
 }
 
 #[test]
+fn a_connected_peer_without_heartbeats_exposes_a_restored_primary_before_it_is_dropped() {
+    let mut harness = Harness::both();
+    work(&mut harness);
+    let image = harness.image(B);
+    (0..3).for_each(|_| work(&mut harness));
+    harness.disconnect();
+    harness.input(A, Input::Demote);
+    harness.restart(B, image);
+    harness.connect();
+    harness.input(B, Input::Unreachable(set(&[A])));
+    harness.promote(B, 2);
+    harness.sets(2, &[A, B], &[A, B]);
+    harness.run(300);
+    assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
+    assert!(!harness.requested_sets.contains(&set(&[B])), "the only current replica stays in the in-sync set");
+}
+
+#[test]
 fn a_detected_rollback_causes_a_full_comparison_even_if_the_history_has_caught_up() {
     let mut harness = promote_after_memory_restore();
     harness.input(B, Input::Demote);
