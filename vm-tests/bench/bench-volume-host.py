@@ -98,8 +98,7 @@ try:
     for node, how in ((alpha, "restart"), (alpha, "kill -s KILL"), (beta, "restart"), (beta, "kill -s KILL")):
         for size in (4 << 20, SIZE):
             print(pause(node, how, size), flush=True)
-    for node in (alpha, beta):
-        print(node.succeed("journalctl -o short-precise -u hotspare-replicate@data -n 80"))
+    print(alpha.succeed("journalctl -o cat -u hotspare-replicate@data | grep resyncing | tail -n 8"))
 finally:
     for program in started:
         program.kill()
