@@ -21,6 +21,7 @@ const UNSAFE: &[&str] = &[
     "crates/daemon/src/disk.rs",                  // a descriptor passed by systemd
     "bins/fence/src/reservation/disk.rs",         // reservation ioctls
     "bins/replicate/src/storage/direct.rs",       // an ioctl
+    "bins/replicate/src/storage/crash_record.rs", // a shared mapping
     "bins/replicate/src/storage/ring.rs",         // memory that the kernel reads and writes meanwhile
     "bins/replicate/src/device/queue.rs",         // the same, and a shared mapping
     "bins/replicate/src/device/ublk.rs",          // the same
