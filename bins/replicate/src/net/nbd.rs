@@ -12,6 +12,8 @@ pub const REPLY_MAGIC: u32 = 0x6744_6698;
 const OPTION_REPLY: u64 = 0x0003_e889_0455_65a9;
 /// Maximum length of a request segment, in bytes.
 pub const SEGMENT_LEN: u64 = BLOCK * PIECE_BLOCKS;
+/// The same for a write with data. A replica stays in sync only if its link carries one segment within the grace period.
+const DATA_SEGMENT_LEN: u64 = 128 << 10;
 /// Maximum length of a read or write, in bytes.
 pub const DATA_MAX: u32 = 32 << 20;
 /// Transmission flags: HAS_FLAGS, SEND_FLUSH, SEND_FUA, SEND_WRITE_ZEROES and CAN_MULTI_CONN.
@@ -219,7 +221,8 @@ impl RequestHeader {
 
     /// Splits the request into ranges for the engine.
     pub fn segments(&self) -> Vec<Range> {
-        if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { split(self.range) }
+        let limit = if self.data() > 0 { DATA_SEGMENT_LEN } else { SEGMENT_LEN };
+        if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { split(self.range, limit) }
     }
 }
 
@@ -262,11 +265,11 @@ pub fn answer(handle: u64, error: u32) -> [u8; 16] {
     head
 }
 
-/// Splits a range into segments.
-fn split(range: Range) -> Vec<Range> {
+/// Splits a range into segments of at most `limit` bytes.
+fn split(range: Range, limit: u64) -> Vec<Range> {
     let Some(end) = range.at.checked_add(range.len) else { return vec![range] }; // the engine rejects it
-    let starts = (range.at..end).step_by(usize::try_from(SEGMENT_LEN).expect("small"));
-    starts.map(|at| Range { at, len: SEGMENT_LEN.min(end - at) }).collect()
+    let starts = (range.at..end).step_by(usize::try_from(limit).expect("small"));
+    starts.map(|at| Range { at, len: limit.min(end - at) }).collect()
 }
 
 #[cfg(test)]
@@ -326,8 +329,18 @@ mod tests {
     }
 
     #[test]
+    fn only_writes_with_data_get_short_segments() {
+        let count = |kind| {
+            let request = testing::request(kind, 1, 0, 4 << 20, &[]);
+            parse_request(request.first_chunk().unwrap()).unwrap().unwrap().segments().len()
+        };
+        assert_eq!([0, 1, 4, 6].map(count), [1, 32, 1, 1], "read, write, trim and zeroing");
+    }
+
+    #[test]
     fn long_ranges_are_split_without_overflow() {
         let range = |at, len| Range { at, len };
+        let split = |range| split(range, SEGMENT_LEN);
         assert_eq!(split(range(512, 1024)), [range(512, 1024)]);
         assert_eq!(split(range(4096, SEGMENT_LEN + 512)), [range(4096, SEGMENT_LEN), range(4096 + SEGMENT_LEN, 512)]);
         assert_eq!(split(range(0, 0)), []);
