@@ -30,6 +30,7 @@ alpha.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
 wait_equal(alpha, beta, timeout=TIMEOUT)
 t.assertRegex(alpha.succeed("readlink -f /dev/hotspare/data").strip(), r"^/dev/nbd\d{3}$")
 t.assertIn("[none]", alpha.succeed("cat /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/scheduler"))
+alpha.succeed("grep -x 128 /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/max_sectors_kb")
 
 with subtest("I/O does not pass through the device server"):
     server = alpha.get_unit_property("hotspare-volume@data.service", "MainPID")
