@@ -42,8 +42,6 @@ struct PendingRequest {
     reads: bool,
     left: usize,
     failed: bool,
-    /// The error code to report on failure.
-    failure: u32,
     segments: Vec<Option<Shared>>,
 }
 
@@ -226,13 +224,17 @@ impl Clients {
                 connection.answer(id, nbd::INVALID, Vec::new()); // unsupported or empty
                 continue;
             };
+            if failure != nbd::FAILED {
+                connection.answer(id, failure, Vec::new()); // the engine would execute the segments that are valid
+                continue;
+            }
             if header.trims && self.ignore_discards {
-                connection.answer(id, if failure == nbd::INVALID { failure } else { 0 }, Vec::new());
+                connection.answer(id, 0, Vec::new());
                 continue;
             }
             (client.in_flight, client.memory_cost) = (client.in_flight + 1, client.memory_cost + header.memory_cost());
             self.next += 1;
-            self.requests.insert(self.next, PendingRequest::new(number, id, &header, ranges.len(), failure));
+            self.requests.insert(self.next, PendingRequest::new(number, id, &header, ranges.len()));
             let (parent, mut rest) = (self.next, payload);
             let new = ranges.into_iter().enumerate().map(|(place, range)| {
                 let part = rest.split_off(..usize::try_from(range.len).expect("segments are small"));
@@ -266,7 +268,7 @@ impl Clients {
         (client.in_flight, client.memory_cost) = (client.in_flight - 1, client.memory_cost - parent.memory_cost);
         let Some(connection) = &mut client.connection else { return };
         if parent.failed {
-            connection.answer(parent.id, parent.failure, Vec::new()); // the client would parse a payload as the next reply
+            connection.answer(parent.id, nbd::FAILED, Vec::new()); // the client would parse a payload as the next reply
         } else {
             connection.answer(parent.id, 0, parent.segments.into_iter().flatten().collect());
         }
@@ -287,10 +289,10 @@ impl Clients {
 }
 
 impl PendingRequest {
-    fn new(client: u64, id: u64, header: &RequestHeader, count: usize, failure: u32) -> PendingRequest {
+    fn new(client: u64, id: u64, header: &RequestHeader, count: usize) -> PendingRequest {
         let (reads, memory_cost) = (header.op == Some(Op::Read), header.memory_cost());
         let segments = if reads { vec![None; count] } else { Vec::new() };
-        PendingRequest { client, id, memory_cost, reads, left: count, failed: false, failure, segments }
+        PendingRequest { client, id, memory_cost, reads, left: count, failed: false, segments }
     }
 }
 

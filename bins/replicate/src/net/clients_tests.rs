@@ -185,9 +185,8 @@ fn invalid_requests_are_rejected() {
     fixture.send(&request(1, 2, 0, 0, &[]));
     assert!(fixture.segments.is_empty());
     assert_eq!(fixture.receive(32), [nbd::answer(1, nbd::INVALID), nbd::answer(2, nbd::INVALID)].concat());
-    fixture.send(&request(1, 3, 1 << 30, 512, &[7; 512]));
-    let past = fixture.segments.pop().unwrap();
-    fixture.clients.complete(past, false);
+    fixture.send(&request(1, 3, (1 << 30) - 512, 1024, &[7; 1024]));
+    assert!(fixture.segments.is_empty(), "no part of it is written");
     assert_eq!(fixture.receive(16), nbd::answer(3, nbd::NO_SPACE), "past the end");
     fixture.send(&[7; HEADER_LEN]);
     fixture.clients.flush();
