@@ -32,6 +32,7 @@ unit: export CARGO_TARGET_$(shell uname -m | tr a-z A-Z)_UNKNOWN_LINUX_GNU_RUNNE
 unit: unittools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 	python3 -B vm-tests/driver/test_preparation.py
+	python3 -B vm-tests/driver/test_matrix.py
 nix: export BUILD_PROFILE ?= dev
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS=DIR also evaluates it with a nixpkgs checkout)
 	@tests/nixos/check $(if $(COMPILED),--no-compile)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 import math
-from dataclasses import dataclass, field
+import re
+from dataclasses import dataclass, field, replace
 from itertools import pairwise, permutations
 from typing import Generic, TypeVar
 
@@ -19,6 +20,7 @@ T = TypeVar("T")
 
 class Rule(enum.Enum):
     EXCLUSIVE = "active on two nodes"
+    KERNEL_STATE = "kernel state overlapped"
     DURABLE = "acknowledged write lost"
     TRUTHFUL = "false OK"
     TAKEOVER = "takeover failed"
@@ -41,6 +43,10 @@ class Sample(Generic[T]):
     start: float
     end: float
     value: T
+
+
+Activity = Sample[frozenset[str]]
+"""The service's processes and addresses on a node."""
 
 
 @dataclass(frozen=True)
@@ -68,25 +74,38 @@ class Outage:
 @dataclass
 class History:
     requests: list[Sample[Reply]] = field(default_factory=list)
-    activity: dict[str, list[Sample[frozenset[str]]]] = field(default_factory=dict)
+    activity: dict[str, list[Activity]] = field(default_factory=dict)
     statuses: dict[str, list[Sample[Status]]] = field(default_factory=dict)
     freezes: list[Sample[str]] = field(default_factory=list)
 
-    def check_exclusive(self, since: float) -> None:
-        """Fails if one node was seen active between two sightings of the same process or address on another node."""
-        for node, other in permutations(self.activity, 2):
-            sightings = [sample for sample in self._running_activity(other, since) if sample.value]
+    def check_exclusive(self, since: float, kernel_state: str = "") -> None:
+        """Fails if one node was seen active between two sightings of the same process or address on another node.
+
+        An overlap that involves only what the pattern `kernel_state` matches has its own rule, so that it cannot hide another."""
+        activity = {node: self._running_activity(node, since) for node in self.activity}
+        if kernel_state:
+
+            def killable(sample: Activity) -> Activity:
+                return replace(sample, value=frozenset(item for item in sample.value if not re.search(kernel_state, item)))
+
+            self._check_overlap({node: list(map(killable, samples)) for node, samples in activity.items()}, since, Rule.EXCLUSIVE)
+        self._check_overlap(activity, since, Rule.KERNEL_STATE if kernel_state else Rule.EXCLUSIVE)
+
+    @staticmethod
+    def _check_overlap(activity: dict[str, list[Activity]], since: float, rule: Rule) -> None:
+        for node, other in permutations(activity, 2):
+            sightings = [sample for sample in activity[other] if sample.value]
             first_seen: dict[str, float] = {}
-            for sample in self._running_activity(node, since):
+            for sample in activity[node]:
                 first_seen = {item: first_seen.get(item, sample.end) for item in sample.value}
                 active_since = min(first_seen.values(), default=math.inf)
                 for rival in sightings:
                     if active_since <= rival.start and rival.end <= sample.start:
                         evidence = f"{node} had {sorted(sample.value)} while {other} had {sorted(rival.value)}"
-                        raise Violation(Rule.EXCLUSIVE, f"after {rival.start - since:.1f} s, {evidence}")
+                        raise Violation(rule, f"after {rival.start - since:.1f} s, {evidence}")
 
-    def _running_activity(self, node: str, since: float) -> list[Sample[frozenset[str]]]:
-        def frozen(sample: Sample[frozenset[str]]) -> bool:
+    def _running_activity(self, node: str, since: float) -> list[Activity]:
+        def frozen(sample: Activity) -> bool:
             return any(it.value == node and it.start <= sample.end and sample.start <= it.end + THAW_TIME for it in self.freezes)
 
         return [Sample(it.start, it.end, frozenset()) if frozen(it) else it for it in self.activity[node] if it.end >= since]

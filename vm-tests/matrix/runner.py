@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from .guide import Guide
 from .oracle import History, Violation
 from .recorder import Recorder
 from .report import COLUMNS, EXTRA, Result, update_page
+from .schedule import run_all
 from .testbed import Testbed, images
 from .trial import Trial
 
@@ -88,21 +88,30 @@ def run_job(job: str, args: argparse.Namespace) -> None:
     except (MachineError, RequestedAssertionFailed, Violation) as error:
         testbed.log.info(f"FAILED {error}")
     finally:
-        (OUTPUT / job / "results.json").write_text(json.dumps({name: asdict(result) for name, result in results.items()}))
+        (args.output / "results.json").write_text(json.dumps({name: asdict(result) for name, result in results.items()}))
         if recorder:
             recorder.stopped.set()
-            recorder.save(OUTPUT / job / "history.log")
-        testbed.save_journals(OUTPUT / job)
+            recorder.save(args.output / "history.log")
+        testbed.save_journals(args.output)
         testbed.release()
 
 
 def spawn_job(job: str, command: list[str], faults: list[str]) -> dict[str, Result]:
+    """Runs each trial once. If one leaves the cluster unfit, the rest run on a new cluster."""
     shutil.rmtree(OUTPUT / job, ignore_errors=True)
-    (OUTPUT / job).mkdir(parents=True)
-    subprocess.run([*command, job], check=False)
-    path = OUTPUT / job / "results.json"
-    saved = json.loads(path.read_text()) if path.exists() else {}
-    return {name: Result(**saved[name]) if name in saved else Result("not run") for name in planned_trials(job, faults)}
+    planned = planned_trials(job, faults)
+    results: dict[str, Result] = {}
+    while remaining := [name for name in planned if name not in results]:
+        output = OUTPUT / job / (f"from-{remaining[0]}" if results else "")
+        output.mkdir(parents=True)
+        selection = [] if job == CONTROLS_JOB else [f"--faults={','.join(remaining)}"]
+        subprocess.run([*command, *selection, f"--output={output}", job], check=False)
+        path = output / "results.json"
+        saved = json.loads(path.read_text()) if path.exists() else {}
+        results |= {name: Result(**result) for name, result in saved.items()}
+        if not saved or job == CONTROLS_JOB:
+            break
+    return {name: results.get(name, Result("not run")) for name in planned}
 
 
 def build_packages(log: Log) -> Path:
@@ -122,11 +131,12 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="vm-tests/run --matrix")
     parser.add_argument("jobs", nargs="*", default=jobs, metavar="WORKLOAD", help=f"default: {' '.join(jobs)}")
     parser.add_argument("--faults", type=lambda text: text.split(","), default=COLUMNS, help=f"default: {','.join(COLUMNS)}")
-    parser.add_argument("--labs", type=int, default=min(2 * (os.cpu_count() or 1), 6), help="how many workloads run at once")
+    parser.add_argument("--labs", type=int, default=min((os.cpu_count() or 1) + 1, 6), help="how many workloads run at once")
     parser.add_argument("--table", action="store_true", help="write the results into docs/matrix.md")
     parser.add_argument("--prepare", action="store_true", help="only make the Debian trees that the run needs")
     parser.add_argument("--verbose", action="store_true", help="print every command")
     parser.add_argument("--worker", type=Path, help=argparse.SUPPRESS)  # the directory with hotspare's packages
+    parser.add_argument("--output", type=Path, help=argparse.SUPPRESS)  # the directory for a worker's results and logs
     args = parser.parse_args(arguments)
     for kind, given, known in (("workload", args.jobs, jobs), ("fault", args.faults, COLUMNS)):
         if unknown := [name for name in given if name not in known]:
@@ -146,7 +156,7 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         run_job(args.jobs[0], args)
         return 0
     log = Log(args.verbose)
-    jobs = sorted(set(args.jobs), key=lambda job: (-len(workload.load(workload_of(job)).kernels), job))  # the slowest first
+    jobs = sorted(set(args.jobs))
     skipped = [job for job in jobs if Guide(workload_of(job)).conda_packages and not shutil.which("micromamba")]
     for job in skipped:
         print(f"skipped: {job}: its package comes from conda-forge; install micromamba to run it")
@@ -160,9 +170,8 @@ def main(arguments: list[str], unshare: list[str]) -> int:
     except MachineError as error:
         sys.exit(f"vm-tests/run: {error}")
     command = ["setpriv", "--pdeathsig", "KILL", *unshare, sys.executable, sys.argv[0], "--matrix", f"--worker={debs}"]
-    command += [f"--faults={','.join(args.faults)}", *(["--verbose"] if args.verbose else [])]
-    with ThreadPoolExecutor(args.labs) as pool:
-        results = dict(zip(jobs, pool.map(lambda job: spawn_job(job, command, args.faults), jobs), strict=True))
+    command += ["--verbose"] if args.verbose else []
+    results = run_all({job: workload.load(workload_of(job)) for job in jobs}, args.labs, lambda job: spawn_job(job, command, args.faults))
     if args.table:
         update_page(results)
     failed = 0

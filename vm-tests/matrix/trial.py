@@ -35,7 +35,7 @@ class Trial:
             if self.workload.stored:
                 self.check_stored(self.workload.stored)
         with self.collect():
-            self.history.check_exclusive(self.started)
+            self.history.check_exclusive(self.started, self.workload.kernel_state)
         with self.collect():
             self.history.check_truthful(self.started, self.workload.client_delay)
         return completed

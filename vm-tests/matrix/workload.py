@@ -30,6 +30,8 @@ class Workload:
     """A regular expression for the command lines of the processes that must never run on two nodes."""
     active_test: str = ""
     """A command that succeeds where the service is active, for a service that has no permanent process."""
+    kernel_state: str = ""
+    """A regular expression for the signs of activity that only the service's stop command can remove."""
     crash: str = ""
     """A command that crashes the service. By default, `processes` receive SIGKILL."""
     names_node: bool = False
@@ -50,6 +52,8 @@ class Workload:
     """Whether the service is packet forwarding. A frozen container would continue it, so a freeze also blocks its links."""
     quorum_disk: bool = False
     """Whether the third voter is a disk. The machine called witness is then its iSCSI target, and does not run hotspare."""
+    slow_start: bool = False
+    """Whether the service needs a whole processor to start within the takeover timeout."""
     disk_mb: int = 256
     before_guide: Callable[[Testbed], None] | None = None
     """Provides what the guide assumes that the reader already has, such as an image."""

@@ -35,5 +35,6 @@ WORKLOAD = Workload(
     processes="/usr/bin/qemu-system-x86_64 -name guest=",
     test_files=BRIDGE,
     kernels=CANDIDATES,
+    slow_start=True,
     before_guide=install_guest,
 )

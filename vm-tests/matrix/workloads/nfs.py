@@ -21,6 +21,7 @@ WORKLOAD = Workload(
     stored=_lock_holder.stored("/mnt/orders"),
     client_delay=_lock_holder.CLIENT_DELAY,
     processes=r"\[nfsd\]|/usr/sbin/nfsdcld",
+    kernel_state=r"\[nfsd\]",
     crash="systemctl kill --signal=KILL nfs-mountd",  # the server's kernel threads ignore signals
     kernels=(*CANDIDATES, "client"),
     after_guide=lambda testbed: _lock_holder.start(testbed, "/mnt/orders"),

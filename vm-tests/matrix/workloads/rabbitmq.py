@@ -16,5 +16,6 @@ WORKLOAD = Workload(
     stored=f"{CLIENT} consume >> /run/consumed && cat /run/consumed",  # consuming removes the messages from the queue
     processes=r"\S+/beam\.smp .* -s rabbit boot",  # rabbitmqctl is the same program
     kernels=CANDIDATES,
+    slow_start=True,
     after_guide=declare_queue,
 )

@@ -28,6 +28,7 @@ WORKLOAD = Workload(
     title="WireGuard",
     request="ping -q -c 1 -W 1 10.8.0.1 > /dev/null",
     active_test="test -d /sys/class/net/wg0",
+    kernel_state="^test$",
     crash="ip link set wg0 down",
     client_delay=HANDSHAKE_DELAY,
     test_packages={"client": "wireguard-tools wireguard-go"},

@@ -1,0 +1,60 @@
+"""Tests the parts of the matrix that need no cluster."""
+
+import sys
+import threading
+import unittest
+from pathlib import Path
+from unittest import mock
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+
+from matrix import schedule  # noqa: E402
+from matrix.oracle import History, Rule, Sample, Violation  # noqa: E402
+from matrix.workload import Workload  # noqa: E402
+
+
+def violated_rule(old, new, kernel_state):
+    """Returns the rule that breaks when one node keeps `old` while the other has `new`."""
+    activity = {"alpha": [Sample(at, at + 0.1, frozenset(old)) for at in (1, 3)], "beta": [Sample(2, 2.1, frozenset(new))]}
+    try:
+        History(activity=activity).check_exclusive(0, kernel_state)
+    except Violation as violation:
+        return violation.rule
+    return None
+
+
+class Exclusiveness(unittest.TestCase):
+    def test_kernel_state_fails_under_its_own_rule(self):
+        self.assertIs(violated_rule(["test"], ["test", "address"], "^test$"), Rule.KERNEL_STATE)
+        self.assertIs(violated_rule(["test"], ["test", "address"], ""), Rule.EXCLUSIVE)
+        self.assertIsNone(violated_rule([], ["test", "address"], "^test$"))
+
+    def test_kernel_state_does_not_hide_an_address(self):
+        self.assertIs(violated_rule(["test", "address"], ["test", "address"], "^test$"), Rule.EXCLUSIVE)
+
+
+class Schedule(unittest.TestCase):
+    def test_a_slow_starter_shares_two_processors_only_with_containers(self):
+        jobs = {f"vm{n}": Workload("", "", kernels=("alpha",)) for n in range(3)}
+        jobs |= {f"slow{n}": Workload("", "", kernels=("alpha",), slow_start=True) for n in range(2)}
+        jobs |= {f"container{n}": Workload("", "") for n in range(4)}
+        running, seen, together = set(), [], threading.Barrier(3)
+
+        def run(job):
+            running.add(job)
+            if job.startswith("vm"):
+                together.wait(10)
+            seen.append(running.copy())
+            running.remove(job)
+            return job
+
+        with mock.patch("os.sched_getaffinity", return_value={0, 1}):
+            self.assertEqual(schedule.run_all(jobs, 3, run), {job: job for job in jobs})
+        for group in seen:
+            self.assertLessEqual(len(group), 3)
+            if any(job.startswith("slow") for job in group):
+                self.assertEqual(sum(not job.startswith("container") for job in group), 1, group)
+
+
+if __name__ == "__main__":
+    unittest.main()
