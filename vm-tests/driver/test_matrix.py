@@ -35,10 +35,10 @@ class Exclusiveness(unittest.TestCase):
 
 class Schedule(unittest.TestCase):
     def test_a_slow_starter_shares_two_processors_only_with_containers(self):
-        jobs = {f"vm{n}": Workload("", "", kernels=("alpha",)) for n in range(3)}
+        jobs = {f"vm{n}": Workload("", "", kernels=("alpha",)) for n in range(2)}
         jobs |= {f"slow{n}": Workload("", "", kernels=("alpha",), slow_start=True) for n in range(2)}
         jobs |= {f"container{n}": Workload("", "") for n in range(4)}
-        running, seen, together = set(), [], threading.Barrier(3)
+        running, seen, together = set(), [], threading.Barrier(2)
 
         def run(job):
             running.add(job)

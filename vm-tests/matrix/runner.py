@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from dataclasses import asdict
 from pathlib import Path
@@ -171,9 +172,16 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         sys.exit(f"vm-tests/run: {error}")
     command = ["setpriv", "--pdeathsig", "KILL", *unshare, sys.executable, sys.argv[0], "--matrix", f"--worker={debs}"]
     command += ["--verbose"] if args.verbose else []
-    results = run_all({job: workload.load(workload_of(job)) for job in jobs}, args.labs, lambda job: spawn_job(job, command, args.faults))
-    if args.table:
-        update_page(results)
+    page = threading.Lock()
+
+    def run(job: str) -> dict[str, Result]:
+        row = spawn_job(job, command, args.faults)
+        if args.table:  # at once, so that an interrupted run keeps its rows
+            with page:
+                update_page({job: row})
+        return row
+
+    results = run_all({job: workload.load(workload_of(job)) for job in jobs}, args.labs, run)
     failed = 0
     for job, row in results.items():
         if failures := [f"{name} ({result.failure})" for name, result in row.items() if result.failure]:

@@ -15,12 +15,12 @@ SHARES_PER_PROCESSOR = 6
 
 
 def shares(workload: Workload) -> int:
-    """Estimates the processor time that a workload needs. Two processors fit three with virtual machines, or one slow starter."""
-    return 9 if workload.slow_start else 4 if workload.kernels else 1
+    """Estimates the processor time that a workload needs. Two processors fit two with virtual machines, or one slow starter."""
+    return 9 if workload.slow_start else 5 if workload.kernels else 1
 
 
 def run_all(jobs: dict[str, Workload], labs: int, run: Callable[[str], T]) -> dict[str, T]:
-    """Starts the first job that fits whenever one has ended. Containers come last, to run beside the slow starters."""
+    """Starts the first job that fits whenever one has ended. Containers come last, and fill the remaining labs."""
     capacity = SHARES_PER_PROCESSOR * len(os.sched_getaffinity(0))
     waiting = sorted(jobs, key=lambda job: (not jobs[job].kernels, jobs[job].slow_start, -len(jobs[job].kernels)))
     started: dict[str, Future[T]] = {}
