@@ -7,6 +7,7 @@ mod dependencies;
 pub mod health;
 pub mod host;
 mod hostname;
+pub mod local_data;
 pub mod locations;
 mod mtu;
 mod programs;

@@ -4,6 +4,7 @@ use super::edit::parse;
 use super::network::PortTest;
 use super::readmission::lacks_vote;
 use super::safeguards::new_groups_with_moved_resources;
+use crate::checks::local_data;
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use crate::ui::diff::difference;
@@ -127,6 +128,7 @@ impl Rollout {
     /// Checks `text` on all nodes, shows the changes and applies them.
     pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
         let config = parse(text)?;
+        ensure_data_follows(&self.nodes, &config)?;
         login::register(&config);
         let is_target = |(_, state): &&(String, ConfigState)| options.existing.is_none() || state.active != text;
         let targets: Vec<&(String, ConfigState)> = self.nodes.iter().filter(is_target).collect();
@@ -229,6 +231,21 @@ impl Rollout {
     }
 }
 
+/// Refuses a candidate that would lack a group's local data. An outdated node may catch up, unless it has that data.
+fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Result<(), Failure> {
+    let latest = newest(nodes).ok();
+    for (name, state) in nodes {
+        let Ok(before) = parse(&state.active) else { continue };
+        let is_current = latest.is_none_or(|latest| latest.active == state.active);
+        let groups = before.groups.iter().filter(|group| is_current || local_data::holder(group) == Some(name));
+        let problems: Vec<String> = groups.filter_map(|group| local_data::check(group, after)).collect();
+        if !problems.is_empty() {
+            return Err(preflight_error(&problems));
+        }
+    }
+    Ok(())
+}
+
 /// Lists the voters that keep a new group from starting. Each node must hear from a quorum disk itself.
 fn absent_voters(
     config: &Config,
@@ -322,6 +339,24 @@ fn roll_back(done: &[&(String, ConfigState)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::revisions::Revision;
+
+    #[test]
+    fn only_a_node_without_the_local_data_may_skip_the_revision_that_gives_it_up() {
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
+        let texts = ["; removed-data \"1f\"", "", " \"beta\""]
+            .map(|rest| format!("{head}\ngroup \"g\" {{ unit \"g.service\"; candidates \"alpha\"{rest}; }}"));
+        let node = |name: &str, count: usize| {
+            let revisions =
+                (1..).take(count).map(|number: u64| Revision { number, digest: number.to_string(), time: 0 });
+            let state = ConfigState { active: texts[count - 1].clone(), edit: None, revisions: revisions.collect() };
+            (name.to_owned(), state)
+        };
+        let after = parse(&texts[2]).unwrap();
+        assert!(ensure_data_follows(&[node("beta", 1)], &after).is_err());
+        assert!(ensure_data_follows(&[node("alpha", 1), node("beta", 3)], &after).is_err());
+        assert!(ensure_data_follows(&[node("alpha", 2), node("beta", 1)], &after).is_ok());
+    }
 
     #[test]
     fn a_new_group_needs_the_quorum_disk_on_both_nodes() {

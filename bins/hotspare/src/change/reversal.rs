@@ -4,6 +4,7 @@
 
 use super::distribute::{Rollout, preflight_error, primary_groups};
 use super::edit::parse;
+use crate::checks::local_data;
 use crate::local::active;
 use crate::local::revisions::RevisionStore;
 use crate::remote::{NodeReply, NodeRequest, call};
@@ -117,9 +118,13 @@ pub fn check_rollback(before: &Config, after: &Config) -> Result<(), Failure> {
 
 /// Checks a configuration that is applied on this node alone.
 pub fn check_local(after: &Config) -> Result<(), Failure> {
-    let Some(before) = active::last_applied().filter(|before| changed_groups(before, after).next().is_some()) else {
+    let Some(before) = active::last_applied() else { return Ok(()) };
+    if let Some(problem) = before.groups.iter().find_map(|group| local_data::check(group, after)) {
+        return Err(preflight_error(&[problem]));
+    }
+    if changed_groups(&before, after).next().is_none() {
         return Ok(());
-    };
+    }
     let history: Vec<Config> = RevisionStore::system().texts().iter().filter_map(|text| parse(text).ok()).collect();
     let has_files = |directory: &str| std::fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some());
     Transition { before: &before, after, history: &history, route: Route::Manual, has_files }

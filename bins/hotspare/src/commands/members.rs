@@ -6,6 +6,7 @@ use crate::change::distribute::{distribute, primary_groups};
 use crate::change::edit::{insert_node_line, load, require_root, set_keys, set_links, set_node_property};
 use crate::change::network::{find_links, ssh_address};
 use crate::change::readmission;
+use crate::checks::local_data;
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
 use crate::remote::session::HostAction;
@@ -72,6 +73,9 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
              another node\" in volumes.md.",
             volume.name
         )));
+    }
+    if let Some(problem) = config.groups.iter().find_map(local_data::refusal) {
+        return Err(Failure::new(Exit::No, problem));
     }
     let units = required_units(&config);
     let (name, facts) = inspect(&config, destination)?;

@@ -1,6 +1,7 @@
 //! Turns the forecast for the death of a group's primary into findings.
 
 use super::{advice, are, span};
+use crate::checks::local_data;
 use crate::state::group::{CandidateState, GroupState};
 use crate::state::verdict::{Finding, Problem};
 use hotspare_config::Config;
@@ -41,10 +42,13 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
     let others = || state.candidates.iter().filter(|candidate| candidate.name != primary.name);
     let actions = match others().min_by_key(|candidate| candidate.condition.is_none()) {
         Some(candidate) => advice::repair(config, state.group, candidate),
-        None => vec![
-            advice::restore_lost_node(config)
-                .unwrap_or("add a second candidate (see `hotspare add-node --help`)".into()),
-        ],
+        None => match local_data::holder(state.group) {
+            Some(node) => local_data::advice(state.group, node).to_vec(),
+            None => vec![
+                advice::restore_lost_node(config)
+                    .unwrap_or("add a second candidate (see `hotspare add-node --help`)".into()),
+            ],
+        },
     };
     let text = format!("no standby: {}, and no other node can take over", state.runs_on());
     Finding::new(Problem::NoStandby, text).because(others().map(CandidateState::problem)).advise(actions)

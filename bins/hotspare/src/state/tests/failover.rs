@@ -209,3 +209,18 @@ fn a_voter_with_another_budget_is_a_fault_in_status_and_what_if() {
     assert!(render(&snapshot).contains(&format!("{text}\n  action: on any node, run `hotspare config sync`")));
     assert!(what_if(&snapshot, 0, &lost(&["alpha"])).contains(&format!("; but {text}")));
 }
+
+#[test]
+fn a_group_with_local_data_is_advised_to_replicate_it() {
+    for removed_data in [None, Some(0x1f)] {
+        let mut s = healthy();
+        s.config.groups[0].candidates.truncate(1);
+        s.config.groups[0].removed_data = removed_data;
+        group(&mut s).reports.truncate(1);
+        let verdict = assess(&s);
+        let finding = verdict.groups[0].findings.iter().find(|finding| finding.cause == Problem::NoStandby).unwrap();
+        let actions = finding.actions.join("\n");
+        assert_eq!(actions.contains("hotspare volume add"), removed_data.is_some(), "{actions}");
+        assert_eq!(actions.contains("hotspare add-node"), removed_data.is_none(), "{actions}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Recognises a group whose data `hotspare volume remove` has left in a local directory of its only candidate.
+//!
+//! The voters no longer restrict such a group, so any new candidate would be eligible without the data.
+
+use hotspare_config::{Config, Group, PATH};
+
+/// Returns the only node that has the group's data, if that data is no longer replicated.
+pub fn holder(group: &Group) -> Option<&String> {
+    group.candidates.first().filter(|_| group.removed_data.is_some() && group.candidates.len() == 1)
+}
+
+/// Lists the ways to give `group` more candidates than `node`, which has its data.
+pub fn advice(group: &Group, node: &str) -> [String; 2] {
+    [
+        format!(
+            "to replicate the data on {node}, list the other candidates in {PATH} there without applying the edit, and \
+             run: hotspare volume add NAME --group {} --data DIRECTORY",
+            group.name
+        ),
+        "if the group no longer needs that data, first apply a configuration that only drops `removed-data`".into(),
+    ]
+}
+
+/// Explains why `group` cannot get another candidate, if its data is local.
+pub fn refusal(group: &Group) -> Option<String> {
+    let node = holder(group)?;
+    Some(format!(
+        "cannot add a candidate to group {}: its data is no longer replicated, and only {node} has it\n  {}",
+        group.name,
+        advice(group, node).join("\n  ")
+    ))
+}
+
+/// Refuses `after` if it lets a node run `group` without its data.
+pub fn check(group: &Group, after: &Config) -> Option<String> {
+    let new = after.group(&group.name)?;
+    let problem = refusal(group).filter(|_| !new.has_data() && new.candidates != group.candidates)?;
+    Some(format!("{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCAL: &str = r#"candidates "alpha"; removed-data "1f""#;
+    const DISCARDED: &str = r#"candidates "alpha" "beta"; removed-data "1f""#;
+    const SINGLE: &str = r#"candidates "alpha""#;
+    const BOTH: &str = r#"candidates "alpha" "beta""#;
+
+    fn config(lines: &str) -> Config {
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
+        Config::parse("", &format!("{head}\ngroup \"g\" {{ unit \"g.service\"\n{lines}\n}}")).unwrap()
+    }
+
+    fn change(before: &str, after: &str) -> Option<String> {
+        check(config(before).group("g").unwrap(), &config(after))
+    }
+
+    #[test]
+    fn a_candidate_without_the_local_data_is_refused() {
+        for after in [DISCARDED, BOTH, r#"candidates "beta"; removed-data "1f""#] {
+            let text = change(LOCAL, after).unwrap();
+            assert!(text.contains("only alpha has it") && text.contains("volume add NAME --group g"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_volume_commands_and_the_advice_are_accepted() {
+        let replicated = r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#;
+        for (before, after) in [
+            (LOCAL, LOCAL),
+            (LOCAL, replicated),
+            (replicated, LOCAL),
+            (replicated, DISCARDED),
+            (DISCARDED, r#"candidates "alpha" "beta" "witness"; removed-data "1f""#),
+            (LOCAL, SINGLE),
+            (SINGLE, BOTH),
+        ] {
+            assert_eq!(change(before, after), None, "{before} -> {after}");
+        }
+    }
+}
