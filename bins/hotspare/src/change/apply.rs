@@ -1,7 +1,7 @@
 //! Applies a changed configuration on this node without causing a failover.
 
 use super::secret;
-use crate::local::active::{deferred_changes, has_voter_mismatch, running_config, voters_of};
+use crate::local::active::{deferred_changes, has_voter_mismatch, last_applied, running_config, voters_of};
 use crate::local::process::systemctl;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, disk_socket, identity, permissions, say};
@@ -41,16 +41,19 @@ fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
 /// Returns an error message if `config` removes a volume that is in use here. The state of its other replicas could no
 /// longer be recorded.
 pub(crate) fn removed_volume_in_use(config: &Config) -> Option<String> {
-    find_removed_volume_in_use(config, Path::new(REPLICAS_DIR))
+    find_removed_volume_in_use(last_applied().as_ref(), config, Path::new(REPLICAS_DIR))
 }
 
-fn find_removed_volume_in_use(config: &Config, dir: &Path) -> Option<String> {
+fn find_removed_volume_in_use(before: Option<&Config>, config: &Config, dir: &Path) -> Option<String> {
     let served = removed_volumes(config, dir).into_iter().find(|name| dir.join(format!("{name}.open")).exists())?;
+    let group = before.and_then(|before| before.volume(&served)).map(|(group, _)| group);
+    let [primary, standby] = ["cluster-primary", "cluster-standby"]
+        .map(|stem| group.map_or_else(|| format!("{stem}@GROUP.target"), |group| group.unit_name(stem, "target")));
     Some(format!(
         "cannot remove volume \"{served}\": it is in use on this node\nTo keep its data, undo the edit and run: \
              hotspare volume remove {served}\nTo rename it or continue without it, apply the configuration on the other \
-             nodes, then run here:\n  systemctl stop cluster-primary.target hotspare-volume@{served} && hotspare \
-             apply && systemctl start cluster-standby.target"
+             nodes, then run here:\n  systemctl stop {primary} hotspare-volume@{served} && hotspare \
+             apply && systemctl start {standby}"
     ))
 }
 
@@ -229,11 +232,18 @@ mod tests {
         let touch = |name: &str| std::fs::write(dir.path().join(name), "").unwrap();
         ["data.sock", "data.open", "old.sock", "old.engine"].iter().for_each(|name| touch(name));
         assert_eq!(removed_volumes(&config, dir.path()), ["old"]);
-        assert_eq!(find_removed_volume_in_use(&config, dir.path()), None);
+        assert_eq!(find_removed_volume_in_use(None, &config, dir.path()), None);
         touch("old.open");
-        assert!(
-            find_removed_volume_in_use(&config, dir.path()).unwrap().contains("\"old\": it is in use on this node")
-        );
+        let mut before = Config::parse("volume.kdl", text).unwrap();
+        before.groups[0].volumes[0].name = "old".into();
+        for (group, suffix) in [("default", ".target"), ("db", "@db.target")] {
+            before.groups[0].name = group.into();
+            let message = find_removed_volume_in_use(Some(&before), &config, dir.path()).unwrap();
+            assert!(message.contains("\"old\": it is in use on this node"), "{message}");
+            assert!(message.contains(&format!("stop cluster-primary{suffix} ")), "{message}");
+            assert!(message.ends_with(&format!("start cluster-standby{suffix}")), "{message}");
+        }
+        assert!(find_removed_volume_in_use(None, &config, dir.path()).unwrap().contains("primary@GROUP.target"));
     }
 
     #[test]

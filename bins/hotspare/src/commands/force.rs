@@ -169,9 +169,17 @@ pub fn promote_replica(
     log_decision(&forced, &format!("promoted the replica of {all} on {me}: {reason}"));
     say!("{all}: the replica on {me} is now authoritative. Writes that it missed are lost.");
     explain_distribution();
-    say!("Then recreate every other replica:");
-    names.iter().for_each(|name| say!("  hotspare volume create {name} --again"));
+    say!("Then recreate the replicas on every other candidate:\n  {}", recreate_commands(&names).join("\n  "));
     apply::apply(call)
+}
+
+/// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
+fn recreate_commands(volumes: &[&str]) -> Vec<String> {
+    let engines = volumes.iter().map(|name| format!("hotspare-replicate@{name}")).collect::<Vec<_>>().join(" ");
+    let mut commands = vec![format!("systemctl stop {engines}")];
+    commands.extend(volumes.iter().map(|name| format!("hotspare volume create {name} --again")));
+    commands.push(format!("systemctl start {engines}"));
+    commands
 }
 
 /// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
@@ -325,6 +333,17 @@ fn log(what: &str, reason: &str, lost: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replicas_are_recreated_while_their_engines_are_stopped() {
+        let expected = [
+            "systemctl stop hotspare-replicate@data hotspare-replicate@log",
+            "hotspare volume create data --again",
+            "hotspare volume create log --again",
+            "systemctl start hotspare-replicate@data hotspare-replicate@log",
+        ];
+        assert_eq!(recreate_commands(&["data", "log"]), expected);
+    }
 
     #[test]
     fn a_vote_is_restored_only_under_the_applied_configuration() {

@@ -12,7 +12,7 @@ use crate::remote::recipient::wrong_machine;
 use crate::remote::session::HostAction;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::{confirm, explain_undo};
-use hotspare_config::{Config, Link, PATH, quoted};
+use hotspare_config::{Config, Group, Link, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, identity, say};
 use kdl::{KdlDocument, KdlEntry, KdlNode};
 use std::collections::BTreeMap;
@@ -261,12 +261,8 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     }
     distribute(&document.to_string(), false, yes)?;
     explain_undo(yes, "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.");
-    for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
-        say!(
-            "To create the replica, run on {name}: hotspare volume create {0} && systemctl start \
-             hotspare-replicate@{0}",
-            volume.name
-        );
+    for line in config.groups_of(name).flat_map(|group| explain_rebuild(group, name)) {
+        say!("{line}");
     }
     if !facts.runs {
         checks::wait_for_leases(&config, name)?;
@@ -276,6 +272,31 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
         return readmission::restore_vote(&document.to_string(), name);
     }
     Ok(Exit::Done)
+}
+
+/// Explains how the new machine `node` gets its replicas. `replace-disk` starts all engines of the group and waits for
+/// the node to be in sync, so it cannot rebuild the first of several missing replicas.
+fn explain_rebuild(group: &Group, node: &str) -> Vec<String> {
+    let lines = group.volumes.iter().map(|volume| {
+        let name = &volume.name;
+        if group.volumes.len() == 1 {
+            format!("To create the replica once {node} has joined, run: hotspare volume replace-disk {name} {node}")
+        } else {
+            format!(
+                "To create the replica of {name}, give {node} a disk or file at its `backing` path, as large as the \
+                 others, and run there: hotspare volume create {name} && systemctl start hotspare-replicate@{name}"
+            )
+        }
+    });
+    lines.collect()
+}
+
+/// Explains how to take a group's data off cluster storage, if it uses any.
+fn explain_storage_removal(group: &Group) -> Option<String> {
+    if let Some(volume) = group.volumes.first() {
+        return Some(format!("To move the data to a local directory, run: hotspare volume remove {}", volume.name));
+    }
+    (!group.shared.is_empty()).then(|| "Move the data to local storage and remove the `shared` lines first.".into())
 }
 
 /// Lists the nodes, each with the groups for which it is primary.
@@ -328,8 +349,7 @@ fn stop_roles(roles: &[(&str, &String)]) -> Result<(), Failure> {
 pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     require_root()?;
     let config = crate::local::node::load(Path::new(PATH))?;
-    if let Some(group) = config.groups.iter().find(|group| !group.volumes.is_empty() || !group.shared.is_empty()) {
-        let help = "Move the data to local storage and remove the `volume` or `shared` lines first.";
+    if let Some((group, help)) = config.groups.iter().find_map(|group| Some((group, explain_storage_removal(group)?))) {
         return Err(usage_error(format!(
             "cannot dissolve the cluster: group {} keeps its data on cluster storage\n{help}",
             group.name
@@ -380,6 +400,27 @@ fn explain_restore(config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn first_group(text: &str) -> Group {
+        Config::parse("cluster.kdl", text).unwrap().groups[0].clone()
+    }
+
+    #[test]
+    fn a_new_machine_gets_a_backing_for_each_replica() {
+        let mut group = first_group(include_str!("../../../../kdl-examples/volume.kdl"));
+        assert!(explain_rebuild(&group, "beta")[0].ends_with("hotspare volume replace-disk data beta"));
+        group.volumes.extend_from_within(..);
+        let lines = explain_rebuild(&group, "beta");
+        assert!(lines.len() == 2 && lines[1].contains("give beta a disk or file"), "{lines:?}");
+    }
+
+    #[test]
+    fn dissolve_names_the_way_off_each_kind_of_storage() {
+        let help = |text: &str| explain_storage_removal(&first_group(text));
+        assert!(help(include_str!("../../../../kdl-examples/volume.kdl")).unwrap().ends_with("volume remove data"));
+        assert!(help(include_str!("../../../../kdl-examples/shared-disk.kdl")).unwrap().contains("`shared` lines"));
+        assert_eq!(help(include_str!("../../../../kdl-examples/three-node.kdl")), None);
+    }
 
     #[test]
     fn a_new_node_is_a_candidate_but_not_a_voter() {
