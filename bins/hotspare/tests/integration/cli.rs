@@ -94,6 +94,8 @@ fn volume_forwards_replica_commands() {
     let help = runs(&["--help"]);
     assert!(help.contains("\n  replace-disk ") && help.contains("\n  verify "), "{help}");
     assert_eq!(runs(&["force", "data", "--reason", "gone"]), "hotspare force --volume data --reason gone");
+    assert_eq!(runs(&["force", "--help"]), "hotspare force --help");
+    assert_eq!(runs(&["force", "-h"]), "hotspare force -h");
     assert_eq!(runs(&["replace-peer", "data", "beta", "gamma"]), "hotspare replace-peer data beta gamma");
     let nothing = program().args(["volume", "status", "data"]).env("PATH", "/nonexistent").assert().code(69);
     assert!(utf8(&nothing.get_output().stderr).contains("cannot run hotspare-replicate"));
