@@ -238,7 +238,7 @@ fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Resul
         let Ok(before) = parse(&state.active) else { continue };
         let is_current = latest.is_none_or(|latest| latest.active == state.active);
         let groups = before.groups.iter().filter(|group| is_current || local_data::holder(group) == Some(name));
-        let problems: Vec<String> = groups.filter_map(|group| local_data::check(group, after)).collect();
+        let problems: Vec<String> = groups.filter_map(|group| local_data::check(&before, group, after)).collect();
         if !problems.is_empty() {
             return Err(preflight_error(&problems));
         }

@@ -119,7 +119,7 @@ pub fn check_rollback(before: &Config, after: &Config) -> Result<(), Failure> {
 /// Checks a configuration that is applied on this node alone.
 pub fn check_local(after: &Config) -> Result<(), Failure> {
     let Some(before) = active::last_applied() else { return Ok(()) };
-    if let Some(problem) = before.groups.iter().find_map(|group| local_data::check(group, after)) {
+    if let Some(problem) = before.groups.iter().find_map(|group| local_data::check(&before, group, after)) {
         return Err(preflight_error(&[problem]));
     }
     if changed_groups(&before, after).next().is_none() {

@@ -31,10 +31,12 @@ pub fn refusal(group: &Group) -> Option<String> {
     ))
 }
 
-/// Refuses `after` if it lets a node run `group` without its data.
-pub fn check(group: &Group, after: &Config) -> Option<String> {
+/// Refuses `after` if it lets a node run `group` of `before` without its data.
+pub fn check(before: &Config, group: &Group, after: &Config) -> Option<String> {
     let new = after.group(&group.name)?;
-    let problem = refusal(group).filter(|_| !new.has_data() && new.candidates != group.candidates)?;
+    // Lost nodes are omitted from the candidates, so one that returns need not be new.
+    let gains_candidate = new.candidates.iter().any(|name| !group.candidates.contains(name) && !before.is_lost(name));
+    let problem = refusal(group).filter(|_| gains_candidate && !new.has_data())?;
     Some(format!("{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."))
 }
 
@@ -53,7 +55,15 @@ mod tests {
     }
 
     fn change(before: &str, after: &str) -> Option<String> {
-        check(config(before).group("g").unwrap(), &config(after))
+        let before = config(before);
+        check(&before, before.group("g").unwrap(), &config(after))
+    }
+
+    #[test]
+    fn a_lost_candidate_can_return_to_a_group_that_discarded_its_data() {
+        let mut before = config(LOCAL);
+        before.forced = Some(hotspare_config::QuorumOverride::next(None, &["beta".to_owned()], "fire"));
+        assert_eq!(check(&before, before.group("g").unwrap(), &config(DISCARDED)), None);
     }
 
     #[test]

@@ -42,12 +42,10 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
     let others = || state.candidates.iter().filter(|candidate| candidate.name != primary.name);
     let actions = match others().min_by_key(|candidate| candidate.condition.is_none()) {
         Some(candidate) => advice::repair(config, state.group, candidate),
-        None => match local_data::holder(state.group) {
-            Some(node) => local_data::advice(state.group, node).to_vec(),
-            None => vec![
-                advice::restore_lost_node(config)
-                    .unwrap_or("add a second candidate (see `hotspare add-node --help`)".into()),
-            ],
+        None => match (advice::restore_lost_node(config), local_data::holder(state.group)) {
+            (Some(action), _) => vec![action],
+            (None, Some(node)) => local_data::advice(state.group, node).to_vec(),
+            (None, None) => vec!["add a second candidate (see `hotspare add-node --help`)".into()],
         },
     };
     let text = format!("no standby: {}, and no other node can take over", state.runs_on());
