@@ -113,3 +113,25 @@ with subtest("the same cluster again, from a copy of its file"):
     alpha.succeed("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service", timeout=180)
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who")
     beta.succeed(f"grep hold-down {FILE}")
+
+with subtest("after a downgrade, the service runs behind its gate, and not at all if the older release generates none"):
+    GENERATOR = "/usr/lib/systemd/system-generators/hotspare-generator"
+    DROP_IN = "/etc/systemd/system/nginx.service.d/50-hotspare-downgrade.conf"
+    alpha.wait_until_succeeds("hotspare status")
+    first, second = (alpha, beta) if client.succeed("curl -sf http://vip/who").strip() == "alpha" else (beta, alpha)
+    running = first.get_unit_property("nginx.service", "InvocationID")
+    for node in (second, first):
+        node.fail(f"test -e {DROP_IN}")
+        node.copy_from_host(str(next(old.glob("hotspare_*.deb"))), "/root/old.deb")
+        # The package stays unconfigured, because the postinst of a real older release leaves the drop-in in place.
+        node.succeed(f"dpkg --unpack /root/old.deb && systemctl daemon-reload && test -e {DROP_IN}", timeout=120)
+    t.assertEqual(first.get_unit_property("nginx.service", "InvocationID"), running)
+    first.wait_until_succeeds("hotspare status")
+    first.succeed("hotspare switchover")
+    client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {second.name}")
+    first.succeed(f"chmod -x {GENERATOR} && systemctl daemon-reload && systemctl start nginx")
+    first.fail("test -e /run/systemd/generator/nginx.service.d/50-hotspare.conf")
+    first.fail("pgrep -x nginx")
+    first.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
+    install(first, new)
+    first.fail(f"test -e {DROP_IN}")
