@@ -7,10 +7,15 @@ maintainer='hotspare developers <hotspare@hotspare.invalid>'
 umask 022
 mkdir -p "$out"
 rm -f "$out"/*.deb
-for component in core monitor fence volumes databases scripts cockpit; do
+optional="monitor fence volumes databases scripts cockpit"
+# An upgrade of the core alone would leave the components without their fixes.
+breaks=
+for component in $optional; do breaks="${breaks:+$breaks, }hotspare-$component (<< $version)"; done
+for component in core $optional; do
     case $component in
     core) name=hotspare what="minimal high-availability toolkit for systemd" needs="systemd (>= 252), iproute2" more="Recommends: dbus, nftables
 Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-databases, hotspare-scripts, hotspare-cockpit
+Breaks: $breaks
 " ;;
     monitor) what="heartbeats and service probes for hotspare" ;;
     fence) what="power fencing and shared disk reservations for hotspare" ;;

@@ -135,3 +135,11 @@ with subtest("after a downgrade, the service runs behind its gate, and not at al
     first.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
     install(first, new)
     first.fail(f"test -e {DROP_IN}")
+
+with subtest("the core package is not upgraded without the installed components"):
+    both = "hotspare_*.deb ./hotspare-scripts_*.deb"
+    install(witness, old, f"{both} --allow-downgrades")
+    witness.copy_from_host(str(next(new.glob("hotspare_*.deb"))), "/root/core.deb")
+    t.assertIn("hotspare-scripts", witness.fail("apt-get install -y --no-remove /root/core.deb 2>&1"))
+    install(witness, new, f"{both} --no-remove")
+    t.assertEqual(witness.succeed("dpkg-query -W hotspare hotspare-scripts").split()[1::2], ["0.1.1", "0.1.1"])
