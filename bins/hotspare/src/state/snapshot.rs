@@ -10,6 +10,7 @@ use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::volume::{self, VolumeStatus};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -47,6 +48,8 @@ pub struct Details {
     pub pending: Vec<String>,
     /// The volumes that `setup` or `volume add` has not finished on this node.
     pub unfinished: Vec<String>,
+    /// The result of [`Snapshot::local_versions`].
+    pub local_versions: BTreeSet<Option<String>>,
 }
 
 /// The state of the links to one node.
@@ -117,6 +120,7 @@ impl Snapshot {
         details.volumes = volumes.filter_map(|volume| volume::query(&volume.name, DETAIL_TIMEOUT).ok()).collect();
         details.unfinished = snapshot.config.volumes().map(|(_, volume)| volume.name.clone()).collect();
         details.unfinished.retain(|name| crate::storage::is_migrating(name));
+        details.local_versions = snapshot.local_versions();
         details.health = health::read(Path::new(health::FINDINGS_FILE)).ok();
         details.pending = match &snapshot.leased {
             Ok(status) => active::pending(status, snapshot.voter(), &details.links),
@@ -178,6 +182,13 @@ impl Snapshot {
     pub fn versions(&self) -> impl Iterator<Item = (&String, &Option<String>)> {
         let of_lease_client = self.leased.iter().flat_map(|status| &status.versions);
         of_lease_client.chain(self.voter().into_iter().flat_map(|status| &status.versions))
+    }
+
+    /// Returns the versions of the local daemons that answered. Since 0.4.0, a reply always has its own node's version.
+    pub fn local_versions(&self) -> BTreeSet<Option<String>> {
+        let of_lease_client = self.leased.iter().map(|status| status.versions.get(&status.node));
+        let of_arbiter = self.voter().map(|status| status.versions.get(&status.node));
+        of_lease_client.chain(of_arbiter).map(|version| version.and_then(Option::clone)).collect()
     }
 
     /// Returns whether `node` or the local daemons run an older release.

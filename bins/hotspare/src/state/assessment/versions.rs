@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the releases that do not report their version. Their voters lack the rules M1, M4, V9 and G2.
 const UNREPORTED: &str = "0.3.0 or earlier";
+const INSTALLED: &str = env!("CARGO_PKG_VERSION");
 
 pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
     let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -26,11 +27,25 @@ pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
         );
         Finding::new(Problem::Warning, text).on(voter)
     }));
+    findings.extend(pending_restart(snapshot));
     findings
+}
+
+/// Warns if the local daemons have not been restarted since another version was installed.
+fn pending_restart(snapshot: &Snapshot) -> Option<Finding> {
+    let mut versions = snapshot.details.local_versions.iter().map(|version| version.as_deref().unwrap_or(UNREPORTED));
+    let running = versions.find(|version| *version != INSTALLED)?;
+    let me = &snapshot.me;
+    let text = format!(
+        "hotspare {INSTALLED} is installed on {me}, but its daemons still run {running}; restart them one at a time, as \
+         described under \"Upgrade hotspare\" in the manual"
+    );
+    Some(Finding::new(Problem::Warning, text).on(me))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::INSTALLED;
     use crate::state::assessment::assess;
     use crate::state::tests::healthy;
     use crate::state::verdict::Grade;
@@ -43,6 +58,36 @@ mod tests {
         let verdict = assess(&snapshot);
         assert_eq!(verdict.grade(), Grade::Protected);
         verdict.notes()
+    }
+
+    /// Returns the notes on beta if its daemons know no other node. `None` stands for a reply without `versions`.
+    fn local_notes(of_lease_client: Option<&str>, of_arbiter: Option<&str>) -> Vec<String> {
+        let entry = |version: &str| ("beta".to_owned(), Some(version.to_owned()));
+        let mut snapshot = healthy();
+        let lease_client = snapshot.leased.as_mut().unwrap();
+        lease_client.node = "beta".into();
+        lease_client.versions.extend(of_lease_client.map(entry));
+        let arbiter = &mut snapshot.arbiter.as_mut().unwrap()[0];
+        arbiter.node = "beta".into();
+        arbiter.versions.extend(of_arbiter.map(entry));
+        snapshot.details.local_versions = snapshot.local_versions();
+        assess(&snapshot).notes()
+    }
+
+    #[test]
+    fn local_daemons_of_another_version_need_a_restart() {
+        let current = Some(INSTALLED);
+        assert_eq!(local_notes(current, current), [""; 0]);
+        for (of_lease_client, of_arbiter, running) in [
+            (None, None, "0.3.0 or earlier"),
+            (None, current, "0.3.0 or earlier"),
+            (current, None, "0.3.0 or earlier"),
+            (Some("9.0.0"), Some("9.0.0"), "9.0.0"),
+        ] {
+            let found = local_notes(of_lease_client, of_arbiter);
+            let expected = format!("{INSTALLED} is installed on beta, but its daemons still run {running}; restart");
+            assert!(matches!(found.as_slice(), [note] if note.contains(&expected)), "{found:?}");
+        }
     }
 
     #[test]
