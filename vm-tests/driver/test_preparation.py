@@ -5,6 +5,7 @@ import io
 import os
 import runpy
 import subprocess
+import sys
 import tempfile
 import tomllib
 import unittest
@@ -29,6 +30,7 @@ def prepared_by(*arguments):
         patch.multiple(os, geteuid=lambda: 0, execvpe=Mock(side_effect=InterruptedError)),
         patch.dict(os.environ, ENVIRONMENT, clear=True),
         patch("sys.argv", ["run", *arguments]),
+        patch("sys.path", [str(cluster.REPO / "vm-tests"), *sys.path]),
         contextlib.redirect_stdout(io.StringIO()),
         contextlib.suppress(InterruptedError),
     ):
@@ -67,6 +69,10 @@ class OtherTargets(unittest.TestCase):
     def test_a_scenario_gets_what_it_declares(self):
         steps = prepared_by("older-systemd", "nixos-services")
         self.assertEqual([step[0] for step in steps], ["build", "call", "debian", "install", "stock", "with_packages"])
+
+    def test_a_matrix_without_trials_fails(self):
+        with patch("shutil.which", return_value=None), self.assertRaisesRegex(SystemExit, "no trial"):
+            prepared_by("--matrix", "--prepare", "mongodb")
 
     def test_a_failed_step_fails_the_run(self):
         with tempfile.TemporaryDirectory() as directory:

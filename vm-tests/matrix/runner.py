@@ -162,6 +162,8 @@ def main(arguments: list[str], unshare: list[str]) -> int:
     for job in skipped:
         print(f"skipped: {job}: its package comes from conda-forge; install micromamba to run it")
         jobs.remove(job)
+    if not any(planned_trials(job, args.faults) for job in jobs):
+        sys.exit("vm-tests/run: no trial is left to run for the selected workloads and faults")
     try:
         for job in jobs:
             images(workload_of(job), log)
