@@ -5,7 +5,7 @@ set -euo pipefail
 list=
 [ "${1:-}" != --list ] || { list=1; shift; }
 [ $# -gt 0 ] || set -- check unit
-packages=() crates=() containers=
+packages=() crates=() components=() containers=
 
 lacks() { [ -n "$list" ] || ! "$@" >/dev/null 2>&1; }
 package() { if lacks command -v "$1"; then packages+=("$2"); fi; }
@@ -42,6 +42,8 @@ select_set() {
         package git git
         if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi
         crate cargo-deny
+        if lacks cargo fmt --version; then components+=(rustfmt); fi
+        if lacks cargo clippy --version; then components+=(clippy); fi
         ;;
     unit)
         package git git
@@ -95,6 +97,12 @@ for set in build "$@"; do select_set "$set"; done
 if ! cargo --version >/dev/null 2>&1; then
     echo "cannot run cargo as $(id -un)" >&2
     echo 'Install Rust for this user, or pass on your own: sudo env PATH="$PATH" RUSTUP_HOME="$HOME/.rustup" make ...' >&2
+    exit 69
+fi
+
+if [ ${#components[@]} -gt 0 ] && ! rustup component add "${components[@]}"; then
+    echo "cannot install ${components[*]} with rustup" >&2
+    echo 'Install them from the same source as your Rust toolchain.' >&2
     exit 69
 fi
 
