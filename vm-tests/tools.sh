@@ -111,7 +111,7 @@ if [ ${#packages[@]} -gt 0 ]; then
     echo "installing ${packages[*]} ..."
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq
-    apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+    apt-get install -y -qq -o DPkg::Lock::Timeout=600 --no-install-recommends "${packages[@]}" >/dev/null
 fi
 # All nodes of a lab are root to the kernel, and share its inotify instances: the default of 128 is too few.
 instances=/proc/sys/fs/inotify/max_user_instances
