@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/python
-[ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
+"$tools/bin/pip" --version >/dev/null 2>&1 || python3 -m venv --clear "$tools"
 "$tools/bin/pip" install -q --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
 
 # An assignment, because a failure inside a process substitution would go unnoticed.
