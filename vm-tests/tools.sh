@@ -41,7 +41,7 @@ select_set() {
     check)
         package git git
         if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi
-        crate cargo-deny
+        crate cargo-deny cargo-deny@0.19.0
         if lacks cargo fmt --version; then components+=(rustfmt); fi
         if lacks cargo clippy --version; then components+=(clippy); fi
         ;;
@@ -57,7 +57,7 @@ select_set() {
         package rsync rsync
         package node nodejs
         package losetup mount
-        crate cargo-nextest
+        crate cargo-nextest cargo-nextest@0.9.143
         ;;
     nixos) package nix-instantiate nix-bin ;;
     nix)
@@ -65,8 +65,8 @@ select_set() {
         # The model of nixpkgs takes their units from the host.
         package systemd-tmpfiles systemd
         package dbus-daemon dbus
-        crate nixfmt nixfmt_rs
-        crate deadnix
+        crate nixfmt nixfmt_rs@0.5.3
+        crate deadnix deadnix@1.3.1
         ;;
     proof) if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi ;;
     book) crate mdbook ;;
@@ -123,5 +123,5 @@ fi
 export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16
 for name in "${crates[@]}"; do
     echo "installing $name (once) ..."
-    install_prebuilt "$name" || cargo install -q --locked "$name"
+    install_prebuilt "${name%@*}" || cargo install -q --locked "$name"
 done
