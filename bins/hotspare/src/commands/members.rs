@@ -261,7 +261,7 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     }
     distribute(&document.to_string(), false, yes)?;
     explain_undo(yes, "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.");
-    for line in config.groups_of(name).flat_map(|group| explain_rebuild(group, name)) {
+    for line in config.groups.iter().flat_map(|group| explain_rebuild(group, name)) {
         say!("{line}");
     }
     if !facts.runs {
@@ -277,7 +277,8 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
 /// Explains how the new machine `node` gets its replicas. `replace-disk` starts all engines of the group and waits for
 /// the node to be in sync, so it cannot rebuild the first of several missing replicas.
 fn explain_rebuild(group: &Group, node: &str) -> Vec<String> {
-    let lines = group.volumes.iter().map(|volume| {
+    // A lost node is no longer a candidate, but it still has its backings.
+    let lines = group.volumes.iter().filter(|volume| volume.backings.contains_key(node)).map(|volume| {
         let name = &volume.name;
         if group.volumes.len() == 1 {
             format!("To create the replica once {node} has joined, run: hotspare volume replace-disk {name} {node}")
@@ -408,6 +409,8 @@ mod tests {
     #[test]
     fn a_new_machine_gets_a_backing_for_each_replica() {
         let mut group = first_group(include_str!("../../../../kdl-examples/volume.kdl"));
+        group.candidates.retain(|name| name != "beta"); // as if it had been declared lost
+        assert!(explain_rebuild(&group, "witness").is_empty());
         assert!(explain_rebuild(&group, "beta")[0].ends_with("hotspare volume replace-disk data beta"));
         group.volumes.extend_from_within(..);
         let lines = explain_rebuild(&group, "beta");
