@@ -31,13 +31,32 @@ pub fn refusal(group: &Group) -> Option<String> {
     ))
 }
 
-/// Refuses `after` if it lets a node run `group` of `before` without its data.
+/// Refuses `after` if it lets a node run `group` of `before`, or one of its resources, without its data.
 pub fn check(before: &Config, group: &Group, after: &Config) -> Option<String> {
+    let problem = check_candidates(before, group, after).or_else(|| check_moves(before, group, after))?;
+    Some(format!("{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."))
+}
+
+/// Requires each destination to have the same only candidate, and a `removed-data` line so that the checks continue to
+/// apply. A volume of the destination is no exception, because it does not contain this data.
+fn check_moves(before: &Config, group: &Group, after: &Config) -> Option<String> {
+    let node = holder(group)?;
+    let mut moves = before.moved_resources(after).into_iter().filter(|it| it.from == group.name);
+    let unsafe_move = moves.find(|it| after.group(&it.to).and_then(holder) != Some(node))?;
+    Some(format!(
+        "{unsafe_move}, but the data of {} is no longer replicated, and only {node} has it\n  to keep the data local, \
+         give group {} the same `removed-data` line, and {node} as its only candidate\n  {}",
+        group.name,
+        unsafe_move.to,
+        advice(group, node).join("\n  ")
+    ))
+}
+
+fn check_candidates(before: &Config, group: &Group, after: &Config) -> Option<String> {
     let new = after.group(&group.name)?;
     // Lost nodes are omitted from the candidates, so one that returns need not be new.
     let gains_candidate = new.candidates.iter().any(|name| !group.candidates.contains(name) && !before.is_lost(name));
-    let problem = refusal(group).filter(|_| gains_candidate && !new.has_data())?;
-    Some(format!("{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."))
+    refusal(group).filter(|_| gains_candidate && !new.has_data())
 }
 
 #[cfg(test)]
@@ -71,6 +90,27 @@ mod tests {
         for after in [DISCARDED, BOTH, r#"candidates "beta"; removed-data "1f""#] {
             let text = change(LOCAL, after).unwrap();
             assert!(text.contains("only alpha has it") && text.contains("volume add NAME --group g"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_unit_moves_only_to_a_group_that_keeps_its_data_local() {
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
+        let remainder = format!("group \"g\" {{ unit \"other.service\"\n{LOCAL}\n}}");
+        let replicated = r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#;
+        let elsewhere = r#"candidates "beta"; removed-data "1f""#;
+        for rest in ["", remainder.as_str()] {
+            let relocate = |old: &str, new: &str| {
+                let before = config(old);
+                let text = format!("{head}\n{rest}\ngroup \"h\" {{ unit \"g.service\"\n{new}\n}}");
+                check(&before, before.group("g").unwrap(), &Config::parse("", &text).unwrap())
+            };
+            for new in [BOTH, DISCARDED, SINGLE, replicated, elsewhere] {
+                let text = relocate(LOCAL, new).unwrap();
+                assert!(text.contains("to group h") && text.contains("only alpha has it"), "{text}");
+            }
+            assert_eq!(relocate(LOCAL, LOCAL), None);
+            assert_eq!(relocate(SINGLE, BOTH), None);
         }
     }
 
