@@ -129,12 +129,22 @@ with subtest("after a downgrade, the service runs behind its gate, and not at al
     first.wait_until_succeeds("hotspare status")
     first.succeed("hotspare switchover")
     client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {second.name}")
-    first.succeed(f"chmod -x {GENERATOR} && systemctl daemon-reload && systemctl start nginx")
-    first.fail("test -e /run/systemd/generator/nginx.service.d/50-hotspare.conf")
-    first.fail("pgrep -x nginx")
-    first.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
-    install(first, new)
-    first.fail(f"test -e {DROP_IN}")
+    second.wait_until_succeeds("hotspare status")
+    # The primary loses its generated units and then its lease. systemd checks no condition on an automatic restart.
+    second.copy_text("/etc/systemd/system/nginx.service.d/restart.conf", "[Service]\nRestart=always\n")
+    group_slice = second.get_unit_property("nginx.service", "Slice")
+    second.succeed(f"chmod -x {GENERATOR} && systemctl daemon-reload")
+    second.fail("test -e /run/systemd/generator/nginx.service.d/50-hotspare.conf")
+    t.assertEqual(second.get_unit_property("nginx.service", "Slice"), group_slice)
+    second.block()
+    client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {first.name}")
+    second.wait_until_succeeds("systemctl show -P ActiveState nginx | grep -Ex 'inactive|failed'", timeout=30)
+    second.succeed("systemctl start nginx")
+    second.fail("pgrep -x nginx")
+    second.unblock()
+    second.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
+    install(second, new)
+    second.fail(f"test -e {DROP_IN}")
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"
