@@ -6,6 +6,7 @@ import json
 from packages import build, install, logins
 
 FILE = "/etc/hotspare/cluster.kdl"
+DROP_IN = "/etc/systemd/system/nginx.service.d/50-hotspare-downgrade.conf"
 old, new = build("0.1.0"), build("0.1.1")
 start_all()
 logins(alpha, beta, witness)
@@ -96,7 +97,12 @@ still(beta)
 backup = alpha.succeed(f"cat {FILE}")
 
 with subtest("the cluster ends: the service runs on one machine as before, and the packages leave nothing"):
+    for node in (alpha, beta):  # as left by an earlier downgrade
+        node.succeed(f"mkdir -p $(dirname {DROP_IN})")
+        node.succeed(f"grep -E '^(.Unit|Condition)' /run/systemd/generator/nginx.service.d/50-hotspare.conf >{DROP_IN}")
     alpha.succeed("hotspare dissolve", timeout=120)
+    for node in (alpha, beta):
+        node.fail(f"test -e {DROP_IN}")
     beta.succeed("curl -sf http://127.0.0.1/who")
     alpha.fail("pgrep -x nginx")
     for node in (alpha, beta, witness):
@@ -116,7 +122,6 @@ with subtest("the same cluster again, from a copy of its file"):
 
 with subtest("after a downgrade, the service runs behind its gate, and not at all if the older release generates none"):
     GENERATOR = "/usr/lib/systemd/system-generators/hotspare-generator"
-    DROP_IN = "/etc/systemd/system/nginx.service.d/50-hotspare-downgrade.conf"
     alpha.wait_until_succeeds("hotspare status")
     first, second = (alpha, beta) if client.succeed("curl -sf http://vip/who").strip() == "alpha" else (beta, alpha)
     running = first.get_unit_property("nginx.service", "InvocationID")
@@ -145,6 +150,8 @@ with subtest("after a downgrade, the service runs behind its gate, and not at al
     second.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
     install(second, new)
     second.fail(f"test -e {DROP_IN}")
+    first.succeed(f"test -e {DROP_IN}", "/var/lib/dpkg/info/hotspare.postinst abort-upgrade 0.1.0")
+    first.fail(f"test -e {DROP_IN}")
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"
