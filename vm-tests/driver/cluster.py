@@ -43,6 +43,7 @@ NODES = ["alpha", "beta", "witness", "client"]
 VIP4, VIP6 = "192.0.2.100", "2001:db8:1::100"
 PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume")
+INSTALLED_SOURCES = ("docs", "integrations", "kdl-examples", "packaging", "units")  # the directories that packaging/install.sh reads
 
 CONFIG = """cluster "lab"
 node "alpha" key="{alpha}" {{ link "192.0.2.1"; link "198.51.100.1"; }}
@@ -150,14 +151,25 @@ def build(log: Log, lab_programs: tuple[str, ...] = LAB_PROGRAMS) -> None:
                 raise MachineError(f"cargo built {program}, but the lab uses {BUILT}\nUnset cargo's build.target and CARGO_BUILD_TARGET_DIR.")
 
 
+def fingerprint(tops: list[Path]) -> str:
+    """Hashes the names, modes, contents and link targets of these files, and of everything in these directories."""
+    digest = hashlib.sha256()
+    for top in tops:
+        for path in sorted(top.rglob("*")) if top.is_dir() else [top]:
+            link = os.readlink(path) if path.is_symlink() else ""
+            digest.update(repr((str(path.relative_to(top.parent)), path.lstat().st_mode, link)).encode())
+            digest.update(path.read_bytes() if path.is_file() else b"")
+    return digest.hexdigest()[:12]
+
+
 def install(lab_programs: tuple[str, ...]) -> Path:
     """Returns an overlay layer with the built programs and their support files."""
     target = BUILT
     # Keyed by content, so that a lab that is running keeps the programs it was started with.
-    parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in lab_programs] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
+    programs = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in lab_programs]
     golden = REPO / "tests/golden/03-socket-and-standby/expected"
-    parts += sorted(p for p in golden.rglob("*") if p.is_file() and not p.is_symlink())
-    digest = hashlib.sha256(b"".join(part.read_bytes() for part in parts)).hexdigest()[:12]
+    sources = [REPO / name for name in INSTALLED_SOURCES]
+    digest = fingerprint([*programs, *sources, golden, REPO / "tests/sim/jobs.txt"])
     installed = LAB / f"installed-{digest}"
     if not installed.exists():
         fresh = Path(tempfile.mkdtemp(prefix="fresh-", dir=LAB))

@@ -74,6 +74,15 @@ class OtherTargets(unittest.TestCase):
         with patch("shutil.which", return_value=None), self.assertRaisesRegex(SystemExit, "no trial"):
             prepared_by("--matrix", "--prepare", "mongodb")
 
+    def test_every_kind_of_edit_gives_a_new_layer(self):
+        edits = ("echo a >a.timer", "echo b >a.timer", "mv a.timer b.timer", "chmod +x b.timer", "ln -s x link", "ln -sf y link")
+        with tempfile.TemporaryDirectory() as directory:
+            seen = set()
+            for edit in edits:
+                subprocess.run(edit, shell=True, cwd=directory, check=True)
+                seen.add(cluster.fingerprint([Path(directory)]))
+        self.assertEqual(len(seen), len(edits))
+
     def test_a_failed_step_fails_the_run(self):
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, "Makefile").write_text("good skipped:\n\t@test $(VALUE) = 1\nbad:\n\t@false\n")
