@@ -1,6 +1,7 @@
 """Tests the parts of the matrix that need no cluster."""
 
 import sys
+import tempfile
 import threading
 import unittest
 from pathlib import Path
@@ -8,7 +9,7 @@ from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from matrix import schedule  # noqa: E402
+from matrix import runner, schedule  # noqa: E402
 from matrix.oracle import History, Rule, Sample, Violation  # noqa: E402
 from matrix.workload import Workload  # noqa: E402
 
@@ -56,5 +57,14 @@ class Schedule(unittest.TestCase):
                 self.assertEqual(sum(not job.startswith("container") for job in group), 1, group)
 
 
+class Interruption(unittest.TestCase):
+    def test_an_interrupted_worker_gives_no_result(self):
+        with tempfile.TemporaryDirectory() as output, mock.patch.object(runner, "OUTPUT", Path(output)), self.assertRaises(KeyboardInterrupt):
+            runner.spawn_job("nginx", ["sh", "-c", "exit 130"], ["switchover", "power-cut"])
+
+
 if __name__ == "__main__":
-    unittest.main()
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{result.testsRun - failed} passed, {failed} failed")
+    raise SystemExit(bool(failed))

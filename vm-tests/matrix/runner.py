@@ -6,6 +6,7 @@ import argparse
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -106,7 +107,9 @@ def spawn_job(job: str, command: list[str], faults: list[str]) -> dict[str, Resu
         output = OUTPUT / job / (f"from-{remaining[0]}" if results else "")
         output.mkdir(parents=True)
         selection = [] if job == CONTROLS_JOB else [f"--faults={','.join(remaining)}"]
-        subprocess.run([*command, *selection, f"--output={output}", job], check=False)
+        status = subprocess.call([*command, *selection, f"--output={output}", job])
+        if status in (-signal.SIGINT, 128 + signal.SIGINT):  # PID 1 cannot die of the signal
+            raise KeyboardInterrupt
         path = output / "results.json"
         saved = json.loads(path.read_text()) if path.exists() else {}
         results |= {name: Result(**result) for name, result in saved.items()}
