@@ -85,10 +85,11 @@ select_set() {
 
 # Compiling these takes minutes, so use the build from conda-forge if micromamba is installed.
 install_prebuilt() {
-    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/$1 bin=${CARGO_HOME:-$HOME/.cargo}/bin
-    [[ $1 = cargo-deny || $1 = mdbook ]] && command -v micromamba >/dev/null &&
-        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1" &&
-        mkdir -p "$bin" && ln -sf "$prefix/bin/$1" "$bin/$1"
+    local name=${1%@*}
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/$name bin=${CARGO_HOME:-$HOME/.cargo}/bin
+    [[ $name = cargo-deny || $name = mdbook ]] && command -v micromamba >/dev/null &&
+        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "${1/@/=}" &&
+        mkdir -p "$bin" && ln -sf "$prefix/bin/$name" "$bin/$name"
 }
 
 for set in build "$@"; do select_set "$set"; done
@@ -123,5 +124,5 @@ fi
 export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16
 for name in "${crates[@]}"; do
     echo "installing $name (once) ..."
-    install_prebuilt "${name%@*}" || cargo install -q --locked "$name"
+    install_prebuilt "$name" || cargo install -q --locked "$name"
 done
