@@ -6,7 +6,6 @@ import json
 from packages import build, install, logins
 
 FILE = "/etc/hotspare/cluster.kdl"
-DROP_IN = "/etc/systemd/system/nginx.service.d/50-hotspare-downgrade.conf"
 old, new = build("0.1.0"), build("0.1.1")
 start_all()
 logins(alpha, beta, witness)
@@ -97,12 +96,7 @@ still(beta)
 backup = alpha.succeed(f"cat {FILE}")
 
 with subtest("the cluster ends: the service runs on one machine as before, and the packages leave nothing"):
-    for node in (alpha, beta):  # as left by an earlier downgrade
-        node.succeed(f"mkdir -p $(dirname {DROP_IN})")
-        node.succeed(f"grep -E '^(.Unit|Condition)' /run/systemd/generator/nginx.service.d/50-hotspare.conf >{DROP_IN}")
     alpha.succeed("hotspare dissolve", timeout=120)
-    for node in (alpha, beta):
-        node.fail(f"test -e {DROP_IN}")
     beta.succeed("curl -sf http://127.0.0.1/who")
     alpha.fail("pgrep -x nginx")
     for node in (alpha, beta, witness):
@@ -120,38 +114,22 @@ with subtest("the same cluster again, from a copy of its file"):
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who")
     beta.succeed(f"grep hold-down {FILE}")
 
-with subtest("after a downgrade, the service runs behind its gate, and not at all if the older release generates none"):
-    GENERATOR = "/usr/lib/systemd/system-generators/hotspare-generator"
+with subtest("a downgrade is refused until the older release has checked the configuration"):
+    DOWNGRADE = "DEBIAN_FRONTEND=noninteractive apt-get install -y --allow-downgrades /root/old.deb 2>&1"
+    STATE = "dpkg-query -W -f '${db:Status-Status} ${Version}' hotspare"
     alpha.wait_until_succeeds("hotspare status")
-    first, second = (alpha, beta) if client.succeed("curl -sf http://vip/who").strip() == "alpha" else (beta, alpha)
-    running = first.get_unit_property("nginx.service", "InvocationID")
-    for node in (second, first):
-        node.fail(f"test -e {DROP_IN}")
+    primary = alpha if client.succeed("curl -sf http://vip/who").strip() == "alpha" else beta
+    running = primary.get_unit_property("nginx.service", "InvocationID")
+    for node in (witness, primary):
         node.copy_from_host(str(next(old.glob("hotspare_*.deb"))), "/root/old.deb")
-        # The package stays unconfigured, because the postinst of a real older release leaves the drop-in in place.
-        node.succeed(f"dpkg --unpack /root/old.deb && systemctl daemon-reload && test -e {DROP_IN}", timeout=120)
-    t.assertEqual(first.get_unit_property("nginx.service", "InvocationID"), running)
-    first.wait_until_succeeds("hotspare status")
-    first.succeed("hotspare switchover")
-    client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {second.name}")
-    second.wait_until_succeeds("hotspare status")
-    # The primary loses its generated units and then its lease. systemd checks no condition on an automatic restart.
-    second.copy_text("/etc/systemd/system/nginx.service.d/restart.conf", "[Service]\nRestart=always\n")
-    group_slice = second.get_unit_property("nginx.service", "Slice")
-    second.succeed(f"chmod -x {GENERATOR} && systemctl daemon-reload")
-    second.fail("test -e /run/systemd/generator/nginx.service.d/50-hotspare.conf")
-    t.assertEqual(second.get_unit_property("nginx.service", "Slice"), group_slice)
-    second.block()
-    client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {first.name}")
-    second.wait_until_succeeds("systemctl show -P ActiveState nginx | grep -Ex 'inactive|failed'", timeout=30)
-    second.succeed("systemctl start nginx")
-    second.fail("pgrep -x nginx")
-    second.unblock()
-    second.succeed("dpkg --configure hotspare", f"test -e {DROP_IN}", f"chmod +x {GENERATOR}", timeout=120)
-    install(second, new)
-    second.fail(f"test -e {DROP_IN}")
-    first.succeed(f"test -e {DROP_IN}", "/var/lib/dpkg/info/hotspare.postinst abort-upgrade 0.1.0")
-    first.fail(f"test -e {DROP_IN}")
+        t.assertIn("HOTSPARE_DOWNGRADE=checked", node.fail(DOWNGRADE))
+        t.assertEqual(node.succeed(STATE).strip(), "installed 0.1.1")
+        t.assertEqual(primary.get_unit_property("nginx.service", "InvocationID"), running)
+        t.assertEqual(client.succeed("curl -sf http://vip/who").strip(), primary.name)
+        node.succeed(f"dpkg-deb -x /root/old.deb /root/hotspare-older && /root/hotspare-older/usr/bin/hotspare check {FILE}")
+        node.succeed(f"HOTSPARE_DOWNGRADE=checked {DOWNGRADE}", timeout=120)
+        t.assertEqual(node.succeed(STATE).strip(), "installed 0.1.0")
+        primary.wait_until_succeeds("hotspare status")
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"

@@ -36,14 +36,11 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
             changes.push(format!("disabled {unit}, because it may be running on another node"));
         }
     }
-    for unit in groups.iter().flat_map(|group| group.units.iter().chain(members[&group.name].keys())) {
-        let _ = std::fs::remove_file(downgrade_drop_in(unit));
-    }
     Ok(changes)
 }
 
 /// Records the units of `groups`, so that the generator blocks them if they move to other nodes. Also removes the
-/// drop-ins of [`disable_units`] or a downgrade that name another group's gate, and returns whether there were any.
+/// drop-ins of [`disable_units`] that name another group's gate, and returns whether there were any.
 pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Failure> {
     let failed = || Exit::CantCreate.context(format!("cannot write to {}", former::DIRECTORY));
     let members = membership::resolve(loaded, groups);
@@ -55,12 +52,9 @@ pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Fai
             if !record(unit).exists() {
                 std::fs::write(record(unit), "").map_err(failed())?;
             }
-            // A drop-in that names this gate is harmless, and may belong to a downgrade that is in progress.
-            for path in [drop_in(unit), downgrade_drop_in(unit)] {
-                if std::fs::read_to_string(&path).is_ok_and(|text| !text.contains(&gate)) {
-                    std::fs::remove_file(&path).map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
-                    has_unblocked = true;
-                }
+            if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
+                std::fs::remove_file(drop_in(unit)).map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
+                has_unblocked = true;
             }
         }
     }
@@ -157,22 +151,16 @@ pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
     mount_point::release_except(&[])
 }
 
-/// Removes the drop-ins that [`disable_units`] or a downgrade may have left for `groups` earlier.
+/// Removes the drop-ins that [`disable_units`] may have left for `groups` earlier.
 pub fn unblock_units(groups: &[&Group]) {
     let members = membership::gated(groups);
     for unit in groups.iter().flat_map(|group| group.units.iter().chain(members[&group.name].keys())) {
         let _ = std::fs::remove_file(drop_in(unit));
-        let _ = std::fs::remove_file(downgrade_drop_in(unit));
     }
 }
 
 fn drop_in(unit: &str) -> PathBuf {
     format!("/etc/systemd/system/{unit}.d/50-hotspare-removed.conf").into()
-}
-
-/// Returns the path of the drop-in that the Debian package's prerm writes.
-fn downgrade_drop_in(unit: &str) -> PathBuf {
-    drop_in(unit).with_file_name("50-hotspare-downgrade.conf")
 }
 
 /// Returns a line for the operator.
