@@ -113,7 +113,21 @@ impl Transition<'_> {
 
 /// Checks `hotspare config rollback`.
 pub fn check_rollback(before: &Config, after: &Config) -> Result<(), Failure> {
-    Transition { before, after, history: &[], route: Route::Rollback, has_files: |_| false }.check()
+    Transition { before, after, history: &[], route: Route::Rollback, has_files: |_| false }.check()?;
+    // `volume remove` records a revision without `removed-data`, in which nothing marks the data as local.
+    let unmarked = before.groups.iter().find_map(|old| {
+        let node = local_data::holder(old)?;
+        let new = after.group(&old.name)?;
+        (new.removed_data.is_none() && !new.has_data()).then(|| {
+            format!(
+                "that revision lacks the `removed-data` line of group {}, which records that only {node} has its \
+                 data\n  {}",
+                old.name,
+                local_data::advice(old, node).join("\n  ")
+            )
+        })
+    });
+    unmarked.map_or(Ok(()), |problem| Err(preflight_error(&[problem])))
 }
 
 /// Checks a configuration that is applied on this node alone.
@@ -204,6 +218,17 @@ mod tests {
             assert_eq!(back(Route::Manual).is_none(), is_manual_procedure, "{command}");
             assert_eq!(refusal(&[earlier], current, Route::Push, |_| true), None, "the change itself is allowed");
         }
+    }
+
+    #[test]
+    fn a_rollback_keeps_the_line_that_marks_local_data() {
+        let rollback = |before: &Config, after: &str| check_rollback(before, &config(after)).err().map(|it| it.message);
+        let mut before = config(REMOVED);
+        assert!(rollback(&before, "").unwrap().contains("only alpha has its data"));
+        assert!(rollback(&before, VOLUME).unwrap().contains("volume add v"));
+        assert_eq!(rollback(&before, REMOVED), None);
+        before.groups[0].candidates.push("beta".into()); // as after `--discard`
+        assert_eq!(rollback(&before, ""), None);
     }
 
     #[test]
