@@ -3,6 +3,7 @@ beta in sync, unless it says otherwise."""
 
 from __future__ import annotations
 
+import json
 import os
 import random
 import re
@@ -363,11 +364,16 @@ def release(db: Database, primary: Nspawn) -> None:
     with db.step("without `replica`, the last primary is released as a standalone server"):
         t.assertIn("has a replica", primary.fail("hotspare dissolve --yes"))
         t.assertIn("it is the replica of a group", primary.fail(f"hotspare-database release {db.UNIT}"))
+        generation = json.loads(primary.succeed("hotspare-lease in-sync default --json"))["generation"]
         primary.succeed("hotspare pause", "systemctl start cluster-standby.target")
         primary.wait_until_fails("test -e /run/hotspare-gate/default.kdl")
-        primary.succeed(f"sed -i '/^    replica /d' {CONFIG}; hotspare push --yes; hotspare-database release {db.UNIT}")
+        primary.succeed(f"sed -i 's/^    replica .*/    removed-data \"{generation}\"/' {CONFIG}")
+        primary.succeed(f"sed -i 's/^    candidates .*/    candidates \"{primary.name}\"/' {CONFIG}")
+        primary.succeed(f"hotspare push --yes; hotspare-database release {db.UNIT}; hotspare resume")
+        primary.wait_until_succeeds("systemctl is-active cluster-primary.target", timeout=TIMEOUT)
         primary.succeed(db.WRITE, timeout=TIMEOUT)
         db.assert_has_all(primary)
+        t.assertIn(f"only {primary.name} has it", primary.fail(f"hotspare add-node {db.client.name} --yes 2>&1"))
 
 
 def await_recovery(db: Database, crashes: Counter[str]) -> None:

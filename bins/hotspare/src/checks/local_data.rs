@@ -1,4 +1,4 @@
-//! Recognises a group whose data `hotspare volume remove` has left in a local directory of its only candidate.
+//! Recognises a group whose data has remained on its only candidate after the removal of a volume or a `replica`.
 //!
 //! The voters no longer restrict such a group, so any new candidate would be eligible without the data.
 
@@ -10,13 +10,14 @@ pub fn holder(group: &Group) -> Option<&String> {
 }
 
 /// Lists the ways to give `group` more candidates than `node`, which has its data.
-pub fn advice(group: &Group, node: &str) -> [String; 2] {
+pub fn advice(group: &Group, node: &str) -> [String; 3] {
     [
         format!(
             "to replicate the data on {node}, list the other candidates in {PATH} there without applying the edit, and \
              run: hotspare volume add NAME --group {} --data DIRECTORY",
             group.name
         ),
+        "if the group had a `replica`, add that again instead (see \"Stop using replication\" in replicas.md)".into(),
         "if the group no longer needs that data, first apply a configuration that only drops `removed-data`".into(),
     ]
 }
@@ -90,6 +91,7 @@ mod tests {
         for after in [DISCARDED, BOTH, r#"candidates "beta"; removed-data "1f""#] {
             let text = change(LOCAL, after).unwrap();
             assert!(text.contains("only alpha has it") && text.contains("volume add NAME --group g"), "{text}");
+            assert!(text.contains("if the group had a `replica`"), "{text}");
         }
     }
 

@@ -357,8 +357,7 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
         )));
     }
     if let Some(group) = config.groups.iter().find(|group| group.replica.is_some()) {
-        let help =
-            "Its database would stay read-only. Remove the `replica` line first (see replicas.md in the manual).";
+        let help = "Its database would stay read-only. First follow \"Stop using replication\" in replicas.md.";
         return Err(usage_error(format!("cannot dissolve the cluster: group {} has a replica\n{help}", group.name)));
     }
     let mut order = leaving_order(&config)?;
