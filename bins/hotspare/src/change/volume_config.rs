@@ -64,6 +64,13 @@ pub fn data_directories(volume: &Volume) -> Vec<&str> {
     }
 }
 
+/// Checks whether `volume` is a single file system whose data can be copied to local directories.
+pub fn is_plain(volume: &Volume) -> bool {
+    let is_subvolume = volume.mounts().flat_map(|mount| &mount.options).any(|it| it.contains("subvol"));
+    let has_other_binds = data_directories(volume).len() < 2 && !volume.stack.binds.is_empty();
+    volume.mount.is_some() && !is_subvolume && !volume.stack.has_devices() && !has_other_binds
+}
+
 /// Renders the `--data` options that create `volume`, each after a space.
 pub fn data_arguments(volume: &Volume) -> String {
     data_directories(volume).into_iter().map(|dir| format!(" --data {}", shell_quote(dir))).collect()

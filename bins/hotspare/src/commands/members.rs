@@ -5,7 +5,7 @@ mod checks;
 use crate::change::distribute::{distribute, primary_groups};
 use crate::change::edit::{insert_node_line, load, require_root, set_keys, set_links, set_node_property};
 use crate::change::network::{find_links, ssh_address};
-use crate::change::readmission;
+use crate::change::{readmission, volume_config};
 use crate::checks::local_data;
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
@@ -295,7 +295,12 @@ fn explain_rebuild(group: &Group, node: &str) -> Vec<String> {
 /// Explains how to take a group's data off cluster storage, if it uses any.
 fn explain_storage_removal(group: &Group) -> Option<String> {
     if let Some(volume) = group.volumes.first() {
-        return Some(format!("To move the data to a local directory, run: hotspare volume remove {}", volume.name));
+        let name = &volume.name;
+        return Some(if group.volumes.len() == 1 && volume_config::is_plain(volume) {
+            format!("To move the data to a local directory, run: hotspare volume remove {name}")
+        } else {
+            format!("Copy the data that you need to local storage, then run: hotspare volume remove {name} --discard")
+        });
     }
     (!group.shared.is_empty()).then(|| "Move the data to local storage and remove the `shared` lines first.".into())
 }
@@ -422,6 +427,18 @@ mod tests {
         assert!(help(include_str!("../../../../kdl-examples/volume.kdl")).unwrap().ends_with("volume remove data"));
         assert!(help(include_str!("../../../../kdl-examples/shared-disk.kdl")).unwrap().contains("`shared` lines"));
         assert_eq!(help(include_str!("../../../../kdl-examples/three-node.kdl")), None);
+    }
+
+    #[test]
+    fn dissolve_advises_a_manual_copy_where_volume_remove_makes_none() {
+        let mut several = first_group(include_str!("../../../../kdl-examples/volume.kdl"));
+        let mut raw = several.clone();
+        several.volumes.extend_from_within(..);
+        raw.volumes[0].mount = None;
+        for group in [several, raw] {
+            let help = explain_storage_removal(&group).unwrap();
+            assert!(help.starts_with("Copy the data") && help.ends_with("volume remove data --discard"), "{help}");
+        }
     }
 
     #[test]

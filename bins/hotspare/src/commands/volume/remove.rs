@@ -90,10 +90,7 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     let name = &volume.volume.name;
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
-    let is_subvolume = volume.volume.mounts().flat_map(|mount| &mount.options).any(|it| it.contains("subvol"));
     let directories = volume_config::data_directories(&volume.volume);
-    let has_other_binds = directories.len() < 2 && !volume.volume.stack.binds.is_empty();
-    let is_plain = !is_subvolume && !volume.volume.stack.has_devices() && !has_other_binds;
     let backing = shell_quote(volume.backing(node));
     match &volume.volume.mount {
         _ if discard => {
@@ -103,7 +100,7 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
                  --from {backing}"
             );
         }
-        Some(mount) if is_last && is_plain => {
+        Some(mount) if is_last && volume_config::is_plain(&volume.volume) => {
             plan.summary = format!(
                 "Volume {name} will be copied to the local directory {} on {node}.\n\
                  Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
