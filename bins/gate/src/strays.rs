@@ -18,7 +18,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for systemd to remove an empty cgroup.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const PROPERTIES: &str = "Id,ActiveState,Job,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic";
+/// Polling slows down to this, because each query competes with the stop commands for the processor.
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
+const PROPERTIES: &str =
+    "Id,ActiveState,SubState,Job,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic,RemainAfterExit,MainPID";
 
 /// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +35,8 @@ struct Unit {
     queued: bool,
     /// It ran and exited successfully, which indicates a manual stop.
     stopped: bool,
+    /// It remains active without a main process, and is running its stop commands.
+    undoing: bool,
     /// Its current cgroup.
     directory: Option<PathBuf>,
     /// The slice for its next start.
@@ -52,6 +57,10 @@ impl Unit {
             in_transition,
             queued: !matches!(value(properties, "Job"), "" | "0"),
             stopped: ended && ran,
+            undoing: matches!(
+                ["RemainAfterExit", "MainPID", "SubState"].map(|name| value(properties, name)),
+                ["yes", "0", "stop" | "stop-post"]
+            ),
             directory,
             slice: value(properties, "Slice").into(),
             name,
@@ -60,6 +69,11 @@ impl Unit {
 
     fn has_processes(&self) -> bool {
         self.directory.as_deref().is_some_and(cgroup::populated)
+    }
+
+    /// Returns whether only its stop commands run. In `slice`, the gate has already killed every other process.
+    fn is_cleaning_up(&self, slice: &str) -> bool {
+        self.undoing && self.directory.as_ref().is_some_and(|it| it.starts_with(cgroup::slice_directory(slice)))
     }
 
     /// Returns the unit's current or next cgroup if that is outside `slice`.
@@ -184,16 +198,21 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
     // Killing is not enough, because systemd does not check conditions again for Restart=.
     systemctl_on(&["stop", "--no-block"], &names(&strays))?;
     let members: Vec<String> = strays.iter().map(|unit| unit.name.clone()).collect();
+    let slice = format!("cluster-{group}.slice");
     let end = clock::now().plus(STOP_TIMEOUT);
+    let mut pause = POLL_INTERVAL;
     loop {
-        let left: Vec<Unit> = query_units(&members)?.into_iter().filter(runs).collect();
+        let mut left: Vec<Unit> = query_units(&members)?.into_iter().filter(runs).collect();
+        let late = clock::now().any_past(end);
+        // A killed cleanup would make this node ineligible, so only the unit's own timeout limits it.
+        left.retain(|unit| !(late && unit.is_cleaning_up(&slice)));
         // Once the gate is open, the units run legitimately and must not be killed.
         if left.is_empty() || open_file(group).exists() {
             break;
         }
-        let late = clock::now().any_past(end);
         left.iter().filter(|unit| late || !unit.active).for_each(kill);
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(pause);
+        pause = LONGEST_POLL_INTERVAL.min(pause * 2);
     }
     if open_file(group).exists() {
         systemctl_on(&["start", "--no-block"], &names(&strays))?; // this node has become primary
@@ -296,6 +315,17 @@ mod tests {
         assert!(stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=7"));
         assert!(!stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=0"), "it never ran");
         assert!(!stopped("ActiveState=failed\nResult=exit-code\nActiveEnterTimestampMonotonic=7"));
+    }
+
+    #[test]
+    fn only_the_stop_commands_of_a_oneshot_in_the_slice_are_cleanup() {
+        let cleanup = "Id=web.service\nRemainAfterExit=yes\nMainPID=0\nSubState=stop\n\
+            ControlGroup=/cluster.slice/cluster-default.slice/web.service\n";
+        let is_cleanup = |text: &str| Unit::read(text).unwrap().is_cleaning_up("cluster-default.slice");
+        assert!(is_cleanup(cleanup));
+        for (from, to) in [("=yes", "=no"), ("PID=0", "PID=7"), ("=stop", "=start"), ("cluster-default", "system")] {
+            assert!(!is_cleanup(&cleanup.replace(from, to)), "{to}");
+        }
     }
 
     #[test]
