@@ -9,7 +9,7 @@ from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from matrix import runner, schedule  # noqa: E402
+from matrix import report, runner, schedule  # noqa: E402
 from matrix.oracle import History, Rule, Sample, Violation  # noqa: E402
 from matrix.workload import Workload  # noqa: E402
 
@@ -55,6 +55,16 @@ class Schedule(unittest.TestCase):
             self.assertLessEqual(len(group), 3)
             if any(job.startswith("slow") for job in group):
                 self.assertEqual(sum(not job.startswith("container") for job in group), 1, group)
+
+
+class Table(unittest.TestCase):
+    def test_a_run_of_some_faults_keeps_the_other_cells(self):
+        with tempfile.NamedTemporaryFile() as page, mock.patch.object(report, "PAGE", Path(page.name)):
+            report.PAGE.write_text(report.BEGIN + report.END)
+            report.update_page("nginx", {"switchover": report.Result("", 1.5), "partition": report.Result("false OK")})
+            report.update_page("dns", {"switchover": report.Result("", 9)})
+            report.update_page("nginx", {"power-cut": report.Result("", 3)})
+            self.assertIn("(guides/nginx.md) | 1.5 | 3.0 | **false OK** | **not run** |", report.PAGE.read_text())
 
 
 class Interruption(unittest.TestCase):

@@ -26,21 +26,25 @@ class Result:
         return "pass" if self.outage is None else f"{self.outage:.1f}"
 
 
+NOT_RUN = Result("not run")
+
+
 def table_row(cells: list[str]) -> str:
     return f"| {' | '.join(cells)} |\n"
 
 
-def update_page(results: dict[str, dict[str, Result]]) -> None:
-    """Replaces the rows of the workloads that ran, and keeps the others."""
+def update_page(name: str, results: dict[str, Result]) -> None:
+    """Replaces the cells of the trials that ran, and keeps the others."""
     head, _, rest = PAGE.read_text().partition(BEGIN)
     previous, _, tail = rest.partition(END)
     headings = ["Workload", *(column.replace("-", " ").capitalize() for column in COLUMNS)]
     rows = [table_row(headings), table_row(["---"] * len(headings))]
-    for name in workload.names():
-        link = f"(guides/{name}.md)"
-        if name in results:
-            cells = [str(results[name].get(column, "")) for column in COLUMNS]
-            rows.append(table_row([f"[{workload.load(name).title}]{link}", *cells]))
-        else:
-            rows += [row for row in previous.splitlines(keepends=True) if link in row]
+    for listed in workload.names():
+        spec, link = workload.load(listed), f"(guides/{listed}.md)"
+        cells = {column: str(NOT_RUN) if column != EXTRA or spec.extra_check else "" for column in COLUMNS}
+        if row := next((row for row in previous.splitlines() if link in row), None):
+            cells |= zip(COLUMNS, (cell.strip() for cell in row.split("|")[2:-1]), strict=False)
+        if listed == name:
+            cells |= {column: str(result) for column, result in results.items()}
+        rows.append(table_row([f"[{spec.title}]{link}", *cells.values()]))
     PAGE.write_text(f"{head}{BEGIN}\n{''.join(rows)}\n{END}{tail}")

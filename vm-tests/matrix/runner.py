@@ -26,7 +26,7 @@ from .faults import FAULTS
 from .guide import Guide
 from .oracle import History, Violation
 from .recorder import Recorder
-from .report import COLUMNS, EXTRA, Result, update_page
+from .report import COLUMNS, EXTRA, NOT_RUN, Result, update_page
 from .schedule import run_all
 from .testbed import Testbed, images
 from .trial import Trial
@@ -115,7 +115,7 @@ def spawn_job(job: str, command: list[str], faults: list[str]) -> dict[str, Resu
         results |= {name: Result(**result) for name, result in saved.items()}
         if not saved or job == CONTROLS_JOB:
             break
-    return {name: results.get(name, Result("not run")) for name in planned}
+    return {name: results.get(name, NOT_RUN) for name in planned}
 
 
 def build_packages(log: Log) -> Path:
@@ -145,8 +145,6 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for kind, given, known in (("workload", args.jobs, jobs), ("fault", args.faults, COLUMNS)):
         if unknown := [name for name in given if name not in known]:
             parser.error(f"unknown {kind} {', '.join(unknown)}; choose from {', '.join(known)}")
-    if args.table and args.faults != COLUMNS:
-        parser.error("--table needs all faults")
     if args.labs < 1:
         parser.error("--labs must be at least 1")
     if os.geteuid() != 0:
@@ -183,7 +181,7 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         row = spawn_job(job, command, args.faults)
         if args.table:  # at once, so that an interrupted run keeps its rows
             with page:
-                update_page({job: row})
+                update_page(job, row)
         return row
 
     results = run_all({job: workload.load(workload_of(job)) for job in jobs}, args.labs, run)
