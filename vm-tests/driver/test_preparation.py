@@ -74,6 +74,11 @@ class OtherTargets(unittest.TestCase):
         with patch("shutil.which", return_value=None), self.assertRaisesRegex(SystemExit, "no trial"):
             prepared_by("--matrix", "--prepare", "mongodb")
 
+    def test_the_matrix_refuses_a_repeated_fault(self):
+        with contextlib.redirect_stderr(io.StringIO()) as error, patch("cluster.debian", side_effect=InterruptedError), self.assertRaises(SystemExit):
+            prepared_by("--matrix", "--prepare", "--faults=power-cut,power-cut", "nginx")
+        self.assertIn("names a fault twice", error.getvalue())
+
     def test_every_kind_of_edit_gives_a_new_layer(self):
         edits = ("echo a >a.timer", "echo b >a.timer", "mv a.timer b.timer", "chmod +x b.timer", "ln -s x link", "ln -sf y link")
         with tempfile.TemporaryDirectory() as directory:

@@ -145,6 +145,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for kind, given, known in (("workload", args.jobs, jobs), ("fault", args.faults, COLUMNS)):
         if unknown := [name for name in given if name not in known]:
             parser.error(f"unknown {kind} {', '.join(unknown)}; choose from {', '.join(known)}")
+    if len(set(args.faults)) < len(args.faults):
+        parser.error("--faults names a fault twice, but a run keeps one result for each; repeat the command instead")
     if args.labs < 1:
         parser.error("--labs must be at least 1")
     if os.geteuid() != 0:
