@@ -79,6 +79,13 @@ class OtherTargets(unittest.TestCase):
             prepared_by("--matrix", "--prepare", "--faults=power-cut,power-cut", "nginx")
         self.assertIn("names a fault twice", error.getvalue())
 
+    def test_a_single_cluster_never_runs_outside_the_namespaces(self):
+        cache = Mock(**{"glob.side_effect": InterruptedError})  # stops a run that was not refused
+        for arguments in (["--demo"], ["--bench"], ["--torture", "1"]):
+            with contextlib.redirect_stderr(io.StringIO()) as error, patch("cluster.LAB", cache), self.assertRaises(SystemExit):
+                prepared_by(*arguments, "--labs", "2")
+            self.assertIn("omit --labs", error.getvalue())
+
     def test_every_kind_of_edit_gives_a_new_layer(self):
         edits = ("echo a >a.timer", "echo b >a.timer", "mv a.timer b.timer", "chmod +x b.timer", "ln -s x link", "ln -sf y link")
         with tempfile.TemporaryDirectory() as directory:
