@@ -86,6 +86,15 @@ class OtherTargets(unittest.TestCase):
                 prepared_by(*arguments, "--labs", "2")
             self.assertIn("omit --labs", error.getvalue())
 
+    def test_a_name_selects_exactly_one_scenario(self):
+        find_scenarios = runpy.run_path(str(cluster.REPO / "vm-tests/run"))["find_scenarios"]
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run("mkdir -p scenarios/a scenarios/b; touch scenarios/a/x.py; ln -s lock scenarios/a/.#x.py", shell=True, cwd=directory, check=True)
+            self.assertEqual(list(find_scenarios(Path(directory))), ["x"])
+            Path(directory, "scenarios/b/x.py").touch()
+            with self.assertRaisesRegex(SystemExit, "same name"):
+                find_scenarios(Path(directory))
+
     def test_every_kind_of_edit_gives_a_new_layer(self):
         edits = ("echo a >a.timer", "echo b >a.timer", "mv a.timer b.timer", "chmod +x b.timer", "ln -s x link", "ln -sf y link")
         with tempfile.TemporaryDirectory() as directory:
