@@ -20,7 +20,7 @@ test: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
 test:    ## Run the main test suites, and print the time of each step
 	@vm-tests/tools.sh build
-	@env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS .ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check & nix COMPILED=1' unit \
+	@env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check & nix COMPILED=1' unit \
 		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
 compile:
 	cargo test --workspace --no-run
