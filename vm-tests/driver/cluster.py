@@ -174,7 +174,7 @@ def install(lab_programs: tuple[str, ...]) -> Path:
     if not installed.exists():
         fresh = Path(tempfile.mkdtemp(prefix="fresh-", dir=LAB))
         fresh.chmod(0o755)
-        environment = {**os.environ, "DESTDIR": str(fresh), "PREFIX": "/usr", "FROM": str(target)}
+        environment = {**os.environ, "DESTDIR": str(fresh), "PREFIX": "/usr", "FROM": str(target), "COMPONENTS": ""}
         sh_env(["packaging/install.sh"], environment)
         for tool in lab_programs:
             shutil.copy2(target / "examples" / tool, fresh / "usr/bin" / tool)
