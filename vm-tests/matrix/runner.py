@@ -75,7 +75,7 @@ def run_job(job: str, args: argparse.Namespace) -> None:
     """Runs as PID 1 of the job's namespaces."""
     nspawn.enter_namespace()
     os.environ["SYSTEMD_NSPAWN_API_VFS_WRITABLE"] = "network"  # guides set sysctls of their own network namespace
-    testbed = Testbed(workload_of(job), Log(args.verbose, f"{job:<15}"))
+    testbed = Testbed(workload_of(job), Log(args.verbose, f"{job:<23}"))
     results: dict[str, Result] = {}
     recorder = None
     try:
