@@ -17,7 +17,7 @@ pub fn advice(group: &Group, node: &str) -> [String; 3] {
              run: hotspare volume add NAME --group {} --data DIRECTORY",
             group.name
         ),
-        "if the group had a `replica`, add that again instead (see \"Stop using replication\" in replicas.md)".into(),
+        format!("for a database, add a `replica` with first=\"{node}\" instead (see replicas.md)"),
         "if the group no longer needs that data, first apply a configuration that only drops `removed-data`".into(),
     ]
 }
@@ -57,7 +57,18 @@ fn check_candidates(before: &Config, group: &Group, after: &Config) -> Option<St
     let new = after.group(&group.name)?;
     // Lost nodes are omitted from the candidates, so one that returns need not be new.
     let gains_candidate = new.candidates.iter().any(|name| !group.candidates.contains(name) && !before.is_lost(name));
-    refusal(group).filter(|_| gains_candidate && !new.has_data())
+    let starts_elsewhere = new.replica.as_ref().is_some_and(|replica| replica.first.as_ref() != holder(group));
+    refusal(group).filter(|_| gains_candidate && (!new.has_data() || starts_elsewhere))
+}
+
+/// Warns before `node` is replaced by a machine that would start `group` without its data.
+pub fn replacement_warning(group: &Group, node: &str) -> Option<String> {
+    holder(group).filter(|holder| *holder == node)?;
+    Some(format!(
+        "only the old {node} has the data of group {}, and the group will start on the new machine\nCopy the data to it \
+         before you continue.",
+        group.name
+    ))
 }
 
 #[cfg(test)]
@@ -114,6 +125,19 @@ mod tests {
             assert_eq!(relocate(LOCAL, LOCAL), None);
             assert_eq!(relocate(SINGLE, BOTH), None);
         }
+    }
+
+    #[test]
+    fn a_new_replica_must_start_from_the_local_data() {
+        let replica = |first: &str| format!("{BOTH}; replica \"db.service\" adapter=\"valkey\" first=\"{first}\"");
+        assert_eq!(change(LOCAL, &replica("alpha")), None);
+        assert!(change(LOCAL, &replica("beta")).unwrap().contains("first=\"alpha\""));
+    }
+
+    #[test]
+    fn only_the_replacement_of_the_node_with_the_data_gets_a_warning() {
+        let warns = |lines: &str, node: &str| replacement_warning(config(lines).group("g").unwrap(), node).is_some();
+        assert!(warns(LOCAL, "alpha") && !warns(LOCAL, "beta") && !warns(SINGLE, "alpha"));
     }
 
     #[test]

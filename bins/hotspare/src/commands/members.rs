@@ -254,6 +254,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
         checks::ensure_voters_have_joined(&config, name)?;
         checks::ensure_no_lease(&config, name)?;
         checks::check_fences(&config, old, &document.to_string(), facts.runs)?;
+        for warning in config.groups.iter().filter_map(|group| local_data::replacement_warning(group, name)) {
+            eprintln!("hotspare: warning: {warning}");
+        }
     }
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));
     if config.is_lost(name) {
