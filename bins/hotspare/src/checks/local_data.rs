@@ -102,7 +102,7 @@ mod tests {
         for after in [DISCARDED, BOTH, r#"candidates "beta"; removed-data "1f""#] {
             let text = change(LOCAL, after).unwrap();
             assert!(text.contains("only alpha has it") && text.contains("volume add NAME --group g"), "{text}");
-            assert!(text.contains("if the group had a `replica`"), "{text}");
+            assert!(text.contains("add a `replica` with first="), "{text}");
         }
     }
 
