@@ -32,7 +32,7 @@ in
   systemd.packages = [
     (pkgs.runCommand "docker-scope-order" { } ''
       mkdir -p $out/lib/systemd/system/docker-.scope.d
-      printf '[Unit]\nBefore=app.service\n' > $out/lib/systemd/system/docker-.scope.d/app.conf
+      printf '[Unit]\nBefore=cluster-address-1.service\n' > $out/lib/systemd/system/docker-.scope.d/app.conf
     '')
   ];
   systemd.services.app = {
