@@ -302,7 +302,9 @@ fn explain_storage_removal(group: &Group) -> Option<String> {
         return Some(if group.volumes.len() == 1 && volume_config::is_plain(volume) {
             format!("To move the data to a local directory, run: hotspare volume remove {name}")
         } else {
-            format!("Copy the data that you need to local storage, then run: hotspare volume remove {name} --discard")
+            format!(
+                "Stop all writes, copy the data to local storage, then run: hotspare volume remove {name} --discard"
+            )
         });
     }
     (!group.shared.is_empty()).then(|| "Move the data to local storage and remove the `shared` lines first.".into())
@@ -440,7 +442,7 @@ mod tests {
         raw.volumes[0].mount = None;
         for group in [several, raw] {
             let help = explain_storage_removal(&group).unwrap();
-            assert!(help.starts_with("Copy the data") && help.ends_with("volume remove data --discard"), "{help}");
+            assert!(help.starts_with("Stop all writes") && help.ends_with("volume remove data --discard"), "{help}");
         }
     }
 
