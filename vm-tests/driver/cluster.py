@@ -145,10 +145,14 @@ def build(log: Log, lab_programs: tuple[str, ...] = LAB_PROGRAMS) -> None:
         done = subprocess.run([*command, *(f"--example={name}" for name in lab_programs)], cwd=REPO, stdout=subprocess.PIPE, text=True, check=False)
         if done.returncode != 0:
             raise MachineError("the build failed")
-        for line in done.stdout.splitlines():
-            program = line.startswith("{") and json.loads(line).get("executable")
-            if program and not Path(program).resolve().is_relative_to(BUILT.resolve()):
+        messages = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
+        programs = [Path(message["executable"]) for message in messages if message.get("executable")]
+        for program in programs:
+            if not program.resolve().is_relative_to(BUILT.resolve()):
                 raise MachineError(f"cargo built {program}, but the lab uses {BUILT}\nUnset cargo's build.target and CARGO_BUILD_TARGET_DIR.")
+        # Cargo never removes the file of a program that it no longer builds.
+        if missing := set(PROGRAMS.split()) - {program.name for program in programs}:
+            raise MachineError(f"cargo did not build {', '.join(sorted(missing))}\nCheck the [[bin]] sections in bins/*/Cargo.toml.")
 
 
 def fingerprint(tops: list[Path]) -> str:

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import json
 import os
 import runpy
 import subprocess
@@ -103,6 +104,12 @@ class OtherTargets(unittest.TestCase):
                 subprocess.run(edit, shell=True, cwd=directory, check=True)
                 seen.add(cluster.fingerprint([Path(directory)]))
         self.assertEqual(len(seen), len(edits))
+
+    def test_a_program_that_cargo_no_longer_builds_is_refused(self):
+        messages = [json.dumps({"executable": str(cluster.BUILT / name)}) for name in cluster.PROGRAMS.split() if name != "vip-claim"]
+        cargo = Mock(returncode=0, stdout="\n".join(messages))
+        with patch("subprocess.run", return_value=cargo), self.assertRaisesRegex(cluster.MachineError, "did not build vip-claim\n"):
+            cluster.build(Mock(nested=contextlib.nullcontext))
 
     def test_a_failed_step_fails_the_run(self):
         with tempfile.TemporaryDirectory() as directory:
