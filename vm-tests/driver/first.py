@@ -30,7 +30,7 @@ def build(log: Log, commit: str = COMMIT) -> None:
         if archive.returncode != 0:
             raise MachineError(f"the history of this repository lacks {commit}: git fetch --unshallow")
         subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
-        environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "PROGRAMS": PROGRAMS, "DESTDIR": str(fresh), "FROM": str(target / "release")}
+        environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "PROGRAMS": PROGRAMS, "DESTDIR": str(fresh), "PREFIX": "/usr", "COMPONENTS": "", "FROM": str(target / "release")}
         script, bins = "packaging/install.sh", ["--bins"]
         if not (source / script).exists():  # the first two releases
             script, bins = "units/install.sh", [word for name in PROGRAMS.split() for word in ("--bin", name)]
