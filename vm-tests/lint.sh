@@ -8,7 +8,7 @@ tools=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/python
 
 # An assignment, because a failure inside a process substitution would go unnoticed.
 listed=$(git ls-files -co --exclude-standard '*.py' && git grep -l --untracked '^#!/usr/bin/env python3')
-mapfile -t files < <(sort -u <<<"$listed" | grep -vxFf vm-tests/lint-exempt.txt)
+mapfile -t files < <(sort -u <<<"$listed" | grep -vxFf vm-tests/lint-exempt.txt -f <(git ls-files --deleted))
 mapfile -t sources < <(printf '%s\n' "${files[@]}" | grep -vE '^vm-tests/(scenarios|nixos|bench)/|/test_[^/]*$|^$')
 [ ${#files[@]} = 0 ] || "$tools/bin/ruff" check "${files[@]}"
 [ ${#sources[@]} = 0 ] || "$tools/bin/mypy" "${sources[@]}"
