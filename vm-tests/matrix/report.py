@@ -11,8 +11,7 @@ from .faults import FAULTS
 
 PAGE = REPO / "docs/matrix.md"
 BEGIN, END = "<!-- begin results -->\n", "<!-- end results -->\n"
-EXTRA = "extra"
-COLUMNS = [*FAULTS, EXTRA]
+COLUMNS = [*FAULTS, workload.EXTRA]
 
 
 @dataclass(frozen=True)
@@ -41,7 +40,7 @@ def update_page(name: str, results: dict[str, Result]) -> None:
     rows = [table_row(headings), table_row(["---"] * len(headings))]
     for listed in workload.names():
         spec, link = workload.load(listed), f"(guides/{listed}.md)"
-        cells = {column: str(NOT_RUN) if column != EXTRA or spec.extra_check else "" for column in COLUMNS}
+        cells = {column: str(NOT_RUN) if spec.has_trial(column) else "" for column in COLUMNS}
         if row := next((row for row in previous.splitlines() if link in row), None):
             cells |= zip(COLUMNS, (cell.strip() for cell in row.split("|")[2:-1]), strict=False)
         if listed == name:

@@ -26,7 +26,7 @@ from .faults import FAULTS
 from .guide import Guide
 from .oracle import History, Violation
 from .recorder import Recorder
-from .report import COLUMNS, EXTRA, NOT_RUN, Result, update_page
+from .report import COLUMNS, NOT_RUN, Result, update_page
 from .schedule import run_all
 from .testbed import Testbed, images
 from .trial import Trial
@@ -42,7 +42,7 @@ def workload_of(job: str) -> str:
 def planned_trials(job: str, faults: list[str]) -> list[str]:
     if job == CONTROLS_JOB:
         return [control.__name__ for control in CONTROLS.values()]
-    return [name for name in faults if name != EXTRA or workload.load(job).extra_check]
+    return [name for name in faults if workload.load(job).has_trial(name)]
 
 
 def run_faults(testbed: Testbed, history: History, names: list[str], results: dict[str, Result]) -> None:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 CANDIDATES = ("alpha", "beta")
 VOTERS = (*CANDIDATES, "witness")
 ADDRESS = "192.0.2.100"
+EXTRA = "extra"
 
 
 @dataclass(frozen=True)
@@ -65,6 +66,10 @@ class Workload:
     """Prepares the client."""
     extra_check: Callable[[Trial], None] | None = None
     """Checks a promise that only this guide makes. Runs after the common faults."""
+    inapplicable_faults: tuple[str, ...] = ()
+
+    def has_trial(self, name: str) -> bool:
+        return bool(self.extra_check) if name == EXTRA else name not in self.inapplicable_faults
 
     @property
     def nodes(self) -> tuple[str, ...]:
