@@ -56,8 +56,8 @@ fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a night
 lab: export BUILD_PROFILE ?= $(if $(filter-out bench-% vm-%,$(NAME)),dev,release)
 lab: labtools  ## Run scenarios in containers: NAME=power-cut selects one, RUNS=20 repeats, QUICK=1 skips slow ones
 	vm-tests/run $(if $(LABS),--labs $(LABS)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
-matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=4
-	vm-tests/run --matrix $(if $(FAULTS),--faults $(FAULTS),--table) $(if $(LABS),--labs $(LABS)) $(NAME)
+matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=2
+	vm-tests/run --matrix --table $(if $(FAULTS),--faults $(FAULTS)) $(if $(LABS),--labs $(LABS)) $(NAME)
 matrix-slice: labtools ## Run a short selection of the matrix
 	vm-tests/run --matrix $(SLICE)
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
