@@ -114,22 +114,21 @@ with subtest("the same cluster again, from a copy of its file"):
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who")
     beta.succeed(f"grep hold-down {FILE}")
 
-with subtest("a downgrade is refused until the older release has checked the configuration"):
+with subtest("a downgrade hands over and disables the units, unless the older release has checked the configuration"):
     DOWNGRADE = "DEBIAN_FRONTEND=noninteractive apt-get install -y --allow-downgrades /root/old.deb 2>&1"
-    STATE = "dpkg-query -W -f '${db:Status-Status} ${Version}' hotspare"
     alpha.wait_until_succeeds("hotspare status")
-    primary = alpha if client.succeed("curl -sf http://vip/who").strip() == "alpha" else beta
-    running = primary.get_unit_property("nginx.service", "InvocationID")
-    for node in (witness, primary):
+    primary, standby = (alpha, beta) if client.succeed("curl -sf http://vip/who").strip() == "alpha" else (beta, alpha)
+    for node in (witness, primary, standby):
         node.copy_from_host(str(next(old.glob("hotspare_*.deb"))), "/root/old.deb")
-        t.assertIn("HOTSPARE_DOWNGRADE=checked", node.fail(DOWNGRADE))
-        t.assertEqual(node.succeed(STATE).strip(), "installed 0.1.1")
-        t.assertEqual(primary.get_unit_property("nginx.service", "InvocationID"), running)
-        t.assertEqual(client.succeed("curl -sf http://vip/who").strip(), primary.name)
+    for node in (witness, standby):
         node.succeed(f"dpkg-deb -x /root/old.deb /root/hotspare-older && /root/hotspare-older/usr/bin/hotspare check {FILE}")
-        node.succeed(f"HOTSPARE_DOWNGRADE=checked {DOWNGRADE}", timeout=120)
-        t.assertEqual(node.succeed(STATE).strip(), "installed 0.1.0")
+        t.assertNotIn("as for a removal", node.succeed(f"HOTSPARE_DOWNGRADE=checked {DOWNGRADE}", timeout=120))
         primary.wait_until_succeeds("hotspare status")
+    standby.succeed("systemctl is-enabled nginx")
+    t.assertIn("as for a removal", primary.succeed(DOWNGRADE, timeout=120))
+    primary.fail("systemctl is-enabled nginx")
+    client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {standby.name}")
+    standby.wait_until_succeeds("hotspare status")
 
 with subtest("the core package is not upgraded without the installed components"):
     both = "hotspare_*.deb ./hotspare-scripts_*.deb"
