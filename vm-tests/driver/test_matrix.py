@@ -66,6 +66,15 @@ class Table(unittest.TestCase):
             report.update_page("nginx", {"power-cut": report.Result("", 3)})
             self.assertIn("(guides/nginx.md) | 1.5 | 3.0 | **false OK** | **not run** |", report.PAGE.read_text())
 
+    def test_a_new_fault_does_not_inherit_the_cells_of_another(self):
+        with tempfile.NamedTemporaryFile() as page, mock.patch.object(report, "PAGE", Path(page.name)):
+            report.PAGE.write_text(report.BEGIN + report.END)
+            with mock.patch.object(report, "COLUMNS", ["switchover", "partition"]):
+                report.update_page("nginx", {"switchover": report.Result("", 1.5), "partition": report.Result()})
+            with mock.patch.object(report, "COLUMNS", ["switchover", "power-cut", "partition"]):
+                report.update_page("dns", {"power-cut": report.Result("", 3)})
+            self.assertIn("(guides/nginx.md) | 1.5 | **not run** | pass |", report.PAGE.read_text())
+
 
 class Interruption(unittest.TestCase):
     def test_an_interrupted_worker_gives_no_result(self):

@@ -32,17 +32,22 @@ def table_row(cells: list[str]) -> str:
     return f"| {' | '.join(cells)} |\n"
 
 
+def row_cells(row: str) -> list[str]:
+    return [cell.strip() for cell in row.split("|")[1:-1]]
+
+
 def update_page(name: str, results: dict[str, Result]) -> None:
     """Replaces the cells of the trials that ran, and keeps the others."""
     head, _, rest = PAGE.read_text().partition(BEGIN)
     previous, _, tail = rest.partition(END)
     headings = ["Workload", *(column.replace("-", " ").capitalize() for column in COLUMNS)]
+    previous_columns = [heading.replace(" ", "-").lower() for heading in row_cells(previous.strip().partition("\n")[0])]
     rows = [table_row(headings), table_row(["---"] * len(headings))]
     for listed in workload.names():
         spec, link = workload.load(listed), f"(guides/{listed}.md)"
         cells = {column: str(NOT_RUN) if spec.has_trial(column) else "" for column in COLUMNS}
         if row := next((row for row in previous.splitlines() if link in row), None):
-            cells |= zip(COLUMNS, (cell.strip() for cell in row.split("|")[2:-1]), strict=False)
+            cells |= {column: cell for column, cell in zip(previous_columns, row_cells(row), strict=False) if column in cells}
         if listed == name:
             cells |= {column: str(result) for column, result in results.items()}
         rows.append(table_row([f"[{spec.title}]{link}", *cells.values()]))
