@@ -96,6 +96,16 @@ class OtherTargets(unittest.TestCase):
             with self.assertRaisesRegex(SystemExit, "same name"):
                 find_scenarios(Path(directory))
 
+    def test_a_header_that_would_be_misread_is_refused(self):
+        find_scenarios = runpy.run_path(str(cluster.REPO / "vm-tests/run"))["find_scenarios"]
+        with tempfile.TemporaryDirectory() as directory:
+            scenario = Path(directory, "scenarios/a/x.py")
+            scenario.parent.mkdir(parents=True)
+            for text in ("# lab-slow: no", "# lab-machine: alpha", "# lab-machines:alpha", "# lab-config: a\n# lab-config: b"):
+                scenario.write_text(text)
+                with self.assertRaisesRegex(SystemExit, "invalid or repeated header", msg=text):
+                    find_scenarios(Path(directory))
+
     def test_every_kind_of_edit_gives_a_new_layer(self):
         edits = ("echo a >a.timer", "echo b >a.timer", "mv a.timer b.timer", "chmod +x b.timer", "ln -s x link", "ln -sf y link")
         with tempfile.TemporaryDirectory() as directory:
