@@ -227,7 +227,7 @@ mod tests {
         assert!(rollback(&before, "").unwrap().contains("only alpha has its data"));
         assert!(rollback(&before, VOLUME).unwrap().contains("volume add v"));
         assert_eq!(rollback(&before, REMOVED), None);
-        before.groups[0].candidates.push("beta".into()); // as after `--discard`
+        before.groups.last_mut().unwrap().candidates.push("beta".into()); // as after `--discard`
         assert_eq!(rollback(&before, ""), None);
     }
 
