@@ -81,7 +81,7 @@ class History:
     def check_exclusive(self, since: float, kernel_state: str = "") -> None:
         """Fails if one node was seen active between two sightings of the same process or address on another node.
 
-        An overlap that involves only what the pattern `kernel_state` matches has its own rule, so that it cannot hide another."""
+        An overlap that exists only because of what `kernel_state` matches has its own rule, so that it cannot hide another."""
         activity = {node: self._running_activity(node, since) for node in self.activity}
         if kernel_state:
 

@@ -1,4 +1,4 @@
-"""Decides which workloads run side by side, so that they do not overload the host."""
+"""Decides which workloads run side by side, to limit the load on the host."""
 
 from __future__ import annotations
 

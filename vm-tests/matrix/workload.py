@@ -66,10 +66,9 @@ class Workload:
     """Prepares the client."""
     extra_check: Callable[[Trial], None] | None = None
     """Checks a promise that only this guide makes. Runs after the common faults."""
-    inapplicable_faults: tuple[str, ...] = ()
 
     def has_trial(self, name: str) -> bool:
-        return bool(self.extra_check) if name == EXTRA else name not in self.inapplicable_faults
+        return name != EXTRA or bool(self.extra_check)
 
     @property
     def nodes(self) -> tuple[str, ...]:

@@ -45,6 +45,5 @@ WORKLOAD = Workload(
         "/etc/systemd/system/poll.service.d/test.conf": "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStart=sleep 0.3\n",
     },
     before_guide=start_server,
-    inapplicable_faults=("lossy-port",),  # hotspare measures the loss only on the network of a service address
     extra_check=persistent_timer_fires_once,
 )
