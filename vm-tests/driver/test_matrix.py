@@ -2,8 +2,8 @@
 
 import sys
 import tempfile
-import threading
 import unittest
+from concurrent.futures import Future
 from pathlib import Path
 from unittest import mock
 
@@ -39,18 +39,27 @@ class Schedule(unittest.TestCase):
         jobs = {f"vm{n}": Workload("", "", kernels=("alpha",)) for n in range(2)}
         jobs |= {f"slow{n}": Workload("", "", kernels=("alpha",), slow_start=True) for n in range(2)}
         jobs |= {f"container{n}": Workload("", "") for n in range(4)}
-        running, seen, together = set(), [], threading.Barrier(2)
+        pending, seen = {}, []
 
-        def run(job):
-            running.add(job)
-            if job.startswith("vm"):
-                together.wait(10)
-            seen.append(running.copy())
-            running.remove(job)
-            return job
+        def submit(run, job):
+            pending[job] = Future()
+            seen.append(set(pending))
+            return pending[job]
 
-        with mock.patch("os.sched_getaffinity", return_value={0, 1}):
-            self.assertEqual(schedule.run_all(jobs, 3, run), {job: job for job in jobs})
+        def finish_oldest(*args, **kwargs):
+            job = next(iter(pending))
+            pending.pop(job).set_result(job)
+
+        def finish_all(*args):
+            while pending:
+                finish_oldest()
+
+        pool = mock.MagicMock()
+        pool.return_value.__enter__.return_value.submit = submit
+        pool.return_value.__exit__.side_effect = finish_all
+        with mock.patch("os.sched_getaffinity", return_value={0, 1}), mock.patch.multiple(schedule, ThreadPoolExecutor=pool, wait=finish_oldest):
+            self.assertEqual(schedule.run_all(jobs, 3, str), {job: job for job in jobs})
+        self.assertIn({"vm0", "vm1", "container0"}, seen)
         for group in seen:
             self.assertLessEqual(len(group), 3)
             if any(job.startswith("slow") for job in group):

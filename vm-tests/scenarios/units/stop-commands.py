@@ -47,7 +47,9 @@ with subtest("a stop command that is killed makes the node ineligible until an o
     alpha.succeed("touch /run/hang; systemctl kill --signal=KILL cluster-lease.service")
     alpha.wait_until_succeeds("pgrep -fx 'sleep 1003'", 30)
     beta.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service is still stopping'", 30)
-    alpha.succeed("sleep 15; pgrep -fx 'sleep 1003'")  # a stray would be killed after 10 s
+    # The handler for strays must finish without killing the command.
+    alpha.wait_until_succeeds("systemctl show -P ActiveState hotspare-strays | grep -x activating", 30)
+    alpha.succeed("systemctl start hotspare-strays; pgrep -fx 'sleep 1003'", timeout=60)
     alpha.succeed("kill -KILL $(systemctl show -P ControlPID tunnel@wg0.service)")
     beta.wait_until_succeeds("(! hotspare status) | grep 'systemctl reset-failed tunnel@wg0.service'", 30)
     alpha.succeed("systemctl reset-failed; systemctl restart hotspare-leased")  # as in a NixOS switch
