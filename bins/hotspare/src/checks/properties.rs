@@ -14,13 +14,19 @@ const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,T
     BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
     LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths,\
     RootDirectory,RootImage,RestrictAddressFamilies,SystemCallFilter,TemporaryFileSystem,InaccessiblePaths,NoExecPaths,\
-    ExecSearchPath,After,RuntimeDirectory,Where,BindPaths,BindReadOnlyPaths";
+    ExecSearchPath,After,RuntimeDirectory,Where,BindPaths,BindReadOnlyPaths,LoadError,ExecCondition,Group,\
+    SupplementaryGroups,ConfigurationDirectory,ProtectHome,ReadWritePaths,ReadOnlyPaths,ExecPaths,SocketUser,SocketGroup,\
+    Listen,FreeBind";
 /// Units per query, which keeps the command line within its limit.
 const BATCH: usize = 256;
 
 /// The properties of one unit.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Properties(BTreeMap<String, String>);
+pub struct Properties {
+    values: BTreeMap<String, String>,
+    /// The unparsed output, in which a key can have several lines.
+    pub shown: String,
+}
 
 impl Properties {
     /// Parses `systemctl show` output. Repeated commands and environment files are joined with newlines.
@@ -30,16 +36,25 @@ impl Properties {
             let before = all.remove(key).filter(|_| key.starts_with("Exec") || key == "EnvironmentFiles");
             all.insert(key.to_owned(), before.map_or_else(|| value.to_owned(), |before| format!("{before}\n{value}")));
         }
-        Properties(all)
+        Properties { values: all, shown: text.to_owned() }
     }
 
     pub fn get(&self, key: &str) -> &str {
-        self.0.get(key).map_or("", String::as_str)
+        self.values.get(key).map_or("", String::as_str)
     }
 
     /// Returns the items of several list properties.
     pub fn list(&self, keys: &[&str]) -> Vec<String> {
         keys.iter().flat_map(|key| split_list(self.get(key))).collect()
+    }
+
+    /// Returns the unit's file and its drop-ins, or `None` if it has none or one cannot be read. `systemctl cat` would
+    /// scan all unit directories for this.
+    pub fn file_text(&self) -> Option<String> {
+        let fragment = Some(self.get("FragmentPath").to_owned()).filter(|path| !path.is_empty());
+        let read = |path: String| Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned() + "\n\n");
+        let text: Option<String> = fragment.into_iter().chain(self.list(&["DropInPaths"])).map(read).collect();
+        text.filter(|text| !text.is_empty())
     }
 
     /// Returns the command lines that a start runs.
@@ -61,7 +76,12 @@ impl LoadedUnits {
     /// Queries the listed units of `groups` in advance.
     pub fn prefetch(groups: &[&Group]) -> LoadedUnits {
         let listed = |group: &&Group| [group.units.clone(), group.standby_units.clone(), group.path_units()].concat();
-        let (units, loaded) = (groups.iter().flat_map(listed).collect::<Vec<_>>(), LoadedUnits::default());
+        LoadedUnits::query(&groups.iter().flat_map(listed).collect::<Vec<_>>())
+    }
+
+    /// Queries `units` in advance.
+    pub fn query(units: &[String]) -> LoadedUnits {
+        let loaded = LoadedUnits::default();
         for batch in units.chunks(BATCH) {
             let text = show(batch.iter().map(String::as_str));
             let sections: Vec<&str> = text.split("\n\n").collect();
@@ -118,5 +138,22 @@ mod tests {
         assert_eq!(properties.list(&["Requires", "Wants", "BindsTo"]), ["a.socket", r"b@c\x2dd.service"]);
         assert_eq!(properties.commands().collect::<Vec<_>>(), ["x y=z"]);
         assert_eq!(properties.get("Result"), "");
+    }
+
+    #[test]
+    fn reads_the_file_and_every_drop_in() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().display();
+        std::fs::write(directory.path().join("my app.service"), "A=1").unwrap();
+        std::fs::write(directory.path().join("my \"own\".conf"), b"B=\xff").unwrap();
+        std::fs::write(directory.path().join("z.conf"), "").unwrap();
+        let text = |shown: String| Properties::parse(&shown).file_text();
+        let drop_ins = format!("DropInPaths=\"{path}/my \\\"own\\\".conf\" {path}/z.conf\n");
+        assert_eq!(
+            text(format!("FragmentPath={path}/my app.service\n{drop_ins}")).unwrap(),
+            "A=1\n\nB=\u{fffd}\n\n\n\n"
+        );
+        assert_eq!(text(format!("FragmentPath={path}/deleted.service\n{drop_ins}")), None);
+        assert_eq!(text("FragmentPath=\nDropInPaths=\n".into()), None);
     }
 }

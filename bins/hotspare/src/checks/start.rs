@@ -66,7 +66,7 @@ fn check_groups(config: &Config, me: &Node, groups: &[&Group], tests_configurati
     let _lock = lock.and_then(|file| file.lock().map(|()| file));
     let digest = active_digest();
     let members = membership::gated(&config.groups_of(&me.name).collect::<Vec<_>>());
-    let loaded = LoadedUnits::default();
+    let loaded = LoadedUnits::query(&groups.iter().flat_map(|group| group.units.clone()).collect::<Vec<_>>());
     for group in groups {
         let name = &group.name;
         if !root {
@@ -124,11 +124,10 @@ fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Me
     units
 }
 
-/// Reports a unit whose settings or dependencies could not be read, because a check that has seen nothing must not
-/// clear an earlier finding. `systemctl show` always refuses a template.
-fn failed_query(name: &str, settings: &str, dependencies: &Properties) -> Option<unit::Problem> {
-    let has_failed = settings.is_empty() || dependencies.get("LoadState").is_empty();
-    (has_failed && !name.contains("@."))
+/// Reports a unit whose properties could not be read, because a check that has seen nothing must not clear an earlier
+/// finding. `systemctl show` always refuses a template.
+fn failed_query(name: &str, properties: &Properties) -> Option<unit::Problem> {
+    (properties.get("LoadState").is_empty() && !name.contains("@."))
         .then(|| unit::Problem::new("systemd did not answer the start check".into(), "hotspare doctor".into()))
 }
 
@@ -155,10 +154,10 @@ fn find_problems(
         group.units.iter().chain(members.keys()).any(|unit| loaded.get(unit).get("DynamicUser") == "yes");
     for unit in &with_required_services(loaded, &roots, members) {
         let is_dependency = !roots.contains(unit);
-        let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
-        let text = output("systemctl", &["cat", unit]).map(|text| unit_text::expand_specifiers(&text, unit));
-        let settings = unit::StartSettings::parse(&shown, text.as_deref().unwrap_or_default());
-        if let Some(problem) = failed_query(unit, &shown, &loaded.get(unit)) {
+        let properties = loaded.get(unit);
+        let text = properties.file_text().map(|text| unit_text::expand_specifiers(&text, unit));
+        let settings = unit::StartSettings::parse(&properties.shown, text.as_deref().unwrap_or_default());
+        if let Some(problem) = failed_query(unit, &properties) {
             found.push(bad(unit, problem));
         } else if let Some(problem) = settings.unloadable(unit) {
             // A target may want a unit that is not installed.
@@ -206,7 +205,6 @@ fn find_problems(
             }
             if let Outcome::Failed(setting) = condition {
                 // It is normal for systemd to skip a dependency, or a oneshot service whose work is done.
-                let properties = loaded.get(unit);
                 let is_listed = group.units.contains(unit)
                     || properties.list(&["TriggeredBy"]).iter().any(|it| group.units.contains(it));
                 if is_listed && properties.get("Type") != "oneshot" {
@@ -276,14 +274,13 @@ mod tests {
 
     #[test]
     fn a_failed_query_is_a_finding() {
-        let answer = "LoadState=not-found\n";
-        for (name, settings, dependencies, expected) in [
-            ("a.service", answer, answer, false),
-            ("a.service", "", answer, true),
-            ("a@b.service", answer, "", true),
-            ("a@.service", "", "", false),
+        for (name, shown, expected) in [
+            ("a.service", "LoadState=not-found\n", false),
+            ("a.service", "", true),
+            ("a@b.service", "", true),
+            ("a@.service", "", false),
         ] {
-            assert_eq!(failed_query(name, settings, &Properties::parse(dependencies)).is_some(), expected, "{name}");
+            assert_eq!(failed_query(name, &Properties::parse(shown)).is_some(), expected, "{name}");
         }
     }
 }

@@ -10,10 +10,6 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-pub const PROPERTIES: &str = "LoadState,LoadError,ExecCondition,ExecStartPre,ExecStart,ExecStartPost,ExecSearchPath,\
-    User,Group,SupplementaryGroups,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage,\
-    RuntimeDirectory,StateDirectory,CacheDirectory,LogsDirectory,ConfigurationDirectory,ProtectHome,ReadWritePaths,\
-    ReadOnlyPaths,InaccessiblePaths,ExecPaths,NoExecPaths,BindPaths,BindReadOnlyPaths,SocketUser,SocketGroup,Listen,FreeBind";
 /// The sandbox settings whose paths must exist, unless they have the prefix `-`.
 const SANDBOX: [&str; 5] = ["ReadWritePaths", "ReadOnlyPaths", "InaccessiblePaths", "ExecPaths", "NoExecPaths"];
 /// The directories that systemd creates when it starts a unit, with their base paths.
@@ -86,7 +82,7 @@ pub struct StartSettings {
 }
 
 impl StartSettings {
-    /// Parses the output of `systemctl show` and `systemctl cat`.
+    /// Parses the output of `systemctl show` and the text of the unit's files.
     pub fn parse(shown: &str, text: &str) -> StartSettings {
         let all = |key: &str| {
             shown

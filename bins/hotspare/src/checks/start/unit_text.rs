@@ -1,4 +1,4 @@
-//! Reads the settings that `systemctl show` omits from the output of `systemctl cat`.
+//! Reads the settings that `systemctl show` omits from the text of a unit's files.
 
 /// Returns the assignments to the list that the keys with this `prefix` share. An empty value resets the list.
 pub fn list<'a>(text: &'a str, prefix: &str) -> Vec<(&'a str, &'a str)> {
