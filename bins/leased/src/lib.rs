@@ -6,9 +6,9 @@
 //!       '--------> GroupDriver::handle ---> datagrams out, page, path units, answers, journal
 //! ```
 //!
-//! Each iteration waits for one datagram, control request, timer, signal or observation of a background task, and
-//! passes it to the group that it concerns. It then runs the timers that are due and sends all output in one batch. The
-//! background tasks watch systemd and the node, so that the loop never waits for D-Bus.
+//! Each iteration waits for datagrams, or for one control request, timer, signal or observation of a background task,
+//! and passes each to the group that it concerns. It then runs the timers that are due and sends all output in one
+//! batch. The background tasks watch systemd and the node, so that the loop never waits for D-Bus.
 
 mod accounts;
 mod args;
@@ -29,6 +29,7 @@ mod link_quality;
 mod links;
 mod messages;
 mod near_miss;
+mod network;
 mod pause;
 mod placement;
 mod quorum_disk;
@@ -53,7 +54,7 @@ pub use group::has_stored_promise;
 use group::{GroupAction, GroupDriver};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::message::{FromVoter, PeerMessage};
+use hotspare_core::message::PeerMessage;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
@@ -61,7 +62,7 @@ use hotspare_daemon::disk_socket::{self, DiskDatagram};
 use hotspare_daemon::reload::{keeps_key, reexec};
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity, journal, notify, run, say};
-use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage, decode, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -74,7 +75,7 @@ const MAX_SWEEP_INTERVAL_NS: u64 = 1_000_000_000;
 /// Each group beyond this count adds a delay between sweeps over all groups, so that a datagram does not cost hundreds
 /// of checks.
 const UNTHROTTLED_GROUPS: usize = 16;
-const SWEEP_DELAY_PER_GROUP: Duration = Duration::from_micros(200);
+const SWEEP_DELAY_PER_GROUP: Duration = Duration::from_millis(1);
 /// How long a handover may delay the daemon's shutdown.
 const LINGER: Duration = Duration::from_secs(2);
 
@@ -241,7 +242,10 @@ async fn serve(
         let mut out = Outgoing::default();
         node.sweep_pending |= !matches!(event, Event::Datagram(..) | Event::Disk(_)); // for a datagram, its content decides
         match event {
-            Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
+            Event::Datagram(length, source) => {
+                node.datagram(&buffer[..length], source, &mut out);
+                node.drain(&socket, &mut buffer, &mut out).map_err(Exit::OsErr.context("the network socket failed"))?;
+            }
             Event::Disk(datagram) => node.on_disk_datagram(datagram, &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
@@ -351,88 +355,6 @@ impl Daemon {
             }
         };
         self.groups.iter().map(watched).collect()
-    }
-
-    fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
-        let now = Duration::from_nanos(clock::now().boot);
-        let from_voter = self.voters.owns(datagram);
-        let (endpoint, routes) =
-            if from_voter { (&mut self.voters, &mut self.to_voters) } else { (&mut self.peers, &mut self.to_peers) };
-        let received = endpoint.receive_from(now, datagram, &|node| routes.classify(node, source));
-        for (node, bytes) in received.send {
-            out.raw.push((bytes, routes.for_reply(node, source)));
-        }
-        let Some((from, bytes)) = received.message else { return };
-        let frames = match decode(&bytes) {
-            Ok(frames) => frames,
-            Err(error) => return tracing::warn!("cannot read a message from {}: {error}", self.config.node_name(from)),
-        };
-        if frames.iter().all(Frame::uses_cluster_link) {
-            routes.learn(now, from, source);
-        }
-        self.handle_frames(now, from, from_voter, frames, out);
-    }
-
-    fn handle_frames(&mut self, now: Duration, from: NodeId, from_voter: bool, frames: Vec<Frame>, out: &mut Outgoing) {
-        let mut disk_test = None;
-        for Frame { group, body } in frames {
-            if let FrameBody::DiskTest(result) = body {
-                disk_test = Some(result);
-                continue;
-            }
-            if let FrameBody::Echo(sent) = body {
-                self.round_trips.record(now, from, sent);
-                continue;
-            }
-            // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
-            let is_renewal = matches!(body, FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. }));
-            self.sweep_pending |= !(is_renewal && self.groups.get(&group).is_some_and(GroupDriver::is_stable_primary));
-            let input = match body {
-                FrameBody::FromVoter(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
-                    let round_trip = self.round_trips.median(from);
-                    let vote = disk_test.map(|disk| disk.with_round_trip(round_trip, run.config.timetable));
-                    run.eligibility.evidence.record_reply(now, from, vote);
-                    if let FromVoter::Renewed { lease, .. } = message {
-                        run.eligibility.voter_budgets.record(clock::now(), from, lease, run.config.timetable.lease);
-                    }
-                    Input::Voter { from, message }
-                }
-                FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
-                FrameBody::Start(word) if !from_voter => {
-                    self.on_start_message(group, from, &word, out);
-                    continue;
-                }
-                FrameBody::Candidate(report) if !from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
-                    run.eligibility.record_peer(from, *report);
-                    Input::Tick
-                }
-                FrameBody::Resources(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
-                    out.voters.entry(from).or_default().extend(run.on_resource_message(from, message));
-                    continue;
-                }
-                FrameBody::Reachability(message) => {
-                    if let Some(run) = self.groups.get_mut(&group) {
-                        run.outages.monitor.receive(now, from, message);
-                    }
-                    continue;
-                }
-                FrameBody::Footprint(message) if !from_voter => {
-                    self.on_footprint_message(group, from, message);
-                    continue;
-                }
-                FrameBody::Connections(stretch) if !from_voter => {
-                    if let Some(run) = self.groups.get_mut(&group) {
-                        run.connections.update(stretch);
-                    }
-                    continue;
-                }
-                _ => continue,
-            };
-            self.input(group, input, out);
-        }
     }
 
     fn input(&mut self, group: GroupId, input: Input, out: &mut Outgoing) {
@@ -548,53 +470,6 @@ impl Daemon {
             && let Err(error) = hotspare_local::strays::name(&groups)
         {
             tracing::error!("{error}; cannot stop units that run without the primary role");
-        }
-    }
-
-    fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
-        let now = Duration::from_nanos(clock::now().boot);
-        self.to_voters.refresh();
-        self.to_peers.refresh();
-        for (voter, frames) in &mut out.voters {
-            // Datagrams hold an even number of frames, so each pair stays together.
-            *frames = frames.drain(..).flat_map(|frame| [self.groups[&frame.group].covers(), frame]).collect();
-            frames.extend(self.round_trips.request(now, *voter));
-        }
-        let list = Frame::voters(identity::voter_list(&self.config).digest());
-        for (frames, endpoint, routes, head) in [
-            (out.voters, &mut self.voters, &self.to_voters, std::slice::from_ref(&list)),
-            (out.peers, &mut self.peers, &self.to_peers, &[]),
-        ] {
-            for (node, frames) in frames {
-                for chunk in frames.chunks(if head.is_empty() { 6 } else { 12 }) {
-                    for datagram in endpoint.send(now, node, encode(&[head, chunk].concat())) {
-                        socket.send(&datagram, routes.get(&node).map_or(&[], Vec::as_slice));
-                    }
-                }
-            }
-        }
-        for (node, frame) in out.unbatched {
-            for datagram in self.peers.send(now, node, encode(&[frame])) {
-                socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
-            }
-        }
-        for frame in out.reports {
-            for node in self.config.voter_ids() {
-                if let Some(datagram) = self.voters.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
-                    socket.send(&datagram, self.to_voters.get(&node).map_or(&[], Vec::as_slice));
-                }
-            }
-        }
-        for frame in out.candidates {
-            let candidates = self.groups.get(&frame.group).map_or(&[][..], |run| &run.config.candidates);
-            for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::from_name(name)) {
-                if let Some(datagram) = self.peers.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
-                    socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
-                }
-            }
-        }
-        for (datagram, to) in out.raw {
-            socket.send(&datagram, &to);
         }
     }
 }
