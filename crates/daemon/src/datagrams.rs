@@ -1,10 +1,15 @@
 //! UDP transport between nodes. Each datagram is sent on every link, and the session layer drops duplicates.
 
 use hotspare_config::{Config, Node};
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn6, sockopt};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+
+/// The receive buffer that is requested, in bytes. All groups of a node report at the same moment, each in its own
+/// datagrams, and a full buffer would also drop renewals. The kernel limits it to `net.core.rmem_max`, and doubles it.
+const RECEIVE_BUFFER: usize = 1 << 20;
 
 /// A daemon's offset from the cluster's base port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +91,6 @@ impl UdpSockets {
 }
 
 fn bind_v6(port: u16) -> io::Result<UdpSocket> {
-    use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn6, sockopt};
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let fd = socket::socket(AddressFamily::Inet6, SockType::Datagram, flags, None)?;
     socket::setsockopt(&fd, sockopt::Ipv6V6Only, &true)?;
@@ -97,6 +101,7 @@ fn bind_v6(port: u16) -> io::Result<UdpSocket> {
 
 fn register_readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     socket.set_nonblocking(true)?;
+    let _ = socket::setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER); // the default suffices for a few groups
     crate::alarm::register_readable(socket)
 }
 
@@ -107,4 +112,24 @@ async fn next(socket: &AsyncFd<UdpSocket>, buffer: &mut [u8; 2048]) -> io::Resul
 fn is_icmp(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
     matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_burst_of_reports_is_not_dropped() {
+        // The kernel's default buffer holds fewer than 300.
+        const BURST: usize = 350;
+        let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let (sender, receiver) = (bind(), register_readable(bind()).unwrap());
+        let address = receiver.get_ref().local_addr().unwrap();
+        (0..BURST).for_each(|_| assert_eq!(sender.send_to(&[0; 100], address).unwrap(), 100));
+        let mut buffer = [0; 2048];
+        for _ in 0..BURST {
+            let received = tokio::time::timeout(std::time::Duration::from_secs(5), next(&receiver, &mut buffer)).await;
+            assert_eq!(received.expect("a datagram was dropped").unwrap().0, 100);
+        }
+    }
 }
