@@ -40,6 +40,8 @@ witness.succeed("systemctl restart hotspare-arbiter hotspare-heartbeat")
 log.info(f"all run after {all_run(alpha, 120):.0f} s")
 # So many groups can exceed the outage budget, which is what this measures.
 beta.wait_until_succeeds("(hotspare status --json || true) | jq -e 'all(.answers[]; any(.nodes[]; .condition == \"ready\"))'", timeout=400)
+for node in everywhere:  # the start check of the new groups may still be running
+    node.wait_until_succeeds('test -z "$(systemctl list-jobs --no-legend)"', timeout=400)
 before = [used(node) for node in everywhere]
 time.sleep(REST)
 for node, then in zip(everywhere, before, strict=True):
