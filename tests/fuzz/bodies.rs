@@ -95,7 +95,7 @@ pub fn session(script: &[u8]) -> bool {
 struct Pair {
     ends: [Endpoint; 2],
     now: Duration,
-    said: u32,
+    sent: u32,
     delivered: BTreeSet<(usize, u32)>,
     /// Sender and datagram.
     air: VecDeque<(usize, Vec<u8>)>,
@@ -110,13 +110,13 @@ impl Pair {
             end
         };
         let (ends, now) = ([end(1), end(2)], Duration::from_secs(1));
-        Pair { ends, now, said: 0, delivered: BTreeSet::new(), air: VecDeque::new() }
+        Pair { ends, now, sent: 0, delivered: BTreeSet::new(), air: VecDeque::new() }
     }
 
     fn say(&mut self, from: usize) {
-        self.said += 1;
+        self.sent += 1;
         let to = NodeId(2 - from as u64);
-        let datagrams = self.ends[from].send(self.now, to, self.said.to_be_bytes().to_vec());
+        let datagrams = self.ends[from].send(self.now, to, self.sent.to_be_bytes().to_vec());
         self.air.extend(datagrams.into_iter().map(|datagram| (from, datagram)));
         while self.air.len() > 64 {
             self.air.pop_front();
@@ -136,8 +136,8 @@ impl Pair {
         }
         if let Some((from, message)) = received.message {
             assert_eq!(from, NodeId(2 - to as u64));
-            let number = u32::from_be_bytes(message.try_into().expect("nobody said anything else"));
-            assert!(number <= self.said && self.delivered.insert((to, number)), "delivered twice");
+            let number = u32::from_be_bytes(message.try_into().expect("every message is a sequence number"));
+            assert!(number <= self.sent && self.delivered.insert((to, number)), "delivered twice");
         }
         self.air.extend(received.send.into_iter().map(|(_, bytes)| (to, bytes)));
         assert!(self.ends[to].sessions() <= SESSIONS_MAX);

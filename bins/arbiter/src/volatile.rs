@@ -71,7 +71,7 @@ impl VolatileStore {
             quarantine: stored.quarantine.map(stamp),
             forced: stored.forced.map(stamp),
             credit: stored.credit,
-            peer_boot: stored.fellow_boot.0,
+            peer_boot: stored.peer_boot.0,
         })
     }
 }
@@ -101,8 +101,8 @@ struct StoredState {
     boot: Decimal,
     #[serde(default)]
     credit: bool,
-    #[serde(default)]
-    fellow_boot: Decimal,
+    #[serde(default, rename = "fellow_boot")]
+    peer_boot: Decimal,
     forced: Option<[Decimal; 2]>,
     grant: Option<StoredGrant>,
     quarantine: Option<[Decimal; 2]>,
@@ -126,7 +126,7 @@ fn serialize(scope: StateScope, memory: &VolatileState) -> String {
     let stored = StoredState {
         boot: Decimal(scope.boot),
         credit: memory.credit,
-        fellow_boot: Decimal(memory.peer_boot),
+        peer_boot: Decimal(memory.peer_boot),
         forced: memory.forced.map(stamp),
         grant,
         quarantine: memory.quarantine.map(stamp),

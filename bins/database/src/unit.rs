@@ -68,15 +68,15 @@ impl Unit {
         self.systemctl(&["stop"]).map(drop)
     }
 
-    /// Stops the unit, and kills it whenever it is neither stopped nor busy after `patience`.
+    /// Stops the unit, and kills it whenever it is neither stopped nor busy after `timeout`.
     ///
     /// systemd skips `ExecStop=` for a unit that is still starting, and signals all its processes. PostgreSQL can hang
     /// after that, and its unit has a stop timeout of an hour.
-    pub fn stop_or_kill(&self, patience: Duration) -> Result<()> {
+    pub fn stop_or_kill(&self, timeout: Duration) -> Result<()> {
         let (stopped, wait) = channel::<()>();
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                while wait.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
+                while wait.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
                     self.kill_unless_busy();
                 }
             });

@@ -90,13 +90,13 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let (was, now) = (hotspare_config::read(&held).ok(), hotspare_config::read(&args.config).ok());
-    let in_force = digest();
+    let active_digest = digest();
     let _ = std::fs::remove_file(held);
     let digest = now.as_ref().map(|text| active_config::digest_of(text));
     if was.is_some()
         && now != was
         && digest.is_some()
-        && digest == in_force
+        && digest == active_digest
         && let Err(error) =
             std::fs::create_dir_all(STALE).and_then(|()| std::fs::write(Path::new(STALE).join(&args.group), ""))
     {

@@ -105,7 +105,7 @@ impl Daemon {
             }
             self.input(group, Input::FenceEnded { target, proven }, out);
         }
-        refused.iter().for_each(|said| tracing::warn!("{said}"));
+        refused.iter().for_each(|message| tracing::warn!("{message}"));
         refused
     }
 

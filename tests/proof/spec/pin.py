@@ -72,7 +72,7 @@ skipped_by = State(Ballot, Quorum, bool)
 skipped_alone = State(Ballot, bool)
 solo_top = State(Ballot)  # the highest ballot that completed a phase with one voter
 solo_voter = State(Voter)
-in_force = State(Pin)
+active_pin = State(Pin)
 
 
 @axiom
@@ -280,7 +280,7 @@ def acquire(b: Ballot, r: Quorum, q: Quorum) -> None:
     choose(b, q)
     acquired[t] = True
     lease[t, q] = True
-    in_force[()] = NO_PIN
+    active_pin[()] = NO_PIN
 
 
 def finish_refresh(b: Ballot) -> None:
@@ -374,7 +374,7 @@ def take_effect(p: Pin, b: Ballot, q: Quorum) -> None:
     require("P4: the refresh began after the echoes", follows_echoes[p, b])
     learn_refresh(b, q)
     effective[p] = True
-    in_force[()] = p
+    active_pin[()] = p
 
 
 @action
@@ -397,8 +397,8 @@ def unpin(p: Pin) -> None:
     require("P6: a majority has the holder's value", spread[p])
     require("P6: solo grants have expired", not any(solo_lease[b] and term[b] == pin_term[p] for b in every(Ballot)))
     replaced[p] = True
-    if in_force[()] == p:
-        in_force[()] = NO_PIN
+    if active_pin[()] == p:
+        active_pin[()] = NO_PIN
 
 
 @action

@@ -22,7 +22,7 @@ def is_own(v: Voter) -> bool:
 
 
 def is_guarded() -> bool:
-    return s.floor[()] != NO_BALLOT and (s.manual[()] or s.in_force[()] != NO_PIN)
+    return s.floor[()] != NO_BALLOT and (s.manual[()] or s.active_pin[()] != NO_PIN)
 
 
 def has_decided(q: Quorum, b: Ballot) -> bool:
@@ -201,10 +201,10 @@ def pins_are_in_order(p: Pin, o: Pin) -> bool:
 
 
 @invariant
-def effective_pins_are_in_force(p: Pin) -> bool:
+def effective_pins_are_active(p: Pin) -> bool:
     stands = s.effective[p] and not s.replaced[p] and is_current(s.pin_term[p])
     return (
-        (p == NO_PIN or stands == (s.in_force[()] == p))
+        (p == NO_PIN or stands == (s.active_pin[()] == p))
         and implies(s.relied_on[p] and is_current(s.pin_term[p]), stands)
         and implies(stands and s.spread[p] and not s.manual[()], s.solo_top[()] <= s.floor[()])
     )
@@ -315,15 +315,15 @@ USES = {
     "refreshes_outbid_unbound_majorities": """
         registers_are_valid proposals_are_valid decisions_are_unanimous echoes_are_true""",
     "majorities_contain_the_solo_voter": """
-        proposals_are_valid decisions_are_unanimous echoes_are_true effective_pins_are_in_force
+        proposals_are_valid decisions_are_unanimous echoes_are_true effective_pins_are_active
         open_proposals_are_recent majority_leases_are_current solo_leases_are_current""",
     "majority_leases_are_current": """
         registers_are_valid proposals_are_valid the_floor_is_chosen grants_bind_the_register solo_leases_are_current""",
     "solo_leases_are_current": """
-        registers_are_valid proposals_are_valid the_floor_is_chosen pins_are_in_order effective_pins_are_in_force
+        registers_are_valid proposals_are_valid the_floor_is_chosen pins_are_in_order effective_pins_are_active
         grants_bind_the_register majority_leases_are_current""",
     "the_floor_is_chosen": """
-        registers_are_valid proposals_are_valid echoes_are_true effective_pins_are_in_force grants_bind_the_register
+        registers_are_valid proposals_are_valid echoes_are_true effective_pins_are_active grants_bind_the_register
         majority_leases_are_current solo_leases_are_current""",
     "acquire_needs_the_solo_voter": "decisions_are_unanimous handovers_come_last majorities_contain_the_solo_voter",
     "acquire_outbids_the_current_term": "proposals_are_valid ballots_stay_timely proposals_continue_viable_ones",

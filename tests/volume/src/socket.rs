@@ -22,7 +22,7 @@ pub struct Socket {
     /// The last update received, which is applied when the engine is running.
     reported: Option<InSyncUpdate>,
     /// The last update sent.
-    said: Option<InSyncUpdate>,
+    last_sent: Option<InSyncUpdate>,
     /// The arrival time of the last message in each direction, which preserves their order.
     busy_until: [u64; 2],
     /// How often the sibling has asked for something.
@@ -33,13 +33,13 @@ impl Socket {
     pub fn new(siblings: bool) -> Socket {
         let volumes = [OWN, SIBLING];
         let set_requests = InSyncRequests::new(volumes.into_iter().take(if siblings { 2 } else { 1 }));
-        Socket { set_requests, reported: None, said: None, busy_until: [0; 2], asked: 0 }
+        Socket { set_requests, reported: None, last_sent: None, busy_until: [0; 2], asked: 0 }
     }
 
     /// Connects a restarted engine.
     pub fn attach(&mut self) {
         self.set_requests.attach(OWN, FIT);
-        (self.reported, self.said) = (None, None);
+        (self.reported, self.last_sent) = (None, None);
     }
 }
 
@@ -77,8 +77,8 @@ impl World {
         let Some(client) = &this.client else { return };
         let (set_request, acks) = this.socket.set_requests.answer(OWN, client.epoch, client.acks());
         let sets = InSyncUpdate { epoch: client.epoch, set_request, acks, chosen: client.chosen() };
-        if this.socket.said != Some(sets) {
-            this.socket.said = Some(sets);
+        if this.socket.last_sent != Some(sets) {
+            this.socket.last_sent = Some(sets);
             let (boot, at) = (this.boot, self.socket_delay(node, Direction::ToVolume));
             self.at(at, SimEvent::InSyncUpdate { node, boot, sets });
         }

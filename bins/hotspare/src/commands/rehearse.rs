@@ -28,7 +28,8 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     let group = config.group(name).filter(|group| !group.is_lock() && group.candidates.len() > 1);
     let group =
         group.ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{name}\" with a standby")))?;
-    let rehearsal = Rehearsal { cluster: SshCluster::new(), group: name, patience: group.hold_down + ELIGIBLE_TIMEOUT };
+    let rehearsal =
+        Rehearsal { cluster: SshCluster::new(), group: name, eligible_timeout: group.hold_down + ELIGIBLE_TIMEOUT };
     let mut primary = None;
     let mut standbys = Vec::new();
     for node in group.candidates.iter().filter(|node| can_rehearse_on(group, node)) {
@@ -126,7 +127,7 @@ fn ensure_not_named_after(primary: &str, group: &Group, activity: &Activity) -> 
 struct Rehearsal<'a> {
     cluster: SshCluster,
     group: &'a str,
-    patience: Duration,
+    eligible_timeout: Duration,
 }
 
 impl Rehearsal<'_> {
@@ -145,7 +146,7 @@ impl Rehearsal<'_> {
     }
 
     fn switch_to(&self, node: &str) -> Result<(), Failure> {
-        let deadline = self.cluster.now() + self.patience;
+        let deadline = self.cluster.now() + self.eligible_timeout;
         while self.obstacle(node)?.is_some() && self.cluster.now() < deadline {
             self.cluster.sleep();
         }

@@ -71,7 +71,7 @@ impl Hook<'_> {
                     .args(["show", "-p", "LoadState,Type,RemainAfterExit", "--", &unit])
                     .output();
                 let asked = asked.map_err(Exit::OsErr.context("cannot run systemctl"))?;
-                let has = |line: &str| String::from_utf8_lossy(&asked.stdout).lines().any(|said| said == line);
+                let has = |line: &str| String::from_utf8_lossy(&asked.stdout).lines().any(|property| property == line);
                 if !asked.status.success() {
                     let why = format!("cannot query {unit}: {}", String::from_utf8_lossy(&asked.stderr).trim());
                     return Err(Failure::new(Exit::Unavailable, why));
