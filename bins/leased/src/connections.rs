@@ -192,7 +192,7 @@ mod tests {
         }
         let many = of(1..=400);
         assert_eq!((scan(&many, &mut last_seen), &last_seen.0), (8, &many));
-        assert_eq!(scan(&many, &mut last_seen), 1, "stretches without news are told in turns");
+        assert_eq!(scan(&many, &mut last_seen), 1, "unchanged ranges are announced in rotation");
         let more = of((1..=400).chain([500]));
         assert_eq!((scan(&more, &mut last_seen), &last_seen.0), (2, &more));
         // A receiver that lost its state recovers.
@@ -209,11 +209,11 @@ mod tests {
             let updates = announced.updates(crowd.clone());
             assert!(updates.len() <= BURST);
             updates.into_iter().for_each(|stretch| last_seen.update(stretch));
-            assert!(last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each look tells others");
+            assert!(last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each scan announces different ranges");
         }
         assert_eq!(last_seen.0, of(1..=4096));
         let one = of([9999]).pop_first().unwrap();
         last_seen.update(ConnectionRange { after: last_seen.0.last().copied(), is_last: true, connections: vec![one] });
-        assert_eq!(last_seen.0.len(), MAX_CONNECTIONS, "whatever anybody tells");
+        assert_eq!(last_seen.0.len(), MAX_CONNECTIONS, "the limit applies to any peer's updates");
     }
 }

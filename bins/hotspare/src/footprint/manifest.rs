@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_reordered_and_outdated_pages_never_give_a_mixture() {
+    fn lost_reordered_and_outdated_pages_never_yield_an_inconsistent_manifest() {
         let [old, new] = [1, 2].map(|digest| Manifest::new(Roots::new(), &entries(0..200, digest)));
         let pages = new.pages();
         assert!(pages.len() > 3 && pages.iter().all(|page| page.len() <= MESSAGE_MAX));

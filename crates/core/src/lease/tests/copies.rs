@@ -34,7 +34,7 @@ fn ack_set(cluster: &VirtualCluster, node: NodeId) -> Option<NodeSet> {
 fn d0_first_primary_has_the_initial_replica() {
     let mut cluster = VirtualCluster::new(&[A, B], &[B], with_data);
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), None, "B has nothing");
+    assert_eq!(cluster.primary_node(), None, "B has no data");
     assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
     let cluster = led_by_a();
     let copies = recorded(&cluster);
@@ -56,7 +56,7 @@ fn d0_volume_added_to_running_group() {
     gets_data(&mut cluster, B, false);
     cluster.run(2000);
     assert_eq!((recorded(&cluster).insync, ack_set(&cluster, A)), (set(&[A]), Some(set(&[A]))));
-    assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)], "B has nothing");
+    assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)], "B has no data");
     let generation = recorded(&cluster).generation;
     cluster.input(A, Input::InSync(set(&[A, B])));
     cluster.run(2000);
@@ -72,7 +72,7 @@ fn d0_initial_replica_on_standby() {
     let asked = cluster.sent(A, |message| matches!(message, ToVoter::Prepare { .. })).len();
     cluster.run(20_000);
     let again = cluster.sent(A, |message| matches!(message, ToVoter::Prepare { .. })).len();
-    assert_eq!(again, asked, "the voters know of no data, and are not asked for ever");
+    assert_eq!(again, asked, "the voters have no in-sync set, and A stops querying them");
     cluster.ask(A, Some(B));
     cluster.run(2000);
     assert_eq!((cluster.primary_node(), ack_set(&cluster, B)), (Some(B), Some(set(&[B]))));
@@ -80,12 +80,12 @@ fn d0_initial_replica_on_standby() {
 }
 
 #[test]
-fn h0_a_replica_that_cannot_be_promoted_does_not_lead() {
+fn h0_unpromotable_replica_does_not_become_primary() {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
         config.data = Some(ReplicaState { is_initial: config.me == A, promotable: false })
     });
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), None, "its program does not run yet");
+    assert_eq!(cluster.primary_node(), None, "its engine is not running yet");
     cluster.input(A, Input::Data(ReplicaState { is_initial: true, promotable: true }));
     cluster.run(2000);
     assert_eq!(cluster.primary_node(), Some(A));
@@ -125,11 +125,11 @@ fn d3_writes_wait_for_leaving_replica_until_vote() {
 }
 
 #[test]
-fn d1_a_change_whose_fate_is_unknown_counts() {
+fn d1_ack_set_covers_change_with_unknown_outcome() {
     let mut cluster = led_by_a();
-    cluster.input(A, Input::InSync(set(&[A, B]))); // both phases have gone out, and come back
+    cluster.input(A, Input::InSync(set(&[A, B]))); // both phases complete
     cluster.run(100);
-    // The answers to the next accept are lost: some voters may have taken it.
+    // The replies to the next accept are lost, so some voters may have accepted it.
     cluster.input(A, Input::InSync(set(&[A])));
     let before = cluster.sent(A, |message| matches!(message, ToVoter::Accept { .. })).len();
     assert!(before >= 2);
@@ -156,7 +156,7 @@ fn unacknowledged_obsolete_change_is_reverted() {
         cluster.input(A, Input::InSync(set(&[A, B]))); // requests the last set that is known to be chosen
         cluster.accepted_is_lost = false;
         cluster.run(1800);
-        assert_eq!(recorded(&cluster).insync, set(&[A, B]), "after {after} ms: or B could never lead");
+        assert_eq!(recorded(&cluster).insync, set(&[A, B]), "after {after} ms: otherwise B would never be eligible");
     }
 }
 
@@ -166,7 +166,7 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     cluster.partitioned.insert(A);
     cluster.gates = false;
     cluster.run(5000);
-    assert_eq!(cluster.primary_node(), None, "B has not all that was acknowledged");
+    assert_eq!(cluster.primary_node(), None, "B lacks acknowledged writes");
     let mut cluster = led_by_a();
     cluster.input(A, Input::InSync(set(&[A, B])));
     cluster.run(300);
@@ -176,7 +176,7 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     cluster.run(2000);
     assert_eq!(cluster.primary_node(), Some(B));
     assert_eq!(recorded(&cluster), InSyncSet { rev: 0, ..before });
-    assert_eq!(ack_set(&cluster, B), Some(set(&[A, B])), "until B asks for less");
+    assert_eq!(ack_set(&cluster, B), Some(set(&[A, B])), "until B requests a smaller set");
     cluster.input(B, Input::InSync(set(&[B])));
     cluster.run(300);
     assert_eq!((recorded(&cluster).rev, ack_set(&cluster, B)), (1, Some(set(&[B]))));
@@ -214,7 +214,11 @@ fn handover_keeps_the_set_and_needs_in_sync_replica() {
     assert_eq!(cluster.primary_node(), Some(B));
     assert_eq!((recorded(&cluster).rev, recorded(&cluster).insync), (0, set(&[A, B])));
     cluster.run(300);
-    assert_eq!(ack_set(&cluster, B), Some(set(&[A, B])), "it has asked the voters, what it was told names no copies");
+    assert_eq!(
+        ack_set(&cluster, B),
+        Some(set(&[A, B])),
+        "B reads the set from the voters, because the handover omits it"
+    );
 }
 
 #[test]
@@ -231,7 +235,7 @@ fn invalid_set_is_not_proposed() {
 }
 
 #[test]
-fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_it() {
+fn d5_successor_that_falls_out_of_sync_during_handover_is_rejected() {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], with_data);
     cluster.run(2000);
     cluster.input(A, Input::InSync(set(&[A, B])));
@@ -248,7 +252,7 @@ fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_i
     }
     cluster.partitioned.clear();
     cluster.run(300);
-    assert_eq!(cluster.primary_node(), Some(A), "who else has the data?");
+    assert_eq!(cluster.primary_node(), Some(A), "only A is in sync");
     assert_eq!(recorded(&cluster).insync, set(&[A]));
 }
 
@@ -271,12 +275,12 @@ fn only_the_forced_replica_replaces_discarded_data() {
     };
     start(&mut cluster, B, &|config| with_data(config));
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), None, "its copy does not count");
+    assert_eq!(cluster.primary_node(), None, "B's replica is not in sync");
     // A returns, learns of the override and does not become primary, because its writes would be lost.
     cluster.partitioned.remove(&A);
     start(&mut cluster, A, &|config| incarnation_id(config, false));
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), None, "given up");
+    assert_eq!(cluster.primary_node(), None, "A's data was abandoned");
     assert!(!cluster.leases[&A].status().data.unwrap().counts);
     start(&mut cluster, B, &|config| incarnation_id(config, true));
     cluster.run(10_000);

@@ -70,11 +70,11 @@ fn backoff_expires() {
     assert!(!cluster.status(B).peers[0].ready);
     cluster.run(1500);
     assert!(cluster.status(B).peers[0].ready);
-    assert_eq!(cluster.primary_node(), Some(B), "and nothing moves back");
+    assert_eq!(cluster.primary_node(), Some(B), "there is no failback");
 }
 
 #[test]
-fn with_nobody_left_the_group_stays_down_and_says_so() {
+fn group_without_successor_stays_down_and_reports_it() {
     let mut cluster = VirtualCluster::new(&[A], &[A], |_| {});
     cluster.run(500);
     cluster.input(A, Input::GiveUp);
@@ -97,7 +97,7 @@ fn failures_before_claim_or_during_stop_are_ignored() {
 }
 
 #[test]
-fn a_role_that_never_came_up_counts_as_a_failure() {
+fn role_that_stops_during_start_is_a_failure() {
     let mut cluster = VirtualCluster::without_gates(&[A, B]);
     cluster.run(100);
     let incarnation_id = cluster.status(A).lease_term.unwrap().incarnation;
@@ -107,14 +107,14 @@ fn a_role_that_never_came_up_counts_as_a_failure() {
 }
 
 #[test]
-fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
+fn failback_waits_for_hold_down_after_preferred_node_is_ready() {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| config.failback = true);
     cluster.run(500);
     cluster.stop(A, GateOutcome::Stopped); // A backs off for 3 s
     cluster.run(3100);
     assert_eq!(cluster.primary_node(), Some(B));
     cluster.run(2700);
-    assert_eq!(cluster.primary_node(), Some(B), "ready again since less than 3 s");
+    assert_eq!(cluster.primary_node(), Some(B), "A has been ready for less than 3 s");
     cluster.run(900);
     assert_eq!(cluster.primary_node(), Some(A));
     assert!(cluster.reported(B).contains(&Event::Yielding {
@@ -123,7 +123,7 @@ fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
         why: StopReason::Failback { to: A }
     }));
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), Some(A), "the other way round there is no failback");
+    assert_eq!(cluster.primary_node(), Some(A), "there is no failback from the preferred node");
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn pause_propagates_and_prevents_failover() {
         sent: Default::default(),
     };
     cluster.input(A, Input::Peer { from: B, message: old });
-    assert!(cluster.status(A).paused, "the same version says nothing new");
+    assert!(cluster.status(A).paused, "a pause with the same version is ignored");
     cluster.input(A, Input::GiveUp);
     assert!(cluster.reported(A).contains(&Event::FailedWhilePaused { epoch: Epoch(1) }));
     assert_eq!(cluster.phase(A), PhaseName::Held);
@@ -164,13 +164,13 @@ fn pause_propagates_and_prevents_failover() {
     assert_eq!((cluster.primary_node(), cluster.phase(B)), (None, PhaseName::Watching));
     cluster.ask(B, None);
     cluster.run(100);
-    assert_eq!(cluster.primary_node(), Some(B), "an operator still moves it");
+    assert_eq!(cluster.primary_node(), Some(B), "a switchover still works");
     cluster.input(B, Input::Pause(false));
     assert!(cluster.commands.contains(&(B, cluster.ms(), Command::CheckFailedUnits)));
 }
 
 #[test]
-fn only_the_primary_looks_for_failed_units_after_a_pause() {
+fn only_primary_checks_for_failed_units_after_pause() {
     let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B], |_| {});
     cluster.run(1000);
     for on in [true, false] {
@@ -182,7 +182,7 @@ fn only_the_primary_looks_for_failed_units_after_a_pause() {
 }
 
 #[test]
-fn a_successor_that_is_gone_meanwhile_is_not_named() {
+fn handover_skips_successor_that_became_unreachable() {
     let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     cluster.run(1000);
     cluster.gates = false;
@@ -196,7 +196,7 @@ fn a_successor_that_is_gone_meanwhile_is_not_named() {
 }
 
 #[test]
-fn a_hand_over_that_no_majority_hears_of_ends_with_the_lease() {
+fn handover_without_quorum_ends_when_lease_expires() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.partitioned.extend([VOTERS[0], VOTERS[1]]);
     cluster.stop(A, GateOutcome::Stopped);
@@ -243,7 +243,7 @@ fn handed(LeaseRecord { epoch, incarnation, .. }: LeaseRecord) -> Input {
 }
 
 #[test]
-fn a_successor_asks_once_a_step_and_for_one_lease() {
+fn successor_retries_once_per_step_for_one_lease() {
     let (mut cluster, value) = named_and_alone();
     cluster.input(B, handed(value));
     cluster.run(1190);
@@ -346,7 +346,7 @@ fn backoff_ends_when_successor_dies() {
     assert!(cluster.reported(A).contains(&Event::BackoffCancelled { successor: B }));
     cluster.input(A, Input::GiveUp);
     cluster.run(100_000);
-    assert_eq!(cluster.phase(A), PhaseName::Watching, "if it fails again, for twice as long");
+    assert_eq!(cluster.phase(A), PhaseName::Watching, "a second failure doubles the backoff");
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn backoff_continues_while_another_node_is_ready() {
 }
 
 /// Simulates a service that stops slowly. The test acts as the gate.
-fn paused_in_mid_move(late: u64) -> VirtualCluster {
+fn paused_during_switchover(late: u64) -> VirtualCluster {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.gates = false;
     cluster.input(A, Input::Pause(true));
@@ -386,9 +386,9 @@ fn paused_in_mid_move(late: u64) -> VirtualCluster {
 }
 
 #[test]
-fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
+fn pause_does_not_block_switchover() {
     for late in [0, 50, 300, 10_000] {
-        let mut cluster = paused_in_mid_move(late);
+        let mut cluster = paused_during_switchover(late);
         cluster.gates = true;
         cluster.stop(A, GateOutcome::Stopped);
         cluster.run(500);
@@ -400,7 +400,7 @@ fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
 
 #[test]
 fn paused_switchover_to_dead_node_is_answered() {
-    let mut cluster = paused_in_mid_move(300);
+    let mut cluster = paused_during_switchover(300);
     cluster.partitioned.insert(B);
     cluster.run(2000);
     cluster.gates = true;

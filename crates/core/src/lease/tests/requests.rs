@@ -13,7 +13,7 @@ fn asked_by(node: NodeId, to: NodeId, how: &VirtualCluster) -> bool {
 }
 
 #[test]
-fn the_holder_hands_over_to_the_best_other_and_nothing_waits_for_an_expiry() {
+fn switchover_picks_best_standby_without_waiting_for_expiry() {
     let mut cluster = VirtualCluster::led_by_a();
     assert_eq!(cluster.ask(A, None), [Verdict::HandedTo(B)]);
     cluster.run(5);
@@ -21,25 +21,25 @@ fn the_holder_hands_over_to_the_best_other_and_nothing_waits_for_an_expiry() {
     assert!(asked_by(A, B, &cluster));
     let handed = Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Asked { to: B } };
     assert!(cluster.reported(A).contains(&handed));
-    assert_eq!(cluster.status(A).backoff_left, None, "it was asked to: it may have it back");
-    assert_eq!(cluster.ask(A, None), [Verdict::Held(Epoch(3))], "and asks the other for it");
+    assert_eq!(cluster.status(A).backoff_left, None, "a switchover starts no backoff");
+    assert_eq!(cluster.ask(A, None), [Verdict::Held(Epoch(3))], "A requests the lease back from B");
 }
 
 #[test]
 fn request_is_forwarded_to_holder() {
     let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     cluster.run(1000);
-    assert_eq!(cluster.ask(C, Some(B)), [], "a bystander may ask for another, and hears of it from that one");
+    assert_eq!(cluster.ask(C, Some(B)), [], "a third node can request a switchover, and is answered later");
     cluster.run(1000);
     assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((C, Verdict::HandedTo(B))));
     assert_eq!(cluster.ask(C, None), [Verdict::Held(Epoch(3))]);
     cluster.run(1000);
     assert_eq!(cluster.primary_node(), Some(C));
-    assert_eq!(cluster.ask(C, Some(C)), [Verdict::Held(Epoch(3))], "it has it already");
+    assert_eq!(cluster.ask(C, Some(C)), [Verdict::Held(Epoch(3))], "C is already primary");
 }
 
 #[test]
-fn it_is_refused_with_the_reason() {
+fn refused_request_reports_reason() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Standby(false));
     cluster.run(500);
@@ -47,11 +47,11 @@ fn it_is_refused_with_the_reason() {
     assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
     assert_eq!(cluster.ask(B, None), [Verdict::NotStandby]);
     assert!(cluster.reported(A).contains(&Event::RequestRefused { verdict: Verdict::NotReady(B) }));
-    assert_eq!(cluster.primary_node(), Some(A), "and nothing has moved");
+    assert_eq!(cluster.primary_node(), Some(A), "the primary is unchanged");
 }
 
 #[test]
-fn a_holder_in_the_middle_of_something_is_busy() {
+fn starting_or_yielding_holder_is_busy() {
     let mut cluster = VirtualCluster::without_gates(&[A, B]);
     cluster.run(500);
     assert_eq!(cluster.ask(A, Some(B)), [Verdict::HolderBusy(A)], "its role is starting");
@@ -144,13 +144,13 @@ fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Request(Request { id: 3, to: None, ask: false }));
     cluster.run(200_000);
-    assert_eq!((cluster.primary_node(), cluster.last_answer()), (Some(A), None), "it waits as long as it takes");
+    assert_eq!((cluster.primary_node(), cluster.last_answer()), (Some(A), None), "the request has no timeout");
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(100);
     assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Held(Epoch(2)))));
     cluster.input(A, Input::Request(Request { id: 4, to: None, ask: false }));
     cluster.leases.get_mut(&A).unwrap().withdraw(3);
-    assert!(cluster.leases[&A].pending.is_some(), "that was another's");
+    assert!(cluster.leases[&A].pending.is_some(), "the ID belongs to another request");
     cluster.leases.get_mut(&A).unwrap().withdraw(4);
     assert!(cluster.leases[&A].pending.is_none());
 }
@@ -178,7 +178,7 @@ fn lease_loss_during_request_is_reported() {
 }
 
 #[test]
-fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_granted_goes_on() {
+fn takeover_by_third_node_fails_only_granted_request() {
     let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     cluster.run(1000);
     cluster.gates = false;
@@ -191,13 +191,13 @@ fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_grante
     cluster.run(500);
     assert_eq!(cluster.primary_node(), Some(B));
     assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((C, Verdict::Lost)));
-    cluster.partitioned.insert(B); // whom it asks
+    cluster.partitioned.insert(B); // the holder that C sends its request to
     cluster.input(C, Input::Request(Request { id: 9, to: None, ask: true }));
     let answer = PeerMessage::Answer { request: 9, verdict: SwitchoverReply::NotHolder };
     cluster.input(C, Input::Peer { from: A, message: answer });
     assert!(cluster.leases[&C].pending.is_some(), "it asks the current holder");
-    let stranger = PeerMessage::Answer { request: 8, verdict: SwitchoverReply::Busy };
-    cluster.input(C, Input::Peer { from: A, message: stranger });
+    let unrelated = PeerMessage::Answer { request: 8, verdict: SwitchoverReply::Busy };
+    cluster.input(C, Input::Peer { from: A, message: unrelated });
     assert!(cluster.leases[&C].pending.is_some(), "the answer to another request");
     let busy = PeerMessage::Answer { request: 9, verdict: SwitchoverReply::Busy };
     cluster.input(C, Input::Peer { from: B, message: busy });
@@ -217,9 +217,9 @@ fn reordered_hello_is_ignored() {
         Input::Peer { from: B, message }
     };
     cluster.input(A, hello_from(B.0, at(1500).boot));
-    assert!(ready(&cluster), "B has said since that it is ready");
+    assert!(ready(&cluster), "a newer hello reported B as ready");
     cluster.input(A, hello_from(B.0 + 1, at(1).boot));
-    assert!(!ready(&cluster), "in another boot: that one knows better");
+    assert!(!ready(&cluster), "a hello from another boot takes precedence");
 }
 
 #[test]
@@ -232,18 +232,18 @@ fn one_voter_of_three_is_no_quorum() {
 }
 
 #[test]
-fn a_successor_that_is_not_told_reads_it_from_the_voters() {
+fn successor_learns_of_handover_from_voters() {
     let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     cluster.run(1000);
-    cluster.drop_peer_messages = true; // C has no bid of its own: B is before it
+    cluster.drop_peer_messages = true; // C does not bid, because B has priority
     cluster.ask(A, Some(C));
     assert_eq!(cluster.primary_node(), None);
     cluster.run(LEASE.as_millis() as u64 / 4);
-    assert_eq!(cluster.primary_node(), Some(C), "before it would have been its turn to bid");
+    assert_eq!(cluster.primary_node(), Some(C), "before C's turn to bid");
 }
 
 #[test]
-fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
+fn switchovers_do_not_count_toward_failover_limit() {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
     cluster.run(1000);
     for _ in 0..6 {
@@ -259,14 +259,14 @@ fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
 }
 
 #[test]
-fn a_role_whose_start_never_ends_can_be_moved() {
+fn role_with_hung_start_can_be_switched_over() {
     for asks in [A, B] {
         let mut cluster = VirtualCluster::without_gates(&[A, B]);
         cluster.run(500);
         cluster.input(A, Input::Claimed(cluster.status(A).lease_term.unwrap().incarnation));
         assert_eq!(cluster.ask(asks, Some(B)), [Verdict::HolderBusy(A)]);
         cluster.run(15_000);
-        assert_eq!(cluster.phase(A), PhaseName::Held, "nothing moves by itself");
+        assert_eq!(cluster.phase(A), PhaseName::Held, "there is no automatic failover");
         cluster.ask(asks, Some(B));
         assert_eq!(cluster.phase(A), PhaseName::Yielding);
     }
