@@ -18,7 +18,8 @@ use std::time::Duration;
 
 /// Decodes arbitrary plaintext from a peer and checks that accepted messages round-trip.
 pub fn wire(bytes: &[u8]) -> bool {
-    let (frames, beat) = (decode(bytes), decode_beat(bytes));
+    let frames = decode(bytes);
+    let beat = decode_beat(bytes);
     if let Ok(frames) = &frames {
         assert_eq!(decode(&encode(frames)).as_ref(), Ok(frames));
     }
@@ -109,7 +110,8 @@ impl Pair {
             end.add_peer(NodeId(u64::from(3 - me)), Key([3 - me; 32]).public());
             end
         };
-        let (ends, now) = ([end(1), end(2)], Duration::from_secs(1));
+        let ends = [end(1), end(2)];
+        let now = Duration::from_secs(1);
         Pair { ends, now, sent: 0, delivered: BTreeSet::new(), air: VecDeque::new() }
     }
 
@@ -156,7 +158,8 @@ impl Pair {
             5 => self.now += Duration::from_millis(100 * u64::from(next())),
             6 => {
                 let Some((from, mut datagram)) = self.air.get(at).cloned() else { return };
-                let (place, change) = (usize::from(next()) % datagram.len(), next());
+                let place = usize::from(next()) % datagram.len();
+                let change = next();
                 datagram[place] ^= change;
                 if let (Some(1), Some((signed, _))) = (datagram.get(1), datagram.split_last_chunk::<16>()) {
                     let tag = initiation_mac(&Key([2 - from as u8; 32]).public(), signed);

@@ -30,7 +30,8 @@ impl VolatileStore {
 
     /// Replaces the file atomically, without syncing.
     pub fn save(&self, memory: &VolatileState) {
-        let (fresh, path) = (self.path.with_extension("new"), self.path.display());
+        let fresh = self.path.with_extension("new");
+        let path = self.path.display();
         let text = serialize(self.scope, memory);
         let write = || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
         // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.

@@ -89,7 +89,8 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 /// not be loaded; the lease client then reports the outdated units, and requests the reload once the edit is undone.
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
-    let (was, now) = (hotspare_config::read(&held).ok(), hotspare_config::read(&args.config).ok());
+    let was = hotspare_config::read(&held).ok();
+    let now = hotspare_config::read(&args.config).ok();
     let active_digest = digest();
     let _ = std::fs::remove_file(held);
     let digest = now.as_ref().map(|text| active_config::digest_of(text));
@@ -130,16 +131,16 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
 }
 
 fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
-    let (group, slice, addresses) = (args.group.as_str(), &args.slice(), &args.address);
+    let group = args.group.as_str();
+    let slice = &args.slice();
+    let addresses = &args.address;
     let claim = std::fs::read(file(group, "claim")).ok();
     if how != GateExit::Stopped {
         seal::reserve_service_cgroups(slice);
     }
     seal::seal(slice);
-    let (mut slice, mut addresses) = (
-        replica::cover(Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)), args),
-        Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?,
-    );
+    let mut slice = replica::cover(Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)), args);
+    let mut addresses = Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
     let table = page.map(|term| Timetable::new(term.lease));
     let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.holder_validity()));
@@ -157,7 +158,8 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
         if !slice.populated() && left.is_empty() {
             break;
         }
-        let (now, kill_deadline) = (clock::now(), after_freeze.filter(|_| left.is_empty()).unwrap_or(kill_deadline));
+        let now = clock::now();
+        let kill_deadline = after_freeze.filter(|_| left.is_empty()).unwrap_or(kill_deadline);
         if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
             let message = format!("{group}: the lease expired and the group cannot be stopped; rebooting now");
             // Do not wait for the journal, which may be blocked on the same disk.

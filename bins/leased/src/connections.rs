@@ -131,7 +131,8 @@ impl AnnouncedConnections {
         let found: Vec<Connection> = found.into_iter().take(MAX_CONNECTIONS).collect();
         let all = split_into_ranges(&found);
         let mut again = all.len().div_ceil(REPEAT_SCANS);
-        let (first, mut updates) = (self.next % all.len(), Vec::new());
+        let first = self.next % all.len();
+        let mut updates = Vec::new();
         for n in 0..all.len() {
             let stretch = &all[(first + n) % all.len()];
             if n < again || stretch.connections.iter().any(|connection| !self.known.contains(connection)) {
@@ -181,7 +182,8 @@ mod tests {
 
     #[test]
     fn announces_new_connections_at_once_and_withdraws_closed_ones() {
-        let (mut announced, mut last_seen) = (AnnouncedConnections::default(), PeerConnections::default());
+        let mut announced = AnnouncedConnections::default();
+        let mut last_seen = PeerConnections::default();
         let mut scan = |found: &BTreeSet<Connection>, last_seen: &mut PeerConnections| {
             let updates = announced.updates(found.clone());
             updates.iter().cloned().for_each(|stretch| last_seen.update(stretch));
@@ -203,7 +205,8 @@ mod tests {
 
     #[test]
     fn announces_large_sets_in_bounded_bursts() {
-        let (mut announced, mut last_seen) = (AnnouncedConnections::default(), PeerConnections::default());
+        let mut announced = AnnouncedConnections::default();
+        let mut last_seen = PeerConnections::default();
         let crowd = of(1..=5000);
         for scan in 1..=5 {
             let updates = announced.updates(crowd.clone());

@@ -97,7 +97,8 @@ impl Daemon {
             let config = &self.groups[&group].config;
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
             if let Some(proof) = proof.filter(|_| !proven) {
-                let (name, word) = (self.config.node_name(target.node), proof.as_str());
+                let name = self.config.node_name(target.node);
+                let word = proof.as_str();
                 refused.push(format!(
                     "{}: fencing {name} by {word} is not accepted by the group's `proof` setting",
                     config.name

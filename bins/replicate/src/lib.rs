@@ -65,7 +65,8 @@ const NOTE_EVERY: Duration = Duration::from_secs(16);
 #[must_use]
 pub fn main() -> ExitCode {
     let mut argv = std::env::args_os().skip(1);
-    let (flag, paths) = (argv.next().unwrap_or_default(), argv.map(PathBuf::from));
+    let flag = argv.next().unwrap_or_default();
+    let paths = argv.map(PathBuf::from);
     if flag == device::flush::FLAG {
         return device::flush::run_helper(&paths.collect::<Vec<_>>());
     }
@@ -248,7 +249,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     if peers_added {
         tracing::info!("{}: the group has a new candidate, which needs a full resync", spec.name);
     }
-    let (capacity, bits) = (backing.capacity, backing.bits(&content));
+    let capacity = backing.capacity;
+    let bits = backing.bits(&content);
     let others: Vec<&String> =
         group.candidates.iter().filter(|name| **name != me.name && !config.is_lost(name)).collect();
     let volume_config = VolumeConfig {
@@ -301,7 +303,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     };
     net::connect_peers(Arc::new(network))
         .map_err(Exit::Unavailable.context(format!("cannot listen on TCP port {}", spec.port)))?;
-    let (names, follower) = ((group.name.clone(), spec.name.clone()), sender.clone());
+    let names = (group.name.clone(), spec.name.clone());
+    let follower = sender.clone();
     let threads = [
         std::thread::Builder::new()
             .name("leased".into())

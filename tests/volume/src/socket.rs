@@ -79,7 +79,8 @@ impl World {
         let sets = InSyncUpdate { epoch: client.epoch, set_request, acks, chosen: client.chosen() };
         if this.socket.last_sent != Some(sets) {
             this.socket.last_sent = Some(sets);
-            let (boot, at) = (this.boot, self.socket_delay(node, Direction::ToVolume));
+            let boot = this.boot;
+            let at = self.socket_delay(node, Direction::ToVolume);
             self.at(at, SimEvent::InSyncUpdate { node, boot, sets });
         }
     }

@@ -102,7 +102,8 @@ impl Hook<'_> {
     /// Runs the hook and waits for it, so that events are delivered in order.
     pub fn run(self, notification: &Notification) -> Result<(), String> {
         let Hook::Unit(name) = self else { return run_to_completion(PROGRAM, &mut program(notification)) };
-        let (unit, file) = (format!("{name}.service"), self.state_directory().join("event.env"));
+        let unit = format!("{name}.service");
+        let file = self.state_directory().join("event.env");
         let written = atomic_file::create_directory(&self.state_directory())
             .and_then(|()| atomic_file::write(&file, notification.file().as_bytes(), 0o644));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;

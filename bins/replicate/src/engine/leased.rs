@@ -13,7 +13,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
 /// after each reconnect.
 pub fn follow(group: &str, volume: &str, lease_requests: &Receiver<ControlRequest>, events: &EventSender<EngineEvent>) {
-    let (group, volume) = (group.to_owned(), volume.to_owned());
+    let group = group.to_owned();
+    let volume = volume.to_owned();
     let mut replica_state = ControlRequest::Volume { group, volume, born: false, fit: false };
     loop {
         let Ok(mut client) = Client::leased() else {

@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn rate_covers_the_latest_interval() {
-        let (mut progress, node) = (ResyncRates::default(), NodeId(7));
+        let mut progress = ResyncRates::default();
+        let node = NodeId(7);
         let at = Duration::from_millis;
         progress.sample(at(0), &[(node, 10_000)]);
         assert_eq!(

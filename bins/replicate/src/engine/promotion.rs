@@ -39,7 +39,8 @@ impl Engine {
         let epoch = serving.lease.epoch();
         if let Some(copies) = self.copies.as_ref().filter(|copies| copies.epoch == epoch) {
             serving.promoted = true;
-            let (generation, alone) = (copies.generation, copies.chosen == NodeSet::only(self.me));
+            let generation = copies.generation;
+            let alone = copies.chosen == NodeSet::only(self.me);
             let noted = copies.noted.unwrap_or_default();
             self.handle(Input::Unreachable(self.unreachable_peers()));
             self.handle(Input::Promote { epoch, generation, alone, noted });

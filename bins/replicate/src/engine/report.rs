@@ -42,13 +42,16 @@ impl Engine {
         let before = std::mem::replace(&mut self.catching_up, copy.is_some());
         let understood = self.copies.as_ref().is_some_and(|copies| copies.noted.is_some());
         if understood && (before || copy.is_some()) {
-            let (group, volume) = (self.group.clone(), self.name.clone());
+            let group = self.group.clone();
+            let volume = self.name.clone();
             let _ = self.lease_requests.send(ControlRequest::CatchingUp { group, volume, copy });
         }
     }
 
     pub(super) fn status(&self) -> Status {
-        let (status, to_copy, lags) = (self.volume.status(), self.volume.resync_remaining(), self.volume.lags());
+        let status = self.volume.status();
+        let to_copy = self.volume.resync_remaining();
+        let lags = self.volume.lags();
         let limit = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous);
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let write_usec = |node| self.write_latency(node).map(|latency| latency.as_micros() as u64);

@@ -157,7 +157,11 @@ pub fn new_superblock(
     peers: [NodeId; PEERS_MAX],
     whole: bool,
 ) -> Superblock {
-    let (size, block, generation, min_epoch, past) = (backing.capacity, BLOCK, 0, Epoch(0), History::default());
+    let size = backing.capacity;
+    let block = BLOCK;
+    let generation = 0;
+    let min_epoch = Epoch(0);
+    let past = History::default();
     Superblock {
         volume,
         node,
@@ -211,7 +215,8 @@ fn check_first_after_disk_loss(
     if in_sync.is_empty() || options.may_destroy(LAST_COPY) {
         return Ok(());
     }
-    let (name, others) = (&volume.name, in_sync.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>());
+    let name = &volume.name;
+    let others = in_sync.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>();
     let help = if others.is_empty() {
         format!(
             "Only this node was in sync, so reattach its old disk, or run `hotspare force --volume {name} --reason \
@@ -238,7 +243,8 @@ fn check_existing_replica(
     backing: &Backing,
     record: &VoterRecord,
 ) -> Result<(), Failure> {
-    let (name, refused) = (&volume.name, |message| Err(Failure::new(Exit::CantCreate, message)));
+    let name = &volume.name;
+    let refused = |message| Err(Failure::new(Exit::CantCreate, message));
     let keep = format!("To keep its data, run: hotspare volume create {name} --first --again");
     match existing {
         ExistingReplica::Valid(content) if !options.again => refused(format!(
@@ -514,9 +520,14 @@ mod tests {
         let backing = Backing::open(&internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
         peers[0] = NodeId::from_name("beta");
-        let (size, node) = (backing.capacity, NodeId::from_name("alpha"));
-        let (generation, min_epoch, past) = (1, Epoch(1), History::default());
-        let (volume, block, whole) = (1, BLOCK, true);
+        let size = backing.capacity;
+        let node = NodeId::from_name("alpha");
+        let generation = 1;
+        let min_epoch = Epoch(1);
+        let past = History::default();
+        let volume = 1;
+        let block = BLOCK;
+        let whole = true;
         let mut content = Superblock {
             volume,
             node,
@@ -531,7 +542,8 @@ mod tests {
         };
         let take = |content: &mut Superblock, candidates: &str| {
             let config = changed(candidates);
-            let (group, me) = (config.volume("data").unwrap().0, config.node("alpha").unwrap());
+            let group = config.volume("data").unwrap().0;
+            let me = config.node("alpha").unwrap();
             add_new_peers(&backing, content, group, me).unwrap()
         };
         assert!(!take(&mut content, "candidates \"alpha\" \"beta\""), "no new candidate");
@@ -556,7 +568,8 @@ mod tests {
         let path = dir.path().join("backing");
         std::fs::File::create(&path).unwrap().set_len(16 << 20).unwrap();
         make_file_system("ext4", &path, 8 << 20).unwrap();
-        let (head, found) = (std::fs::read(&path).unwrap(), signatures::scan(&path).unwrap());
+        let head = std::fs::read(&path).unwrap();
+        let found = signatures::scan(&path).unwrap();
         assert!(check_fits("x", &found[0], &head, 8 << 20).is_ok());
         let refused = check_fits("x", &found[0], &head, (8 << 20) - 1).unwrap_err().message;
         assert!(refused.contains("device by 1 bytes") && refused.contains("resize2fs"), "{refused}");
