@@ -1,6 +1,6 @@
 # Idle CPU time and private memory of hotspare's daemons grow by at most a tenth over the last release. TIME (60 s) sets the duration.
 # lab-spares: old-alpha old-beta old-witness
-# lab-release: 0ff8945
+# lab-release: 0.3.0
 import os
 import re
 import time
@@ -9,8 +9,9 @@ from pathlib import Path
 import first
 from cluster import NGINX, Cluster
 from nspawn import Nspawn, sh
+from releases import commit_of
 
-RELEASE = "0ff8945"
+RELEASE = "0.3.0"
 SECONDS = int(os.environ.get("TIME") or 60)
 LIMIT = 1.1
 OLD_HOSTS = {"1": "5", "2": "6", "4": "7", "100": "101"}
@@ -18,7 +19,7 @@ OLD_HOSTS = {"1": "5", "2": "6", "4": "7", "100": "101"}
 
 def configure_twin(node: Nspawn, twin: Nspawn) -> str:
     """Gives `twin` the release and the services of `node`. Returns its public key."""
-    first.replace_files(twin, first.made(RELEASE))
+    first.replace_files(twin, first.made(commit_of(RELEASE)))
     wants = node.root / "etc/systemd/system/multi-user.target.wants"
     Cluster.enable(twin, *(unit.name for unit in wants.iterdir() if unit.name.startswith(("hotspare", "nginx"))))
     site = twin.root / "etc/nginx/sites-enabled/default"

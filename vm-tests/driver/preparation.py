@@ -12,6 +12,7 @@ import cluster
 import first
 import layers
 from machine import Log, MachineError
+from releases import commit_of
 
 
 @dataclass
@@ -21,7 +22,7 @@ class Requirements:
     layers: set[str] = field(default_factory=set)
     stock_suites: set[str] = field(default_factory=set)
     virtual_machines: set[tuple[str, str]] = field(default_factory=set)  # the kernel and the added packages
-    releases: set[str] = field(default_factory=set)
+    releases: set[str] = field(default_factory=set)  # versions, or the commit of the first release
     witnesses: set[str] = field(default_factory=set)  # the architectures of static witnesses
     nix: bool = False
 
@@ -42,8 +43,8 @@ def prepare_machines(log: Log, required: Requirements) -> Path:
         cluster.stock(log, suite)
     for names in sorted(required.layers):
         layers.with_packages(log, tree, names.split())
-    for commit in sorted(required.releases):
-        first.build(log, commit)
+    for release in sorted(required.releases):
+        first.build(log, release if release == first.COMMIT else commit_of(release))
     return tree
 
 

@@ -1,14 +1,15 @@
 # A sudo user sets up a cluster with a witness beyond NAT, upgrades it from 0.2.0, repairs a missed push, rolls back, rotates keys, moves the vote and grows to five voters; the client sees no outage.
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-spares: cloud delta echo
-# lab-release: aebd3ae
+# lab-release: 0.2.0
 # lab-slow: yes
 import first
 from administrator import FILE, as_admin, edit, start_site
 from cluster import REPO
+from releases import commit_of
 from watcher import start_watching, stop_watching
 
-RELEASE = "aebd3ae"
+RELEASE = "0.2.0"
 nodes = [alpha, beta, witness]
 
 
@@ -37,7 +38,7 @@ with subtest(f"both candidates run {RELEASE}, which cannot set up this network b
     for node in (beta, alpha):
         node.shutdown()
     for node in (alpha, beta):
-        first.replace_files(node, first.made(RELEASE))
+        first.replace_files(node, first.made(commit_of(RELEASE)))
         node.start()
     for node in (alpha, beta):
         t.assertIn("unrecognized subcommand", node.fail("hotspare voters"))
