@@ -146,7 +146,8 @@ pub fn main() -> ExitCode {
 fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<Config, Failure> {
     loop {
         let (group, spec) = find_volume(&config, volume)?;
-        let backing = local_backing(group, spec, identity::this_node(&config, args.node.as_deref())?)?;
+        let me = identity::this_node(&config, args.node.as_deref())?;
+        let backing = local_backing(group, spec, me)?;
         // `create` writes the size record or the metadata file last. The backing stays closed, because `create` needs it.
         let has_record = || length::recorded(&length::directory(), volume).is_some();
         let probe = || {
@@ -157,9 +158,18 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
         if has_record() || create::has_metadata(backing, volume) {
             return Ok(config);
         }
+        // `replace-disk` cannot rebuild the first of several missing replicas.
+        let rebuild = if group.volumes.len() == 1 {
+            format!(
+                "if another replica is in sync, run `hotspare volume replace-disk {volume} {}`; otherwise ",
+                me.name
+            )
+        } else {
+            String::new()
+        };
         let status = format!(
-            "waiting for the replica on {} to be created: run `hotspare volume create {volume}`, with --first on \
-             the node that has the data",
+            "waiting for the replica on {} to be created: {rebuild}run `hotspare volume create {volume}`, with \
+             --first on the node that has the data",
             backing.path.display()
         );
         eprintln!("volume {volume}: {status}");
@@ -203,7 +213,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     length::check_not_shrunk(&shown, noted, backing.total)?;
     let superblock = backing.find(noted).map_err(Exit::IoErr.context(format!("{shown}: cannot read the metadata")))?;
     let (sequence, mut content) = superblock.map_err(|why| {
-        create::metadata_error(&shown, &spec.name, why, noted.is_some() || backing.external().is_some())
+        create::metadata_error(&shown, &spec.name, &me.name, why, noted.is_some() || backing.external().is_some())
     })?;
     let failed = || Exit::IoErr.context(format!("{shown}: cannot write the metadata"));
     let mut sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;

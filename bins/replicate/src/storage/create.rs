@@ -387,7 +387,7 @@ fn check_fits(shown: &str, signature: &Signature, head: &[u8], capacity: u64) ->
 }
 
 /// Builds the error for unusable metadata, with advice.
-pub fn metadata_error(shown: &str, volume: &str, why: MetadataError, noted: bool) -> Failure {
+pub fn metadata_error(shown: &str, volume: &str, node: &str, why: MetadataError, noted: bool) -> Failure {
     let help = match why {
         MetadataError::Absent | MetadataError::Damaged if !noted => format!(
             "Run `hotspare volume create {volume}`, with --first on the node that has the data. If a replica \
@@ -395,13 +395,18 @@ pub fn metadata_error(shown: &str, volume: &str, why: MetadataError, noted: bool
             length::path(&length::directory(), volume).display()
         ),
         MetadataError::Absent => {
-            format!("Run `hotspare volume create {volume}`, with --first on the node that has the data.")
+            format!(
+                "If `hotspare status` shows another replica in sync, run `hotspare volume replace-disk {volume} \
+                 {node}`. Otherwise, or without SSH, run `hotspare volume create {volume}`, with --first on the node \
+                 that has the data."
+            )
         }
         MetadataError::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
         MetadataError::Damaged | MetadataError::Invalid => {
             format!(
-                "If `hotspare status` shows another replica in sync, run `hotspare volume create {volume} \
-                 --again`. Add --first to keep the local data and make it authoritative."
+                "If `hotspare status` shows another replica in sync, run `hotspare volume replace-disk {volume} \
+                 {node} --overwrite`, or without SSH, `hotspare volume create {volume} --again`. To keep the local \
+                 data and make it authoritative, run `hotspare volume create {volume} --first --again`."
             )
         }
     };
