@@ -101,7 +101,9 @@ fn bind_v6(port: u16) -> io::Result<UdpSocket> {
 
 fn register_readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     socket.set_nonblocking(true)?;
-    let _ = socket::setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER); // the default suffices for a few groups
+    if socket::getsockopt(&socket, sockopt::RcvBuf).is_ok_and(|size| size < RECEIVE_BUFFER) {
+        let _ = socket::setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER); // the default suffices for a few groups
+    }
     crate::alarm::register_readable(socket)
 }
 
