@@ -50,7 +50,7 @@ impl Properties {
 
     /// Returns the unit's file and its drop-ins, or `None` if it has none or one cannot be read. `systemctl cat` would
     /// scan all unit directories for this.
-    pub fn file_text(&self) -> Option<String> {
+    fn file_text(&self) -> Option<String> {
         let fragment = Some(self.get("FragmentPath").to_owned()).filter(|path| !path.is_empty());
         let read = |path: String| Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned() + "\n\n");
         let text: Option<String> = fragment.into_iter().chain(self.list(&["DropInPaths"])).map(read).collect();
@@ -97,6 +97,16 @@ impl LoadedUnits {
     pub fn get(&self, unit: &str) -> Rc<Properties> {
         let query = || Rc::new(Properties::parse(&show([unit])));
         self.cache.borrow_mut().entry(unit.to_owned()).or_insert_with(query).clone()
+    }
+
+    /// Returns a unit's properties and the text of its files, if it has any and all can be read.
+    pub fn get_with_text(&self, unit: &str) -> (Rc<Properties>, Option<String>) {
+        let text = self.get(unit).file_text().or_else(|| {
+            // A daemon-reload may have replaced the files since the query. systemd answers when that has finished.
+            self.cache.borrow_mut().remove(unit);
+            self.get(unit).file_text()
+        });
+        (self.get(unit), text)
     }
 }
 

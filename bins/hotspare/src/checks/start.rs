@@ -154,8 +154,8 @@ fn find_problems(
         group.units.iter().chain(members.keys()).any(|unit| loaded.get(unit).get("DynamicUser") == "yes");
     for unit in &with_required_services(loaded, &roots, members) {
         let is_dependency = !roots.contains(unit);
-        let properties = loaded.get(unit);
-        let text = properties.file_text().map(|text| unit_text::expand_specifiers(&text, unit));
+        let (properties, text) = loaded.get_with_text(unit);
+        let text = text.map(|text| unit_text::expand_specifiers(&text, unit));
         let settings = unit::StartSettings::parse(&properties.shown, text.as_deref().unwrap_or_default());
         if let Some(problem) = failed_query(unit, &properties) {
             found.push(bad(unit, problem));
