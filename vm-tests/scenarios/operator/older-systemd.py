@@ -36,3 +36,10 @@ with subtest("a planned move, and a power cut"):
     beta.crash()
     stays(alpha, 3)
     alpha.succeed("hotspare doctor | grep 'systemd: version 252'")
+
+with subtest("the other packages install too, except the one that needs Cockpit"):
+    others = sorted(package.name.split("_")[0] for package in made.glob("hotspare-*.deb") if "cockpit" not in package.name)
+    t.assertIn("hotspare-volumes", others)
+    install(alpha, made, " ./".join(f"{name}_*.deb" for name in others))
+    t.assertEqual(alpha.succeed(f"dpkg-query -W -f '${{db:Status-Status}} ' {' '.join(others)}").split(), ["installed"] * len(others))
+    stays(alpha, 3)

@@ -67,7 +67,8 @@ with subtest("the service lacks a program, a group or a directory, or a conditio
         ("DynamicUser=yes\nWorkingDirectory=/srv/secret", "a dynamic user has no execute permission for /srv/secret"),
         ("LogsDirectory=site\nStandardOutput=append:/var/log/site/out", "/var/log/site does not exist"),
     ]:
-        beta.copy_text(f"{UNITS}/nginx.service.d/more.conf", f"[Service]\n{setting}\n")
+        # systemd quotes a path with a space when it lists the drop-ins.
+        beta.copy_text(f"{UNITS}/nginx.service.d/more settings.conf", f"[Service]\n{setting}\n")
         beta.succeed("systemctl daemon-reload")
         t.assertIn(fault, beta.fail("hotspare doctor --start"))
     expect_fault("/var/log/site does not exist")
