@@ -124,6 +124,10 @@ impl Daemon {
             ControlRequest::Switchover { group, to } => (group, GroupRequest::Switchover { to }),
             ControlRequest::Takeover { group, from } => (group, GroupRequest::Takeover { from }),
         };
+        if matches!(asked, GroupRequest::Up) {
+            // A group that is up stays even if it exceeds the room, and the next sweep may be too late.
+            self.update_placement(hotspare_daemon::clock::now(), out);
+        }
         let id = GroupId::from_name(&group);
         let locks: usize = self.groups.values().map(GroupDriver::locks).sum();
         let known: Vec<_> = self.groups.values().map(|run| run.config.name.as_str()).collect();
