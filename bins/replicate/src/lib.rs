@@ -158,15 +158,9 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
         if has_record() || create::has_metadata(backing, volume) {
             return Ok(config);
         }
-        // `replace-disk` cannot rebuild the first of several missing replicas.
-        let rebuild = if group.volumes.len() == 1 {
-            format!(
-                "if another replica is in sync, run `hotspare volume replace-disk {volume} {}`; otherwise ",
-                me.name
-            )
-        } else {
-            String::new()
-        };
+        let rebuild = create::rebuild_command(group, volume, &me.name);
+        let rebuild =
+            rebuild.map(|it| format!("if another replica is in sync, run `{it}`; otherwise ")).unwrap_or_default();
         let status = format!(
             "waiting for the replica on {} to be created: {rebuild}run `hotspare volume create {volume}`, with \
              --first on the node that has the data",
@@ -213,7 +207,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     length::check_not_shrunk(&shown, noted, backing.total)?;
     let superblock = backing.find(noted).map_err(Exit::IoErr.context(format!("{shown}: cannot read the metadata")))?;
     let (sequence, mut content) = superblock.map_err(|why| {
-        create::metadata_error(&shown, &spec.name, &me.name, why, noted.is_some() || backing.external().is_some())
+        let rebuild = create::rebuild_command(group, &spec.name, &me.name);
+        create::metadata_error(&shown, &spec.name, rebuild, why, noted.is_some() || backing.external().is_some())
     })?;
     let failed = || Exit::IoErr.context(format!("{shown}: cannot write the metadata"));
     let mut sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;

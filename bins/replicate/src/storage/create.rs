@@ -386,27 +386,35 @@ fn check_fits(shown: &str, signature: &Signature, head: &[u8], capacity: u64) ->
     Err(Failure::new(Exit::DataErr, message))
 }
 
-/// Builds the error for unusable metadata, with advice.
-pub fn metadata_error(shown: &str, volume: &str, node: &str, why: MetadataError, noted: bool) -> Failure {
+/// Returns the command that rebuilds the replica on `node`, unless its group has several volumes. It could not rebuild
+/// the first of several missing replicas.
+pub fn rebuild_command(group: &Group, volume: &str, node: &str) -> Option<String> {
+    (group.volumes.len() == 1).then(|| format!("hotspare volume replace-disk {volume} {node}"))
+}
+
+/// Builds the error for unusable metadata, with advice. `rebuild` is from [`rebuild_command`].
+pub fn metadata_error(shown: &str, volume: &str, rebuild: Option<String>, why: MetadataError, noted: bool) -> Failure {
     let help = match why {
         MetadataError::Absent | MetadataError::Damaged if !noted => format!(
             "Run `hotspare volume create {volume}`, with --first on the node that has the data. If a replica \
              existed and the device has grown since, write its previous size in bytes to {}",
             length::path(&length::directory(), volume).display()
         ),
-        MetadataError::Absent => {
-            format!(
-                "If `hotspare status` shows another replica in sync, run `hotspare volume replace-disk {volume} \
-                 {node}`. Otherwise, or without SSH, run `hotspare volume create {volume}`, with --first on the node \
-                 that has the data."
-            )
-        }
+        MetadataError::Absent => match rebuild {
+            Some(rebuild) => format!(
+                "If `hotspare status` shows another replica in sync, run `{rebuild}`. Otherwise, or without SSH, run \
+                 `hotspare volume create {volume}`, with --first on the node that has the data."
+            ),
+            None => format!("Run `hotspare volume create {volume}`, with --first on the node that has the data."),
+        },
         MetadataError::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
         MetadataError::Damaged | MetadataError::Invalid => {
+            let rebuild =
+                rebuild.map(|rebuild| format!("`{rebuild} --overwrite`, or without SSH, ")).unwrap_or_default();
             format!(
-                "If `hotspare status` shows another replica in sync, run `hotspare volume replace-disk {volume} \
-                 {node} --overwrite`, or without SSH, `hotspare volume create {volume} --again`. To keep the local \
-                 data and make it authoritative, run `hotspare volume create {volume} --first --again`."
+                "If `hotspare status` shows another replica in sync, run {rebuild}`hotspare volume create {volume} \
+                 --again`. Only if no other replica is usable, add --first to `volume create`, which overwrites the \
+                 other replicas with the local data."
             )
         }
     };
