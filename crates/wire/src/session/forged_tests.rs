@@ -75,7 +75,8 @@ fn a_forged_response_does_not_abort_the_handshake() {
     for length in 0..answer.len() {
         let mut forged = answer[..length].to_vec();
         assert_eq!(a.receive(ms(0), &forged), ReceiveResult::default());
-        forged.resize(answer.len(), 0x55);
+        // The response is random, so a constant filler would sometimes restore it.
+        forged.extend(answer[length..].iter().map(|byte| !byte));
         assert_eq!(a.receive(ms(0), &forged), ReceiveResult::default());
     }
     let payload = a.receive(ms(1), &answer).send;
