@@ -1,4 +1,4 @@
-//! Models `bins/leased/src/placement.rs`: each node applies the production plan to its own view.
+//! Models `bins/leased/src/daemon/placement.rs`: each node applies the production plan to its own view.
 
 use super::LatentFaults;
 use crate::cluster::{SimEvent, id};

@@ -1,6 +1,6 @@
 //! Sends requests to the voters of quorum disks, which run on this node.
 
-use crate::{Daemon, Outgoing};
+use super::{Daemon, Outgoing};
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
 use hotspare_daemon::{Exit, Failure, clock, identity};
 use hotspare_wire::{Frame, FrameBody};
@@ -9,21 +9,21 @@ use std::time::Duration;
 
 impl Daemon {
     /// Opens the socket for replies, if this node uses a quorum disk.
-    pub(crate) fn open_disk_socket(&self) -> Result<Option<DiskSocket>, Failure> {
+    pub(super) fn open_disk_socket(&self) -> Result<Option<DiskSocket>, Failure> {
         let disk = self.config.quorum_disks_of(&self.me.name).next();
         let socket = disk.map(|_| DiskSocket::bind(Path::new(disk_socket::LEASED))).transpose();
         socket.map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))
     }
 
     /// Handles the replies of a disk.
-    pub(crate) fn on_disk_datagram(&mut self, datagram: DiskDatagram, out: &mut Outgoing) {
+    pub(super) fn on_disk_datagram(&mut self, datagram: DiskDatagram, out: &mut Outgoing) {
         if self.config.quorum_disks_of(&self.me.name).any(|disk| disk.id == datagram.disk) {
             self.handle_frames(Duration::from_nanos(clock::now().boot), datagram.disk, true, datagram.frames, out);
         }
     }
 
     /// Sends the requests in `out` that are for disks. Each carries its whole resource set, which the disk stores (Q3).
-    pub(crate) fn send_to_disks(&mut self, out: &mut Outgoing, socket: Option<&mut DiskSocket>) {
+    pub(super) fn send_to_disks(&mut self, out: &mut Outgoing, socket: Option<&mut DiskSocket>) {
         let Some(socket) = socket else { return };
         for disk in self.config.quorum_disks_of(&self.me.name) {
             let requests = out.voters.remove(&disk.id).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Relays the messages and findings of hotspare-footprint.service. Neither reaches the lease state machine.
 
-use crate::{Daemon, Outgoing};
+use super::{Daemon, Outgoing};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_local::ControlReply;
 use hotspare_wire::footprint::MESSAGE_MAX;
@@ -11,7 +11,7 @@ use std::time::Instant;
 const QUEUE_MAX: usize = 16;
 
 impl Daemon {
-    pub fn on_footprint_message(&mut self, group: GroupId, from: NodeId, message: Vec<u8>) {
+    pub(super) fn on_footprint_message(&mut self, group: GroupId, from: NodeId, message: Vec<u8>) {
         let Some(run) = self.groups.get_mut(&group) else { return };
         let queue = &mut run.eligibility.footprint.received;
         if queue.len() == QUEUE_MAX {
@@ -20,7 +20,7 @@ impl Daemon {
         queue.push_back((self.config.node_name(from).into(), message));
     }
 
-    pub fn on_footprint_request(
+    pub(super) fn on_footprint_request(
         &mut self,
         name: &str,
         notices: Vec<String>,

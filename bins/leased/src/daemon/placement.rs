@@ -1,44 +1,19 @@
 //! Applies `hotspare_core::placement` to the groups of this node.
 
+use super::{Daemon, Outgoing};
 use crate::group::GroupDriver;
-use crate::{Daemon, Outgoing};
-use hotspare_config::Config;
 use hotspare_core::lease::Input;
 use hotspare_core::placement::{ObservedGroup, PlacementPlan, PlacementRules};
-use hotspare_core::{GroupId, NodeId, Timestamp};
-use std::collections::BTreeMap;
+use hotspare_core::{GroupId, Timestamp};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lease periods that a group without room waits before it preempts another, multiplied by this node's rank.
 const PREEMPT_AFTER_LEASES: u32 = 2;
 
-/// The placement rules and the last observed state.
-#[derive(Default)]
-pub struct Placement {
-    rules: BTreeMap<GroupId, PlacementRules>,
-    rooms: BTreeMap<NodeId, usize>,
-    seen: Vec<(GroupId, PlacementRules, ObservedGroup)>,
-    /// Since when each group has been down for lack of room.
-    waits: BTreeMap<GroupId, Timestamp>,
-    preempting: Vec<GroupId>,
-    next_check: u64,
-}
-
-impl Placement {
-    /// Collects the rules. The result is empty if candidate order alone decides.
-    pub fn new(config: &Config, me: &str) -> Placement {
-        let rooms = config.capacities();
-        let groups = || config.groups_of(me).filter(|group| !group.is_lock());
-        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();
-        let rules = groups().filter(|_| rules).map(|group| (group.id, group.placement_rules())).collect();
-        Placement { rules, rooms, ..Placement::default() }
-    }
-}
-
 impl Daemon {
     /// Recomputes the placement and passes changes to each group.
-    pub fn update_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
+    pub(super) fn update_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
         // A group that is up stays, so one that exceeds the room must be noticed while it starts.
         let is_urgent = || !self.placement.rooms.is_empty() && self.groups.values().any(GroupDriver::is_starting);
         if self.placement.rules.is_empty() || now.boot < self.placement.next_check && !is_urgent() {

@@ -5,52 +5,23 @@
 //! incarnation that the proof will cover and removes the file. `ControlRequest::Fenced` reports the result; a
 //! disconnect counts as failure.
 
-use crate::Daemon;
-use crate::Outgoing;
+use super::{Daemon, Outgoing};
 use crate::control::Caller;
+use crate::fence_actions::FenceAction;
 use crate::group::GroupDriver;
-use hotspare_config::{Config, FenceProofKind, Node};
+use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::message::FenceProof;
-use hotspare_core::{GroupId, NodeId, Timestamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_local::{FenceStatus, Trigger};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A requested fence action fails if it has not started within this time.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A fence action in progress.
-struct FenceAction {
-    caller: Caller,
-    targets: Vec<(GroupId, FenceProof)>,
-}
-
-/// The fence actions that this node has requested or is running.
-#[derive(Default)]
-pub struct FenceActions {
-    /// Start deadlines of requested actions.
-    requested: BTreeMap<NodeId, Timestamp>,
-    running: Vec<FenceAction>,
-}
-
-/// Returns the units through which this node fences its peer in a fence pair.
-pub fn pair_units(config: &Config, me: &Node) -> Vec<String> {
-    let units = |peer: &Node| ["path", "service"].map(|kind| format!("hotspare-fence@{}.{kind}", peer.name));
-    crate::evidence::fence_peer(config, me).into_iter().flat_map(units).collect()
-}
-
-impl FenceActions {
-    /// Clears requests left by a previous instance of this daemon.
-    pub fn forget(names: impl Iterator<Item = String>) {
-        names.for_each(|name| Trigger::new(&name, "fence").clear());
-    }
-}
-
 impl Daemon {
     /// Requests that `node` be fenced.
-    pub fn request_fence(&mut self, node: NodeId) {
+    pub(super) fn request_fence(&mut self, node: NodeId) {
         if let Err(error) = Trigger::new(self.config.node_name(node), "fence").set() {
             tracing::error!("{error}; the fence action cannot start");
         }
@@ -58,7 +29,12 @@ impl Daemon {
     }
 
     /// Records the start of a fence action against `name`, and describes the groups it affects.
-    pub fn on_fence_started(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
+    pub(super) fn on_fence_started(
+        &mut self,
+        caller: Caller,
+        name: &str,
+        out: &mut Outgoing,
+    ) -> Result<String, String> {
         let node = NodeId::from_name(name);
         if self.config.node(name).is_none() {
             return Err(format!("the active configuration has no node \"{name}\""));
@@ -84,7 +60,7 @@ impl Daemon {
     }
 
     /// Records the result of a fence action. Returns a message for each group that does not accept this kind of proof.
-    pub fn on_fence_finished(
+    pub(super) fn on_fence_finished(
         &mut self,
         caller: Caller,
         proof: Option<FenceProofKind>,
@@ -111,7 +87,7 @@ impl Daemon {
     }
 
     /// Fails the requests that did not start in time.
-    pub fn expire_fence_requests(&mut self, now: Timestamp, out: &mut Outgoing) {
+    pub(super) fn expire_fence_requests(&mut self, now: Timestamp, out: &mut Outgoing) {
         let late: Vec<NodeId> =
             self.fencing.requested.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
         for node in late {
@@ -130,7 +106,7 @@ impl Daemon {
     }
 
     /// Returns the state of the fence devices that this node can use.
-    pub fn fence_lines(&self) -> Vec<FenceStatus> {
+    pub(super) fn fence_lines(&self) -> Vec<FenceStatus> {
         let now = Duration::from_nanos(clock::now().boot).as_secs();
         let mine = |node: &&Node| {
             node.id != self.me.id && self.groups.values().any(|run| run.config.candidates.contains(&node.name))
@@ -151,7 +127,7 @@ impl Daemon {
     }
 
     /// Returns the boot-clock time at which the next request times out.
-    pub fn fence_deadline(&self) -> u64 {
+    pub(super) fn fence_deadline(&self) -> u64 {
         self.fencing.requested.values().map(|until| until.boot).min().unwrap_or(u64::MAX)
     }
 }

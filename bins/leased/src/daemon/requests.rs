@@ -1,8 +1,8 @@
 //! Dispatches control socket requests to the node or to one of its groups.
 
+use super::{Daemon, Outgoing};
 use crate::control::{Call, Caller};
 use crate::group::GroupDriver;
-use crate::{Daemon, Outgoing};
 use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::lease::{Input, ReplicaState};
@@ -37,7 +37,7 @@ enum GroupRequest {
 }
 
 impl Daemon {
-    pub fn call(&mut self, call: Call, out: &mut Outgoing) {
+    pub(super) fn call(&mut self, call: Call, out: &mut Outgoing) {
         match call {
             Call::HungUp { caller } => {
                 self.on_fence_finished(caller, None, out);

@@ -1,6 +1,6 @@
 //! Provides the state of all groups to the control socket, D-Bus and systemd.
 
-use crate::Daemon;
+use super::Daemon;
 use crate::bus::BusRequest;
 use crate::group::{self, GroupDriver};
 use hotspare_core::GroupId;
@@ -8,7 +8,7 @@ use hotspare_daemon::{identity, notify};
 use hotspare_local::NodeStatus;
 
 impl Daemon {
-    pub fn status(&self) -> NodeStatus {
+    pub(super) fn status(&self) -> NodeStatus {
         // Groups are listed in configuration order.
         let drivers = self.config.groups.iter().filter_map(|group| self.groups.get(&group.id));
         let mut groups: Vec<_> = drivers.map(|run| run.status(&self.config, &self.me)).collect();
@@ -25,7 +25,7 @@ impl Daemon {
     }
 
     /// Publishes changed state to systemd and D-Bus.
-    pub fn publish(&mut self) {
+    pub(super) fn publish(&mut self) {
         let mut changed = false;
         for (id, run) in &self.groups {
             let state = run.bus_state(&self.config, &self.me);

@@ -1,7 +1,7 @@
 //! Passes received datagrams to the groups, and sends the output of one loop iteration.
 
+use super::{Daemon, Outgoing};
 use crate::group::GroupDriver;
-use crate::{Daemon, Outgoing};
 use futures_util::FutureExt;
 use hotspare_core::NodeId;
 use hotspare_core::lease::Input;
@@ -18,7 +18,7 @@ const DRAIN_TIME: Duration = Duration::from_millis(2);
 impl Daemon {
     /// Handles the datagrams that are already queued. An iteration takes time for every group, so one iteration for each
     /// datagram would take quadratic time.
-    pub(crate) fn drain(
+    pub(super) fn drain(
         &mut self,
         socket: &UdpSockets,
         buffer: &mut [u8; 2048],
@@ -33,7 +33,7 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
+    pub(super) fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
         let now = Duration::from_nanos(clock::now().boot);
         let from_voter = self.voters.owns(datagram);
         let (endpoint, routes) =
@@ -53,7 +53,7 @@ impl Daemon {
         self.handle_frames(now, from, from_voter, frames, out);
     }
 
-    pub(crate) fn handle_frames(
+    pub(super) fn handle_frames(
         &mut self,
         now: Duration,
         from: NodeId,
@@ -122,7 +122,7 @@ impl Daemon {
         }
     }
 
-    pub(crate) fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
+    pub(super) fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
         let now = Duration::from_nanos(clock::now().boot);
         self.to_voters.refresh();
         self.to_peers.refresh();
