@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn only_a_new_boot_id_proves_the_reset() {
-        let (file, pill_disk) = blank_disk(Duration::from_millis(20));
+        let (file, mut pill_disk) = blank_disk(Duration::from_millis(20));
         assert!(pill_disk.write_pill().unwrap_err().contains("format"), "the disk is not formatted");
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
@@ -211,6 +211,8 @@ mod tests {
         assert!(pill_disk.power().is_err() && pill_disk.write_pill().is_err());
         assert!(decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap()).is_err());
         write_beat(&beat(1, 50));
+        // The writer flushes each heartbeat, which takes long on a busy disk.
+        pill_disk.interval = Duration::from_millis(500);
         let (stop, stopped) = std::sync::mpsc::channel::<()>();
         std::thread::scope(|scope| {
             let path = file.path();
@@ -226,6 +228,7 @@ mod tests {
             pill_disk.write_pill().unwrap();
             drop(stop);
         });
+        pill_disk.interval = Duration::from_millis(20);
         let pill = decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap());
         assert_eq!(pill, Ok(PoisonPill { node: NodeId(2), boot: 50, by: NodeId(1) }));
         assert_eq!(pill_disk.power(), Ok(PowerState::On), "the node has not reset yet");

@@ -74,6 +74,13 @@ mod tests {
         assert!(
             std::process::Command::new("ip").args(["addr", "add", "::2/128", "dev", "lo"]).status().unwrap().success()
         );
+        // The kernel activates an IPv6 address in the background, and adds its route last.
+        let began = std::time::Instant::now();
+        let routes =
+            || std::process::Command::new("ip").args(["-6", "route", "show", "table", "local", "::2"]).output();
+        while routes().unwrap().stdout.is_empty() {
+            assert!(began.elapsed().as_secs() < 10, "::2 has no local route");
+        }
         let loopback = nix::net::if_::if_nametoindex("lo").unwrap();
         for (server, client) in [("127.77.0.1", "127.0.0.1"), ("::2", "::1")] {
             let open_watch = || ResponseWatch::open(loopback, server.parse().unwrap()).unwrap();

@@ -143,7 +143,7 @@ mod tests {
             let path = || ip(&format!("route get {remote}"));
             let add = |netlink: &mut Netlink| {
                 netlink.add(index, address.into(), None).unwrap();
-                (0..2).for_each(|_| netlink.add_route(index, address, &route, Duration::from_secs(1)).unwrap());
+                (0..2).for_each(|_| netlink.add_route(index, address, &route, Duration::from_secs(60)).unwrap());
                 let path = path();
                 assert!(path.contains(&format!("via {} ", route.via.unwrap())), "{path}");
                 assert!(path.contains(&format!("src {address} ")), "{path}");
@@ -152,6 +152,7 @@ mod tests {
             (0..2).for_each(|_| netlink.delete_route(index, address, &route).unwrap());
             assert!(path().contains(own_gateway));
             add(&mut netlink);
+            netlink.add_route(index, address, &route, Duration::from_secs(1)).unwrap();
             netlink.delete(index, address.into()).unwrap();
             std::thread::sleep(Duration::from_millis(if address.is_ipv6() { 1100 } else { 0 }));
             assert!(path().contains(own_gateway), "{}", path());

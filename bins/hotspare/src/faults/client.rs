@@ -137,21 +137,25 @@ mod tests {
 
     #[test]
     fn measures_a_service_that_stops() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        // No other test uses this address, so none can take the port once it is closed.
+        let listener = TcpListener::bind("127.77.1.1:0").unwrap();
         let client = parse(&listener.local_addr().unwrap().to_string()).unwrap();
         assert_eq!(check_once(&client), Ok(()));
+        listener.accept().unwrap();
+        listener.set_nonblocking(true).unwrap();
         let began = Instant::now();
         let mut listener = Some(listener);
+        let mut accepted = Vec::new();
         let measurement = sample(&client, || {
-            listener.take_if(|_| began.elapsed() > Duration::from_millis(100));
-            began.elapsed() > Duration::from_millis(400)
+            accepted.extend(listener.as_ref().and_then(|listener| listener.accept().ok()).map(|_| Instant::now()));
+            listener.take_if(|_| accepted.len() == 8);
+            listener.is_none() && accepted[7].elapsed() > Duration::from_millis(1500)
         });
-        assert!(
-            measurement.failed > 0
-                && measurement.asked > measurement.failed
-                && (200..400).contains(&measurement.outage_ms),
-            "{measurement:?}"
-        );
+        // The eighth request started at least seven intervals after the first.
+        let longest = began.elapsed().saturating_sub(INTERVAL * 7);
+        let outage = Duration::from_millis(measurement.outage_ms);
+        assert!(measurement.failed > 0 && measurement.asked >= measurement.failed + 8, "{measurement:?}");
+        assert!((Duration::from_secs(1)..=longest).contains(&outage), "{measurement:?}, at most {longest:?}");
     }
 
     #[test]

@@ -131,7 +131,11 @@ fn a_hanging_agent_is_killed_and_the_next_level_is_tried() {
     assert_eq!(fs::read_to_string(fixture.path("said")).unwrap(), "alpha 7 off\nalpha 7 status\n");
     let child = fs::read_to_string(fixture.path("child")).unwrap();
     let gone = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).map_or(true, |stat| stat.contains(") Z "));
-    assert!(gone(child.trim()), "the agent's child must be killed too");
+    // A killed process exits when it is next scheduled.
+    while !gone(child.trim()) {
+        assert!(began.elapsed() < Duration::from_secs(30), "the agent's child must be killed too");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 #[test]

@@ -41,7 +41,8 @@ fn http_accepts_status_200_to_399() {
 
 #[test]
 fn tcp_requires_a_listener() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    // No other test uses this address, so none can take the port once it is closed.
+    let listener = TcpListener::bind("127.77.1.2:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     assert_eq!(probe(&["--once", "tcp", &address]).0, 0);
     drop(listener);
