@@ -67,7 +67,8 @@ def freeze(trial: Trial) -> None:
         node.thaw()
         thawed, statuses = time.monotonic(), trial.history.statuses[node.name]
         trial.history.freezes.append(Sample(trial.started, thawed, node.name))
-        if trial.workload.quorum_disk:  # a process that waits for iSCSI cannot be killed
+        # With a quorum disk, the node may reset because a process that waits for iSCSI cannot be killed.
+        if trial.workload.quorum_disk or trial.workload.fences_itself:
             trial.wait(lambda: trial.boot_if_reset(node) or (statuses[-1].start > thawed and statuses[-1].value.ok), Rule.RECOVERY, "a reset or status OK")
 
     trial.fail_over(stop, thaw)

@@ -53,6 +53,8 @@ class Workload:
     """Whether the service is packet forwarding. A frozen container would continue it, so a freeze also blocks its links."""
     quorum_disk: bool = False
     """Whether the third voter is a disk. The machine called witness is then its iSCSI target, and does not run hotspare."""
+    fences_itself: bool = False
+    """Whether the service resets a node that has been frozen."""
     slow_start: bool = False
     """Whether the service needs a whole processor to start within the takeover timeout."""
     disk_mb: int = 256

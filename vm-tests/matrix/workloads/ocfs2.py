@@ -6,7 +6,8 @@ from ..testbed import Testbed
 from ..workload import ADDRESS, CANDIDATES, Workload
 
 SECOND_ADDRESS = "192.0.2.101"
-RSYNC = "timeout 3 rsync --contimeout=1"
+# After SIGTERM, rsync waits for the server to answer, and the client would miss the service's return.
+RSYNC = "timeout --signal=KILL 3 rsync --contimeout=1"
 TARGET = """<target iqn.2026-01.test.example:shared>
     backing-store /srv/shared.img
 </target>
@@ -32,6 +33,7 @@ WORKLOAD = Workload(
     test_packages={"storage": "tgt"},
     kernels=CANDIDATES,
     kernel_modules=uml_ocfs2.modules,
+    fences_itself=True,
     before_guide=export_disk,
     after_guide=wait_until_both_serve,
 )
