@@ -4,6 +4,7 @@ mod fencing;
 mod footprint;
 pub mod main_loop;
 mod network;
+mod observations;
 mod placement;
 mod quorum_disk;
 mod requests;

@@ -8,13 +8,11 @@ use crate::events::GroupEvent;
 use crate::group::GroupDriver;
 use crate::{accounts, connections, health, link_quality, links, unit_sources};
 use hotspare_core::GroupId;
-use hotspare_core::lease::Input;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
 use hotspare_daemon::reload::keeps_key;
 use hotspare_daemon::{Exit, Failure, clock, notify};
-use hotspare_wire::{Frame, FrameBody};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -113,49 +111,7 @@ pub async fn serve(
             Event::Disk(datagram) => node.on_disk_datagram(datagram, &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
-            Event::Systemd(group, observed) => {
-                let input = match observed {
-                    GroupEvent::Prerequisites(units) => {
-                        node.groups.get_mut(&group).map(|run| run.set_prerequisites(units))
-                    }
-                    GroupEvent::Failed(what) => node.groups.get_mut(&group).and_then(|run| run.give_up(what)),
-                    GroupEvent::NoCarrier(interfaces) => {
-                        node.groups.get_mut(&group).map(|run| run.set_no_carrier(interfaces))
-                    }
-                    GroupEvent::Health(health) => node.groups.get_mut(&group).map(|run| run.set_health(health)),
-                    GroupEvent::Start(found) => node.groups.get_mut(&group).map(|run| run.set_start_evidence(found)),
-                    GroupEvent::Accounts(accounts) => node.groups.get_mut(&group).map(|run| {
-                        run.eligibility.accounts = accounts;
-                        Input::Tick
-                    }),
-                    GroupEvent::IncompleteStops(state) => node.groups.get_mut(&group).map(|run| {
-                        run.eligibility.incomplete_stops = state;
-                        Input::Tick
-                    }),
-                    GroupEvent::OutdatedUnits(are_outdated) => node.groups.get_mut(&group).map(|run| {
-                        run.eligibility.has_outdated_units = are_outdated;
-                        Input::Tick
-                    }),
-                    GroupEvent::BadLinks(reasons) => node.groups.get_mut(&group).map(|run| {
-                        run.eligibility.bad_links = reasons;
-                        Input::Tick
-                    }),
-                    GroupEvent::UnitState { unit, active } => {
-                        node.groups.get_mut(&group).into_iter().for_each(|run| run.outages.note_unit(&unit, active));
-                        None
-                    }
-                    GroupEvent::Strays(found) => {
-                        node.groups.get_mut(&group).into_iter().for_each(|run| run.note_strays(found.clone()));
-                        None
-                    }
-                    GroupEvent::Connections(observed) => {
-                        let frame = |stretch| Frame { group, body: FrameBody::Connections(stretch) };
-                        out.candidates.extend(observed.into_iter().map(frame));
-                        None
-                    }
-                };
-                input.into_iter().for_each(|input| node.input(group, input, &mut out));
-            }
+            Event::Systemd(group, observed) => node.on_observation(group, observed, &mut out),
             Event::Shutdown(shutdown) => {
                 let (since, first) = leaving.unwrap_or((now.boot, shutdown));
                 // Termination takes precedence over a reload.
