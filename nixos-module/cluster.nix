@@ -154,6 +154,7 @@ let
       ++ setting "outage-budget" options.outageBudget
       ++ setting "failback" options.failback
       ++ setting "health" options.health
+      ++ setting "on-hang" options.onHang
       ++ setting "boot-grace" options.bootGrace
       ++ setting "hold-down" options.holdDown
       ++ setting "moves-per-hour" options.movesPerHour

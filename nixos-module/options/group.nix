@@ -127,6 +127,13 @@ in
           "move"
         ])
         "Reaction to a critical host health check. `tell` only reports it; `move` also switches over to a healthy node.";
+    onHang =
+      optional
+        (types.enum [
+          "warn"
+          "failover"
+        ])
+        "Reaction to a server that no longer accepts clients. `warn`, the default, only reports it; `failover` treats it as a failure.";
     bootGrace = optional duration "Time to wait for the preferred node during a cold start.";
     holdDown = optional duration "Time for which a node backs off after it has released the group.";
     movesPerHour = optional types.ints.unsigned "Number of automatic moves per node and hour after which a working primary keeps the group. 0 means unlimited.";

@@ -223,6 +223,7 @@ pub fn example(node: &str) -> &'static str {
         "moves-per-hour" => "moves-per-hour 10",
         "lost" | "back" | "votes" => "lost \"beta\" \"witness\"",
         "failback" => "failback \"manual\"",
+        "on-hang" => "on-hang \"failover\"",
         "health" => "health \"move\"",
         "asynchronous" => "asynchronous \"gamma\" lag=\"30s\" lag-bytes=\"64MiB\"",
         _ => "outage-budget \"2s\"",

@@ -55,6 +55,7 @@ const ALL: &[&str] = &[
     "mount",
     "moves-per-hour",
     "node",
+    "on-hang",
     "option",
     "options",
     "outage-budget",

@@ -190,6 +190,8 @@ pub struct Group {
     pub failback: bool,
     /// Whether an unhealthy node is ineligible and gives up the primary role.
     pub health_moves: bool,
+    /// Whether a hung server counts as a failure. Otherwise it only causes a warning, as it does without `on-hang`.
+    pub fails_over_on_hang: Option<bool>,
     pub boot_grace: Duration,
     pub hold_down: Duration,
     /// The maximum number of automatic takeovers per node and hour. Zero means unlimited.

@@ -327,6 +327,8 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         timetable: timetable.unwrap_or_else(|| Timetable::for_budget(BUDGET_DEFAULT).expect("the default is in range")),
         failback,
         health_moves,
+        fails_over_on_hang: (group.on_hang.as_ref())
+            .map(|choice| parse_choice("on-hang", Some(choice), ["warn", "failover"], problems)),
         boot_grace: group.boot_grace.as_ref().map_or(BOOT_GRACE, |grace| grace.value),
         moves_per_hour: moves_per_hour(group, problems),
         hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),

@@ -79,6 +79,7 @@ pub struct RawGroup {
     pub outage_budget: Option<Spanned<Duration>>,
     pub failback: Option<Spanned<String>>,
     pub health: Option<Spanned<String>>,
+    pub on_hang: Option<Spanned<String>>,
     pub boot_grace: Option<Spanned<Duration>>,
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
@@ -204,6 +205,7 @@ const GROUP: &[&str] = &[
     "priority",
     "address-order",
     "hostname",
+    "on-hang",
 ];
 
 /// Whether `name` is a top-level keyword.
@@ -415,6 +417,7 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         outage_budget: None,
         failback: None,
         health: None,
+        on_hang: None,
         boot_grace: None,
         hold_down: None,
         moves_per_hour: None,
@@ -582,6 +585,7 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
                 "follows" => group.follows = arguments(child, 1..=1, "the name of one group", problems).pop(),
                 "apart" => group.apart = Some(arguments(child, 0..=usize::MAX, "the names of groups", problems)),
                 "health" => group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop(),
+                "on-hang" => group.on_hang = arguments(child, 1..=1, "\"warn\" or \"failover\"", problems).pop(),
                 "unit" => group.units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
                 _ => group.standby_units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
             }

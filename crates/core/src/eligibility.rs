@@ -148,6 +148,8 @@ causes! {
     StopIncomplete = 23 => Ineligible,
     /// There is no recent evidence that systemd would start the primary role.
     StartBlocked = 31 => Warning,
+    /// A service has just crashed, has lost its processes or leaves new clients waiting.
+    ServiceFault = 35 => Warning,
     /// The node has promised not to take over without the voter of a pinned primary.
     Promised = 50 => Warning,
     /// The node is a primary that keeps its lease without a majority.
