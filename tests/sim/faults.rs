@@ -135,7 +135,7 @@ fn suspend(world: &mut World, node: usize, lease: u64) {
 }
 
 /// NTP slews the boot clock by 10 %: twice what leases allow for. The raw clock keeps its rate, and that is why there are
-/// two (docs/design.md).
+/// two (docs/internals/design.md).
 fn slew(world: &mut World, node: usize, lease: u64) {
     let now = world.now;
     let span = lease + world.rng.below(lease * 4);

@@ -1,4 +1,4 @@
-//! Models a fence device that succeeds, fails, or succeeds without confirming it (docs/protocol.md).
+//! Models a fence device that succeeds, fails, or succeeds without confirming it (docs/internals/protocol.md).
 
 use crate::cluster::{SimEvent, World, id, index};
 use crate::node::span;

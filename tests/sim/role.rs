@@ -125,7 +125,7 @@ impl World {
             return self.step_in((node, group), unit, ms(1) + quick + again, began);
         }
         let part = &mut self.nodes[node].parts[group];
-        // vip-claim runs in the group's slice: it is an effect of the role (docs/design.md).
+        // vip-claim runs in the group's slice: it is an effect of the role (docs/internals/design.md).
         if unit == units.service || unit == units.address {
             part.populated.push(unit);
         }
@@ -432,7 +432,7 @@ impl World {
         self.gate_process_ends(node, group);
         self.nodes[node].parts[group].manager.exited(gate);
         self.begin(node, group, gate);
-        // After `cgroup.kill` some kernels kill ExecStopPost as well (docs/design.md): there is no proof then.
+        // After `cgroup.kill` some kernels kill ExecStopPost as well (docs/internals/design.md): there is no proof then.
         if how == GateOutcome::Died && self.faults_on && self.rng.one_in(3) {
             let units = self.units.clone();
             self.nodes[node].parts[group].manager.stopped(&units.graph, gate, true);

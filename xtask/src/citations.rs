@@ -1,11 +1,11 @@
-//! Checks cross-references: rules and pages cited in comments, tests cited in docs/protocol.md, and Markdown links.
+//! Checks cross-references: rules and pages cited in comments, tests cited in docs/internals/protocol.md, and Markdown links.
 
 use crate::files;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const PROTOCOL: &str = "docs/protocol.md";
+const PROTOCOL: &str = "docs/internals/protocol.md";
 /// Where the names of checks and seeded faults come from.
 const NAMES: [&str; 4] = ["crates/core/src", "crates/volume/src", "tests/sim", "tests/volume/src"];
 

@@ -1,6 +1,6 @@
 //! hotspare-database: manages databases that replicate their own data.
 //!
-//! `primary` and `standby` implement the rules U1 to U8 of docs/protocol.md for any database. Everything that is
+//! `primary` and `standby` implement the rules U1 to U8 of docs/internals/protocol.md for any database. Everything that is
 //! specific to one of them is behind `adapter::Adapter`.
 //!
 //! Both roles poll the database. In each iteration, the primary reads the replication state and takes the next step

@@ -1,7 +1,7 @@
 //! Keeps cgroup migration fast while the gate waits for its lease.
 //!
 //! systemd moves each new process into its cgroup. The first migration after a pause waits for an RCU grace period,
-//! 14 ms on an idle machine, but migrations that follow closely do not (docs/design.md).
+//! 14 ms on an idle machine, but migrations that follow closely do not (docs/internals/design.md).
 
 use crate::guard::StopReason;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

@@ -1,4 +1,4 @@
-//! Renders the units of a group. docs/design.md explains the less obvious directives.
+//! Renders the units of a group. docs/internals/design.md explains the less obvious directives.
 //!
 //! The gate and `vip-claim` start while clients wait. Setting up a mount namespace takes longer than either program
 //! needs, so they are confined by capabilities instead.

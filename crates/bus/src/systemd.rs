@@ -1,4 +1,4 @@
-//! Read-only access to systemd's unit states. Units are started without the bus (see `docs/design.md`).
+//! Read-only access to systemd's unit states. Units are started without the bus (see `docs/internals/design.md`).
 
 use std::collections::BTreeSet;
 use zbus::OwnedObjectPath;

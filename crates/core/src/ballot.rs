@@ -1,6 +1,6 @@
 //! What a register holds: a ballot (Paxos bookkeeping) and a value (who holds, in which epoch).
 //!
-//! The two numbers are kept apart on purpose: "epoch = ballot" is unsafe by accident (docs/protocol.md).
+//! The two numbers are kept apart on purpose: "epoch = ballot" is unsafe by accident (docs/internals/protocol.md).
 
 use crate::copies::InSyncSet;
 use crate::id::{Epoch, Incarnation, NodeId};

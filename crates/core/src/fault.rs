@@ -2,7 +2,7 @@
 //!
 //! It needs the `faults` feature, which no shipped program uses. Without it, `is_disabled` is constant.
 
-/// A rule that can be disabled. `docs/protocol.md` lists the invariant that each one protects.
+/// A rule that can be disabled. `docs/internals/protocol.md` lists the invariant that each one protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// V1: a prepare is refused while another node's lease is live.

@@ -56,7 +56,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Identifies one lease acquisition by a node: its boot ID and a nonce (docs/protocol.md).
+/// Identifies one lease acquisition by a node: its boot ID and a nonce (docs/internals/protocol.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
     /// A digest of the host's boot id.

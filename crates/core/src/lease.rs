@@ -11,7 +11,7 @@
 //!     '<---release---- (proof) ----------------------------------------------'
 //! ```
 //!
-//! The rules of docs/protocol.md are in `bid` (H0, H1, H7), `hold` (H2, H3, H8), `handover` (H5, H9) and
+//! The rules of docs/internals/protocol.md are in `bid` (H0, H1, H7), `hold` (H2, H3, H8), `handover` (H5, H9) and
 //! `request` (operator requests). A lease term that a gate has claimed ends only with [`Input::StopProof`].
 
 mod bid;

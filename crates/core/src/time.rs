@@ -24,7 +24,7 @@ impl Timestamp {
     }
 
     /// Returns the next multiple of `every` on the boot clock. Groups with equal leases thereby share wakeups and
-    /// datagrams (docs/design.md).
+    /// datagrams (docs/internals/design.md).
     #[must_use]
     pub fn next_turn(self, every: Duration) -> Timestamp {
         let every = nanos(every);

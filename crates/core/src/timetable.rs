@@ -1,4 +1,4 @@
-//! Derives all deadlines from the lease duration, in twelfths (docs/protocol.md).
+//! Derives all deadlines from the lease duration, in twelfths (docs/internals/protocol.md).
 //!
 //! ```text
 //!  0        4/12  5  6  7     8/12       9/12     10/12    U=0.905      12/12
@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-/// The bound on how far two clocks may run apart, in percent (docs/protocol.md, what this does not cover).
+/// The bound on how far two clocks may run apart, in percent (docs/internals/protocol.md, what this does not cover).
 pub const RHO_PERCENT: u32 = 5;
 /// The shortest supported lease.
 pub const LEASE_MIN: Duration = Duration::from_millis(500);
@@ -93,7 +93,7 @@ impl Timetable {
         self.lease * (100 - RHO_PERCENT) / (100 + RHO_PERCENT)
     }
 
-    /// How long after its start a voter that lost its memory may still owe a lease (docs/protocol.md).
+    /// How long after its start a voter that lost its memory may still owe a lease (docs/internals/protocol.md).
     #[must_use]
     pub fn quarantine(self) -> Duration {
         self.lease * (100 + 2 * RHO_PERCENT) / 100

@@ -1,4 +1,4 @@
-//! The voter of one group: a durable register, a volatile grant and one parked request (docs/protocol.md).
+//! The voter of one group: a durable register, a volatile grant and one parked request (docs/internals/protocol.md).
 //!
 //! The daemon executes commands in order and sends a reply only after the preceding write is durable. Promises and
 //! accepted values are persisted; renewals are not.
@@ -31,7 +31,7 @@ pub struct VolatileState {
     pub released: Option<LeaseRecord>,
     /// Forgotten grants may be valid until both clocks pass this. It is stored so that a second restart keeps waiting.
     pub quarantine: Option<Timestamp>,
-    /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this (docs/protocol.md).
+    /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this (docs/internals/protocol.md).
     pub forced: Option<Timestamp>,
     /// The peer voter is fenced and counts as having granted its vote (F3).
     pub credit: bool,

@@ -93,7 +93,7 @@ pub fn stopping(status: &str) {
 
 /// Puts a socket into systemd's descriptor store (`FileDescriptorStoreMax=`) until the unit stops. The final close of a
 /// packet socket waits for an RCU grace period of 10 ms or more. systemd closes asynchronously, so units ordered after
-/// this one are not delayed (docs/design.md). Descriptors stored by an earlier invocation are released.
+/// this one are not delayed (docs/internals/design.md). Descriptors stored by an earlier invocation are released.
 pub fn store_descriptor(name: &str, socket: BorrowedFd<'_>) {
     // Close them only once, because their numbers are reused.
     static FORMER: Once = Once::new();

@@ -43,7 +43,7 @@ pub const PILL: &str = "/run/hotspare-heartbeat/pill";
 /// The results of `hotspare-fence test`, one file per node.
 pub const FENCE_TESTS: &str = "/run/hotspare-fence";
 /// Markers for groups whose units are older than the configuration. They have their own directory, because systemd
-/// wakes up for every new file in a directory that it watches (docs/design.md).
+/// wakes up for every new file in a directory that it watches (docs/internals/design.md).
 pub const STALE: &str = "/run/hotspare-stale";
 /// The error for a configuration whose voter list differs from the registers (V5).
 pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl lists different voters than the cluster uses, so it can neither \

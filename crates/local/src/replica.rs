@@ -1,4 +1,4 @@
-//! Reads and records the in-sync set of a group with a `replica` unit (U1 to U8 in docs/protocol.md).
+//! Reads and records the in-sync set of a group with a `replica` unit (U1 to U8 in docs/internals/protocol.md).
 
 use crate::{Client, ControlError, ControlReply, ControlRequest};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Write ordering on asynchronous replicas (docs/protocol.md).
+//! Write ordering on asynchronous replicas (docs/internals/protocol.md).
 //!
 //! An application that writes, flushes and writes again relies on the first write being durable whenever the second is.
 //! Synchronous replicas guarantee this, because the flush completes before the second write is issued. An asynchronous

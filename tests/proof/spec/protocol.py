@@ -1,4 +1,4 @@
-"""The lease protocol of one group. Requirements carry the labels of docs/protocol.md.
+"""The lease protocol of one group. Requirements carry the labels of docs/internals/protocol.md.
 
 A message stays available for ever once it is sent, so it can be lost, delayed, reordered or duplicated. Prepare and
 renewal requests can arrive at any time, and so need no state. All times are real times; `checker/clocks.py` relates

@@ -1,5 +1,5 @@
 //! When systemd stops the gate, all units of the group have already stopped cleanly, so the stop proof has nothing to
-//! kill. Starting a unit manually during the stop is an exception (docs/design.md).
+//! kill. Starting a unit manually during the stop is an exception (docs/internals/design.md).
 
 use crate::cluster::World;
 use hotspare_core::lease::GateOutcome;

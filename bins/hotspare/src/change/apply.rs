@@ -18,7 +18,7 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only for the next stage
 /// of a planned change, or if an operator has declared voters lost or restores the vote of one of them
-/// (docs/protocol.md). After any other change, an old and a new majority might not overlap.
+/// (docs/internals/protocol.md). After any other change, an old and a new majority might not overlap.
 pub(crate) fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) -> bool {
     let is_restored =
         |voter: &str| config.forced.as_ref().is_some_and(|forced| forced.votes.iter().any(|name| name == voter));

@@ -1,5 +1,5 @@
 //! `hotspare force`: override quorum by an operator's decision. The decision is recorded in the configuration and
-//! applied on this node; the other surviving nodes need the same file (docs/protocol.md).
+//! applied on this node; the other surviving nodes need the same file (docs/internals/protocol.md).
 
 mod checks;
 mod takeover;

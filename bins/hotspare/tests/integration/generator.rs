@@ -198,7 +198,7 @@ fn the_gate_finds_the_text_that_each_group_was_generated_from() {
     }
 }
 
-/// Any new file in a watched directory interrupts systemd for up to 20 ms (docs/design.md).
+/// Any new file in a watched directory interrupts systemd for up to 20 ms (docs/internals/design.md).
 #[test]
 fn every_path_unit_watches_its_own_directory() {
     let mut cases = 0;

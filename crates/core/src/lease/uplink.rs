@@ -1,5 +1,5 @@
 //! Hands over when this node is impaired and another is eligible (H11). A failure on all nodes, such as a dead router,
-//! neither causes nor prevents a failover (docs/design.md).
+//! neither causes nor prevents a failover (docs/internals/design.md).
 
 use super::handover::PendingStop;
 use super::{Event, Lease, StopReason};

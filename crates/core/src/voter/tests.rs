@@ -1,4 +1,4 @@
-//! The voter's rules, one test each, named for the rule of docs/protocol.md.
+//! The voter's rules, one test each, named for the rule of docs/internals/protocol.md.
 
 use super::*;
 use std::time::Duration;
