@@ -71,6 +71,7 @@ for component in $components; do
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/guides" docs/guides/*.md
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/internals" docs/internals/*.md
+        install -D -m 644 -t "$dest$prefix/share/doc/hotspare/images" docs/images/*.svg
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*
         install -D -m 755 -t "$dest$prefix/share/doc/hotspare/notify" integrations/notify/*

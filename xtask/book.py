@@ -11,8 +11,8 @@ from urllib.parse import unquote, urlsplit
 
 REPO = Path(__file__).resolve().parents[1]
 LINK = re.compile(r"\[([^]]*)\]\(([^)#\s:]+)(?:#[^)]*)?\)")
-# The book lists the pages in the table of this page as its subchapters.
-SERVICES = "docs/guides/services.md"
+# The book lists the pages in the tables of these pages as their subchapters.
+INDEXES = ("docs/guides/services.md", "docs/internals/overview.md")
 SETTINGS = """
 book.title = "hotspare"
 # The default would rename each README.md without updating the links to it.
@@ -36,7 +36,7 @@ def linked_files() -> list[Path]:
 
 def chapter(title: str, link: str) -> str:
     text = f"- [{title}]({link})\n"
-    if link == SERVICES:
+    if link in INDEXES:
         table = "".join(row for row in (REPO / link).read_text().splitlines() if row.startswith("|"))
         text += "".join(f"  - [{name}]({Path(link).parent / guide})\n" for name, guide in LINK.findall(table))
     return text

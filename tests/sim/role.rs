@@ -432,7 +432,8 @@ impl World {
         self.gate_process_ends(node, group);
         self.nodes[node].parts[group].manager.exited(gate);
         self.begin(node, group, gate);
-        // After `cgroup.kill` some kernels kill ExecStopPost as well (docs/internals/design.md): there is no proof then.
+        // After `cgroup.kill` some kernels kill ExecStopPost as well (docs/internals/design.md): there is no proof
+        // then.
         if how == GateOutcome::Died && self.faults_on && self.rng.one_in(3) {
             let units = self.units.clone();
             self.nodes[node].parts[group].manager.stopped(&units.graph, gate, true);

@@ -1,9 +1,9 @@
-"""Looks up releases in the table in CONTRIBUTING.md."""
+"""Looks up releases in the table in docs/internals/formats.md."""
 
 import re
 from pathlib import Path
 
-TABLE = Path(__file__).resolve().parents[2] / "CONTRIBUTING.md"
+TABLE = Path(__file__).resolve().parents[2] / "docs/internals/formats.md"
 
 
 def commit_of(version: str) -> str:

@@ -1,4 +1,5 @@
-//! Checks cross-references: rules and pages cited in comments, tests cited in docs/internals/protocol.md, and Markdown links.
+//! Checks cross-references: rules and pages cited in comments, tests cited in docs/internals/protocol.md, and Markdown
+//! links.
 
 use crate::files;
 use anyhow::{Context, Result};

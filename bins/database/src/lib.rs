@@ -1,7 +1,7 @@
 //! hotspare-database: manages databases that replicate their own data.
 //!
-//! `primary` and `standby` implement the rules U1 to U8 of docs/internals/protocol.md for any database. Everything that is
-//! specific to one of them is behind `adapter::Adapter`.
+//! `primary` and `standby` implement the rules U1 to U8 of docs/internals/protocol.md for any database. Everything that
+//! is specific to one of them is behind `adapter::Adapter`.
 //!
 //! Both roles poll the database. In each iteration, the primary reads the replication state and takes the next step
 //! that changes the in-sync set. A standby compares its data with the voters' record and reports to the lease client

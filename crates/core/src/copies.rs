@@ -1,5 +1,5 @@
-//! The in-sync set: the nodes that have every acknowledged write (docs/internals/protocol.md). It is part of the value that the
-//! voters agree on, so it does not depend on clocks.
+//! The in-sync set: the nodes that have every acknowledged write (docs/internals/protocol.md). It is part of the value
+//! that the voters agree on, so it does not depend on clocks.
 //!
 //! [`InSyncSet::is_in_sync`] implements D0 and D5, `lease::copies` D1 to D4, and [`InSyncSet::next_term`] D8. The replicas
 //! enforce D6 and D7.

@@ -31,7 +31,8 @@ pub struct VolatileState {
     pub released: Option<LeaseRecord>,
     /// Forgotten grants may be valid until both clocks pass this. It is stored so that a second restart keeps waiting.
     pub quarantine: Option<Timestamp>,
-    /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this (docs/internals/protocol.md).
+    /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this
+    /// (docs/internals/protocol.md).
     pub forced: Option<Timestamp>,
     /// The peer voter is fenced and counts as having granted its vote (F3).
     pub credit: bool,

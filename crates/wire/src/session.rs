@@ -118,7 +118,8 @@ pub struct HandshakeParameters {
 
 impl HandshakeParameters {
     /// Derives the parameters of cluster `name`. The pre-shared key covers the optional `secret` and `era`, the number
-    /// of quorum overrides. Nodes that missed an override thus cannot talk to those that applied it (docs/internals/protocol.md).
+    /// of quorum overrides. Nodes that missed an override thus cannot talk to those that applied it
+    /// (docs/internals/protocol.md).
     #[must_use]
     pub fn new(name: &str, secret: &[u8], era: u32) -> HandshakeParameters {
         let digest = |label: &str, more: &[u8]| -> [u8; 32] {

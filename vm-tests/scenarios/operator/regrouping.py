@@ -95,7 +95,7 @@ with subtest("the moved unit stays blocked after a reboot"):
     alpha.fail("systemctl is-active nginx")
 
 with subtest("the manual's step before a downgrade masks every blocked unit"):
-    [mask] = (line for line in (REPO / "docs/operations.md").read_text().splitlines() if "-name 50-hotspare-former.conf" in line)
+    [mask] = (line for line in (REPO / "UPGRADING.md").read_text().splitlines() if "-name 50-hotspare-former.conf" in line)
     alpha.succeed("touch /var/lib/hotspare-gate/gated/second.service; systemctl daemon-reload", mask)
     t.assertEqual(alpha.execute("systemctl is-enabled nginx second")[1].split(), ["masked", "masked"])
     alpha.succeed("rm /var/lib/hotspare-gate/gated/second.service; systemctl unmask nginx second")

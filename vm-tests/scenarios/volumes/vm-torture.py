@@ -102,7 +102,7 @@ def external_metadata_restored(*_) -> None:
 
 
 def disk_restored_without_external_metadata(*_) -> None:
-    """Follows a clean shutdown. After a crash, detection needs blocks that this load rewrites too often (docs/volumes.md)."""
+    """Follows a clean shutdown. After a crash, detection needs blocks that this load rewrites too often (docs/internals/detection.md)."""
     beta.shutdown()
     restore(beta, metadata=False)
     start(beta)

@@ -12,7 +12,7 @@ use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use kdl::{KdlDocument, KdlNode};
 
 /// The fix for a configuration whose voters cannot be applied.
-pub const HELP: &str = "Run `hotspare voters` with the new list, or see \"Change the voters\" in operations.md.";
+pub const HELP: &str = "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md.";
 
 /// Orders the configurations of a cluster by how far they have come in changing the voters.
 pub fn progress(config: &Config) -> (u32, ChangeStage) {

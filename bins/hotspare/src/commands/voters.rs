@@ -108,7 +108,7 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
     let loses_disk = cluster.config.quorum_disks.iter().any(|it| old.contains(&it.name) && !target.contains(it.id));
     let undo = match old.len() {
         _ if loses_disk => "To undo this, run `hotspare voters` with both nodes and an empty disk.".into(),
-        ..3 => "To undo this, see \"With fewer than three voters\" in operations.md.".into(),
+        ..3 => "To undo this, see \"With fewer than three voters\" in nodes.md.".into(),
         _ => format!("To undo this, run: hotspare voters {}", old.join(" ")),
     };
     explain_undo(confirmation.yes, &undo);

@@ -68,7 +68,8 @@ impl Lease {
         }
     }
 
-    /// The gate has proven that nothing of `incarnation` runs here (docs/internals/design.md, "No release without proof").
+    /// The gate has proven that nothing of `incarnation` runs here (docs/internals/design.md, "No release without
+    /// proof").
     pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
         match &self.phase {
             Phase::Held(held) if held.lease_term.value.incarnation == incarnation => self.end_term(how),
