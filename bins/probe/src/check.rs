@@ -20,6 +20,7 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
     let mut client = connect();
     let mut reported = false;
     loop {
+        notify::ping_watchdog();
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         if tally.note(result.is_ok()).is_some() || !reported && result.is_ok() {
@@ -49,6 +50,7 @@ fn connect() -> Client {
         {
             return client;
         }
+        notify::ping_watchdog();
         std::thread::sleep(RECONNECT_INTERVAL);
     }
 }

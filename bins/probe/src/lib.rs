@@ -11,7 +11,7 @@ mod uplink;
 use args::Args;
 pub use args::Kind;
 use hotspare_core::probe::{ProbeCounter, Verdict};
-use hotspare_daemon::child::{is_still_blocked, wait_or_abandon};
+use hotspare_daemon::child::{is_still_blocked, spawn_within, wait_or_abandon};
 use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, notify, record, run};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 
 /// Check interval until the service is first healthy, so that a failover does not wait for a full interval.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
+/// How late a round may be. systemd then kills this process, so that its last result does not count any longer.
+const WATCHDOG_MARGIN: Duration = Duration::from_secs(10);
 
 /// Runs `hotspare-probe`.
 #[must_use]
@@ -39,6 +41,8 @@ pub fn main() -> ExitCode {
             };
         }
         journal::init();
+        // A round can wait for an earlier run, for the start of the program and for its result.
+        notify::arm_watchdog(args.interval + args.timeout * 3 + WATCHDOG_MARGIN);
         if let Some(number) = args.check {
             return check::watch(&args, number);
         }
@@ -50,6 +54,7 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
     let mut tally = ProbeCounter::new(args.rise, args.fall);
     let mut up = false;
     loop {
+        notify::ping_watchdog();
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         let verdict = tally.note(result.is_ok());
@@ -113,16 +118,16 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
         Kind::Exec { program, arguments } => {
             let mut command = Command::new(program);
             command.args(arguments).stdin(Stdio::null()).process_group(0);
-            exec(program, &mut command, timeout)
+            exec(program, command, timeout)
         }
     }
 }
 
-fn exec(program: &Path, command: &mut Command, timeout: Duration) -> Result<(), String> {
+fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
     if is_still_blocked(program, timeout) {
         return Err("an earlier run timed out and cannot be killed".into());
     }
-    let child = command.spawn().map_err(|error| format!("cannot run the program: {error}"))?;
+    let child = spawn_within(command, timeout).map_err(|error| format!("cannot run the program: {error}"))?;
     match wait_or_abandon(program, child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(status.to_string()),

@@ -20,6 +20,7 @@ pub fn watch(args: &Args) -> Result<Exit, Failure> {
     let (mut good, mut client) = (true, None);
     notify::ready("checking");
     loop {
+        notify::ping_watchdog();
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         if let Some(verdict) = tally.note(result.is_ok()) {

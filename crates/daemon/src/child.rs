@@ -8,14 +8,43 @@ use rustix::process::{PidfdFlags, pidfd_open};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus};
-use std::sync::{Mutex, PoisonError};
+use std::process::{Child, Command, ExitStatus};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The checks that [`wait_or_abandon`] has killed, with their programs, until their processes have exited.
 static ABANDONED: Mutex<Vec<(PathBuf, Child)>> = Mutex::new(Vec::new());
+
+/// The programs whose start [`spawn_within`] has given up on, with the threads that wait for it.
+static LOADING: Mutex<Vec<(PathBuf, JoinHandle<()>)>> = Mutex::new(Vec::new());
+
+/// Starts a check that leads its own process group. `Command::spawn` alone blocks while the program's disk hangs.
+///
+/// # Errors
+/// Fails if the program has not started within `limit`, and from then on until that attempt has ended.
+pub fn spawn_within(mut command: Command, limit: Duration) -> io::Result<Child> {
+    let program = PathBuf::from(command.get_program());
+    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "its file system does not respond");
+    let loading = || LOADING.lock().unwrap_or_else(PoisonError::into_inner);
+    loading().retain(|(_, thread)| !thread.is_finished());
+    if loading().iter().any(|(path, _)| *path == program) {
+        return Err(timed_out());
+    }
+
+    let (sender, started) = mpsc::sync_channel(0);
+    let thread = std::thread::Builder::new().spawn(move || {
+        if let Err(mpsc::SendError(Ok(mut late))) = sender.send(command.spawn()) {
+            let _ = wait_or_kill(&mut late, Duration::ZERO);
+        }
+    })?;
+    started.recv_timeout(limit).unwrap_or_else(|_| {
+        loading().push((program, thread));
+        Err(timed_out())
+    })
+}
 
 /// Waits for a child that leads its own process group (`process_group(0)`). After `limit`, kills the group and returns
 /// `None` once the child has exited, however long that takes, so that an action such as fencing cannot happen later.
@@ -103,7 +132,7 @@ mod tests {
     use super::*;
     use std::io::Read;
     use std::os::unix::process::CommandExt;
-    use std::process::{Command, Stdio};
+    use std::process::Stdio;
 
     fn shell(script: &str) -> Child {
         Command::new("/bin/sh").args(["-c", script]).process_group(0).stdout(Stdio::piped()).spawn().unwrap()

@@ -36,6 +36,11 @@ pub fn extend_timeout(span: std::time::Duration) {
     let _ = sd_notify::notify(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={}", span.as_micros()))]);
 }
 
+/// Has systemd kill the service if it does not call [`ping_watchdog`] for this long.
+pub fn arm_watchdog(timeout: std::time::Duration) {
+    let _ = sd_notify::notify(&[NotifyState::Custom(&format!("WATCHDOG_USEC={}", timeout.as_micros()))]);
+}
+
 /// The minimum interval between watchdog pings, each of which wakes systemd. The timeout is at least five times as
 /// long.
 const PING_INTERVAL: u64 = 1_000_000_000;
