@@ -6,8 +6,10 @@ mod connections;
 mod link;
 mod netlink;
 pub mod nonlocal_bind;
+pub mod queues;
 mod response;
 mod route;
+mod sock_diag;
 mod tickle;
 
 pub use connections::{connections, reset_connections};

@@ -1,0 +1,127 @@
+//! Reads the queues in which clients wait for the servers of this network namespace.
+
+use crate::sock_diag::{Entry, SockDiag};
+use std::io;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+
+const ESTABLISHED: u32 = 1 << 1;
+const UNCONNECTED: u32 = 1 << 7;
+const CLOSE_WAIT: u32 = 1 << 8;
+const LISTEN: u32 = 1 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Port {
+    Tcp(u16),
+    Udp(u16),
+}
+
+impl std::fmt::Display for Port {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Port::Tcp(number) => write!(f, "TCP port {number}"),
+            Port::Udp(number) => write!(f, "UDP port {number}"),
+        }
+    }
+}
+
+/// A listening TCP socket, or the UDP socket of a server.
+#[derive(Debug)]
+pub struct Listener {
+    pub port: Port,
+    pub local: SocketAddr,
+    /// The connections that are not accepted yet, including those that the client has reset, or the unread bytes.
+    pub queued: u32,
+    /// The inode number of the cgroup in which the socket was created.
+    pub cgroup: Option<u64>,
+}
+
+impl Listener {
+    fn new(entry: &Entry, port: fn(u16) -> Port) -> Listener {
+        let local = entry.local();
+        Listener { port: port(local.port()), local, queued: entry.receive_queue(), cgroup: entry.cgroup() }
+    }
+
+    /// Returns whether this socket receives the TCP connections to `local`.
+    #[must_use]
+    pub fn receives(&self, local: SocketAddr) -> bool {
+        self.port == Port::Tcp(local.port()) && (self.local.ip().is_unspecified() || self.local.ip() == local.ip())
+    }
+}
+
+/// The server's end of a TCP connection.
+#[derive(Debug)]
+pub struct Client {
+    pub local: SocketAddr,
+    pub id: u64,
+    /// The bytes that the server has read and written, or `None` until it has accepted the connection.
+    pub transferred: Option<u64>,
+}
+
+/// Lists all listeners. UDP sockets on ephemeral ports are left out, because a sender need not read its socket.
+pub fn listeners() -> io::Result<Vec<Listener>> {
+    let diag = SockDiag::open()?;
+    let tcp = diag.tcp(LISTEN, false, |_| true)?;
+
+    let ephemeral = ephemeral_ports().unwrap_or(32768..=u16::MAX);
+    let udp = match diag.udp(UNCONNECTED, |entry| !ephemeral.contains(&entry.local().port())) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(), // The kernel lacks udp_diag.
+        other => other?,
+    };
+
+    let tcp = tcp.iter().map(|entry| Listener::new(entry, Port::Tcp));
+    Ok(tcp.chain(udp.iter().map(|entry| Listener::new(entry, Port::Udp))).collect())
+}
+
+/// Lists the connections of those TCP listeners that have a queue.
+pub fn clients(listeners: &[Listener]) -> io::Result<Vec<Client>> {
+    let ports: Vec<Port> = listeners.iter().filter(|it| it.queued > 0).map(|it| it.port).collect();
+    if !ports.iter().any(|port| matches!(port, Port::Tcp(_))) {
+        return Ok(Vec::new());
+    }
+
+    let is_wanted = |entry: &Entry| ports.contains(&Port::Tcp(entry.local().port()));
+    let entries = SockDiag::open()?.tcp(ESTABLISHED | CLOSE_WAIT, true, is_wanted)?;
+    let clients = entries.iter().map(|entry| Client {
+        local: entry.local(),
+        id: entry.cookie(),
+        transferred: entry.has_inode().then(|| entry.transferred().unwrap_or(0)),
+    });
+    Ok(clients.collect())
+}
+
+fn ephemeral_ports() -> Option<RangeInclusive<u16>> {
+    let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
+    let (first, last) = text.trim().split_once('\t')?;
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    #[test]
+    fn only_what_the_server_does_counts_as_transferred() {
+        let server = TcpListener::bind("127.77.0.9:0").unwrap();
+        let local = server.local_addr().unwrap();
+        let transferred = || {
+            let all = clients(&listeners().unwrap()).unwrap();
+            let mut found: Vec<_> = all.iter().filter(|it| it.local == local).map(|it| it.transferred).collect();
+            found.sort_unstable();
+            found
+        };
+        let mut first = TcpStream::connect(local).unwrap();
+        let _second = TcpStream::connect(local).unwrap();
+        let mut accepted = server.accept().unwrap().0;
+
+        first.write_all(b"ping").unwrap();
+        accepted.peek(&mut [0]).unwrap();
+        assert_eq!(transferred(), [None, Some(0)]);
+
+        accepted.read_exact(&mut [0; 4]).unwrap();
+        accepted.write_all(b"ok").unwrap();
+        assert_eq!(transferred(), [None, Some(6)]);
+    }
+}

@@ -1,0 +1,197 @@
+//! The kernel's socket monitoring interface, sock_diag(7). Listing sockets needs no privileges.
+
+use netlink_sys::{Socket, protocols::NETLINK_SOCK_DIAG};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::Range;
+
+/// The legacy request, which covers all address families at once. Each dump of connections walks the kernel's whole
+/// table (2 ms for 256,000 buckets) while clients wait.
+const TCPDIAG_GETSOCK: u16 = 18;
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const SOCK_DESTROY: u16 = 21;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+const REQUEST: u16 = 1;
+const ACK: u16 = 4;
+const DUMP: u16 = 0x300;
+const TCP: u8 = 6;
+const UDP: u8 = 17;
+const AF_INET: u8 = 2;
+const AF_INET6: u8 = 10;
+const INET_DIAG_INFO: u16 = 2;
+const INET_DIAG_CGROUP_ID: u16 = 21;
+/// Size of `struct nlmsghdr`, which precedes `inet_diag_req`, `inet_diag_req_v2` or `inet_diag_msg`.
+const HEADER: usize = 16;
+/// Size of `struct inet_diag_msg`, which the attributes follow.
+const REPLY_LEN: usize = 72;
+/// Position of `struct inet_diag_sockid` in `inet_diag_req_v2` and in a reply.
+const ID: Range<usize> = 8..56;
+const REPLY_ID: Range<usize> = 4..52;
+/// Positions of the requested attributes and of the state mask in `struct inet_diag_req`.
+const EXTENSIONS: usize = 3;
+const STATES: Range<usize> = 52..56;
+const DUMP_REQUEST_LEN: usize = 60;
+/// Positions of `tcpi_bytes_acked` and `tcpi_bytes_received` in `struct tcp_info`.
+const BYTES_ACKED: usize = 120;
+const BYTES_RECEIVED: usize = 128;
+
+/// One socket: a `struct inet_diag_msg` and its attributes.
+pub struct Entry(Vec<u8>);
+
+impl Entry {
+    pub fn local(&self) -> SocketAddr {
+        decode_endpoint(self.0[0], &self.0[4..6], &self.0[8..24])
+    }
+
+    pub fn remote(&self) -> SocketAddr {
+        decode_endpoint(self.0[0], &self.0[6..8], &self.0[24..40])
+    }
+
+    /// Returns a number that no other socket has had since the boot.
+    pub fn cookie(&self) -> u64 {
+        u64::from(self.word(44)) | u64::from(self.word(48)) << 32
+    }
+
+    /// Returns the unread bytes, or the length of a listener's accept queue.
+    pub fn receive_queue(&self) -> u32 {
+        self.word(56)
+    }
+
+    fn send_queue(&self) -> u32 {
+        self.word(60)
+    }
+
+    /// Returns whether a process has the socket open.
+    pub fn has_inode(&self) -> bool {
+        self.word(68) != 0
+    }
+
+    pub fn cgroup(&self) -> Option<u64> {
+        self.attribute(INET_DIAG_CGROUP_ID, 0)
+    }
+
+    /// Counts the bytes that the process has read and written. What only the kernel does leaves the sum unchanged.
+    pub fn transferred(&self) -> Option<u64> {
+        let written = self.attribute(INET_DIAG_INFO, BYTES_ACKED)? + u64::from(self.send_queue());
+        let read = self.attribute(INET_DIAG_INFO, BYTES_RECEIVED)?.saturating_sub(self.receive_queue().into());
+        Some(written + read)
+    }
+
+    fn word(&self, offset: usize) -> u32 {
+        u32::from_ne_bytes(self.0[offset..offset + 4].try_into().expect("four"))
+    }
+
+    /// Reads the number at `offset` in the attribute of this `kind`.
+    fn attribute(&self, kind: u16, offset: usize) -> Option<u64> {
+        let mut rest = &self.0[REPLY_LEN..];
+        loop {
+            let length = usize::from(u16::from_ne_bytes(*rest.first_chunk()?));
+            let value = rest.get(4..length)?;
+            if rest[2..4] == kind.to_ne_bytes() {
+                return Some(u64::from_ne_bytes(*value.get(offset..)?.first_chunk()?));
+            }
+            rest = rest.get(length.next_multiple_of(4)..)?;
+        }
+    }
+}
+
+/// A connection to the interface. `states` is a mask with one bit for each TCP state.
+pub struct SockDiag(Socket);
+
+impl SockDiag {
+    pub fn open() -> io::Result<SockDiag> {
+        let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+        socket.bind_auto()?;
+        socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
+        Ok(SockDiag(socket))
+    }
+
+    /// Lists the TCP sockets that `select` accepts. [`Entry::transferred`] needs `with_counters`.
+    pub fn tcp(&self, states: u32, with_counters: bool, select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
+        let mut body = [0; DUMP_REQUEST_LEN];
+        body[EXTENSIONS] = u8::from(with_counters) << (INET_DIAG_INFO - 1);
+        body[STATES].copy_from_slice(&states.to_ne_bytes());
+        self.call(&request(TCPDIAG_GETSOCK, DUMP, &body), select)
+    }
+
+    pub fn udp(&self, states: u32, select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
+        let mut found = Vec::new();
+        for family in [AF_INET, AF_INET6] {
+            found.extend(self.call(&request(SOCK_DIAG_BY_FAMILY, DUMP, &selector(family, UDP, states)), &select)?);
+        }
+        Ok(found)
+    }
+
+    /// Resets a TCP connection.
+    pub fn destroy(&self, entry: &Entry) -> io::Result<()> {
+        let mut body = selector(entry.0[0], TCP, u32::MAX);
+        body[ID].copy_from_slice(&entry.0[REPLY_ID]);
+        self.call(&request(SOCK_DESTROY, ACK, &body), |_| false).map(drop)
+    }
+
+    fn call(&self, request: &[u8], select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
+        let mut found = Vec::new();
+        self.0.send(request, 0)?;
+        read(&self.0, |kind, body| match kind {
+            NLMSG_DONE | NLMSG_ERROR => decode_ack(body).map(|()| true),
+            _ if body.len() < REPLY_LEN => Err(io::ErrorKind::InvalidData.into()),
+            _ => {
+                found.extend(Some(Entry(body.to_vec())).filter(&select));
+                Ok(false)
+            }
+        })?;
+        Ok(found)
+    }
+}
+
+/// Builds a `struct inet_diag_req_v2`.
+fn selector(family: u8, protocol: u8, states: u32) -> [u8; ID.end] {
+    let mut body = [0; ID.end];
+    body[..2].copy_from_slice(&[family, protocol]);
+    body[4..8].copy_from_slice(&states.to_ne_bytes());
+    body
+}
+
+fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![0; HEADER];
+    let length = u32::try_from(HEADER + body.len()).expect("short");
+    bytes[0..4].copy_from_slice(&length.to_ne_bytes());
+    bytes[4..6].copy_from_slice(&kind.to_ne_bytes());
+    bytes[6..8].copy_from_slice(&(REQUEST | flags).to_ne_bytes());
+    bytes.extend_from_slice(body);
+    bytes
+}
+
+/// Decodes a socket address from a port and an IP address in network byte order.
+fn decode_endpoint(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
+    let bytes: [u8; 16] = ip.try_into().expect("sixteen");
+    let ip = match family {
+        AF_INET => IpAddr::V4(Ipv4Addr::new(bytes[0], bytes[1], bytes[2], bytes[3])),
+        _ => IpAddr::V6(Ipv6Addr::from(bytes)).to_canonical(),
+    };
+    (ip, u16::from_be_bytes([port[0], port[1]])).into()
+}
+
+/// Calls `each` with the type and body of every reply message until it returns true.
+fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -> io::Result<()> {
+    loop {
+        let (buffer, _) = socket.recv_from_full()?;
+        let mut rest = buffer.as_slice();
+        while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
+            let length = u32::from_ne_bytes(header[0..4].try_into().expect("four"));
+            let length = usize::try_from(length).unwrap_or(usize::MAX);
+            let Some(body) = rest.get(HEADER..length) else { return Err(io::ErrorKind::InvalidData.into()) };
+            if each(u16::from_ne_bytes(header[4..6].try_into().expect("two")), body)? {
+                return Ok(());
+            }
+            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+        }
+    }
+}
+
+/// Converts the body of an `NLMSG_ERROR` or `NLMSG_DONE` message to a result.
+fn decode_ack(body: &[u8]) -> io::Result<()> {
+    let code = body.first_chunk().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
+    if code >= 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(-code)) }
+}
