@@ -179,13 +179,36 @@ pub fn start(unit: &str) -> Result<(), Failure> {
 /// Handles the groups that the lease client has reported (hotspare-strays.service).
 pub fn handle_reported() -> Result<Exit, Failure> {
     let groups = strays::named().map_err(Exit::OsErr.context("cannot read the list of groups with stray units"))?;
-    let done: Vec<_> = groups.iter().map(|group| handle_group(group)).collect();
+    let mut done: Vec<_> = strays::Recovery::pending().iter().map(recover).collect();
+    done.extend(groups.iter().map(|group| handle_group(group)));
     done.into_iter().collect::<Result<Vec<()>, _>>().map(|_| Exit::Done)
 }
 
 fn handle_group(group: &str) -> Result<(), Failure> {
     let members = members(group)?;
     if open_file(group).exists() { adopt(group, &members) } else { stop(group, &members) }
+}
+
+/// Restarts or kills a service of a running group, unless it has been restarted since the request.
+fn recover(request: &strays::Recovery) -> Result<(), Failure> {
+    let unit = request.unit.as_str();
+    let shown = systemctl_on(&["show", "-p", PROPERTIES, "-p", "InvocationID"], &[unit])?;
+    let is_replica = value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
+    let is_member = is_replica || members(&request.group)?.contains(&request.unit);
+    if !is_member || !open_file(&request.group).exists() || value(&shown, "InvocationID") != request.invocation {
+        return Ok(());
+    }
+
+    match request.action {
+        strays::RecoveryAction::Kill => Unit::read(&shown).iter().for_each(kill),
+        // The job mode keeps this from replacing the stop job of a handover.
+        strays::RecoveryAction::Restart => {
+            if let Err(failure) = systemctl_on(&["try-restart", "--no-block", "--job-mode=fail"], &[unit]) {
+                eprintln!("{}", failure.message);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn kill(unit: &Unit) {

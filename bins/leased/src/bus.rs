@@ -2,7 +2,7 @@
 //! remains valid and the task keeps reconnecting.
 
 use crate::events::{GroupEvent, WatchedGroup};
-use crate::{failures, restarts, standby, start_path, stop_commands, strays};
+use crate::{failures, restarts, services, standby, start_path, stop_commands, strays};
 use hotspare_bus::lease1::{self, Lease1};
 use hotspare_bus::systemd::ManagerProxy;
 use hotspare_core::GroupId;
@@ -121,6 +121,10 @@ async fn connected(
             followers.spawn(stop_commands::follow(manager, item.clone(), changes.clone(), stops_reported));
             let (manager, item, changes) = (pool.reserve(item.units.len()).await?, item.clone(), changes.clone());
             followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
+        }
+        if !item.units.is_empty() || item.replica.is_some() {
+            let manager = pool.reserve(item.units.len() + 1).await?;
+            followers.spawn(services::follower::follow(manager, item.clone(), changes.clone()));
         }
         for service in item.units.iter().filter(|unit| unit.ends_with(".service")).chain(&item.engines) {
             let (manager, service) = (pool.reserve(1).await?, service.clone());

@@ -46,6 +46,7 @@ pub struct Daemon {
     placement: Placement,
     history: history::History,
     round_trips: round_trips::RoundTrips,
+    recoveries: crate::services::requests::RecoveryRequests,
     /// Earliest time of the next sweep over all groups.
     next_sweep: u64,
     /// Something may have changed since the last sweep.
@@ -105,6 +106,7 @@ impl Daemon {
             placement,
             history: history::History::open(),
             round_trips: round_trips::RoundTrips::default(),
+            recoveries: Default::default(),
             next_sweep: 0,
             sweep_pending: false,
         };
@@ -122,6 +124,7 @@ impl Daemon {
                     .and_then(|name| Some(self.config.group(name)?.unit_name("cluster-primary", "target"))),
                 standby,
                 units: run.units_that_may_fail(),
+                replica: run.config.replica.as_ref().map(|replica| replica.unit.clone()),
                 standby_units: run.config.standby_units.clone(),
                 fence_units: pair_units(&self.config, &self.me),
                 engines: (run.config.volumes.iter())

@@ -1,5 +1,6 @@
 //! What the background tasks watch, and the observations that they send to the main loop.
 
+use crate::services::state::{Service, Stall};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::{GroupId, Timestamp};
 use hotspare_wire::ConnectionRange;
@@ -16,6 +17,10 @@ pub enum GroupEvent {
         unit: String,
         active: bool,
     },
+    /// The services on which the group depends.
+    Services(Vec<Service>),
+    /// The services that make no progress, or why that is unknown.
+    Stalls(Result<Vec<Stall>, String>),
     /// These units run outside the gate's control.
     Strays(Strays),
     /// The services whose stop commands have not finished.
@@ -47,6 +52,7 @@ pub struct WatchedGroup {
     /// In a fence pair, the path unit and the service that fence the peer.
     pub fence_units: Vec<String>,
     pub units: Vec<String>,
+    pub replica: Option<String>,
     /// The replication engines of the group's volumes.
     pub engines: Vec<String>,
     pub interfaces: Vec<String>,

@@ -15,6 +15,7 @@ mod resources;
 mod start;
 mod status;
 mod strays;
+mod supervision;
 
 pub use pin::has_stored_promise;
 pub use resources::RunningGroup;
@@ -26,6 +27,7 @@ use crate::events::MissingPrerequisites;
 use crate::flush::Flushers;
 use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
+use crate::services::supervisor::Supervisor;
 use gate_files::{file, is_stale, read_job, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
@@ -108,6 +110,7 @@ pub struct GroupDriver {
     /// Client connections announced by the primary.
     pub(crate) connections: PeerConnections,
     pub(crate) flushers: Flushers,
+    pub(crate) supervisor: Supervisor,
 }
 
 impl GroupDriver {
@@ -199,6 +202,7 @@ impl GroupDriver {
             reported: report::ReportState::after(former.map(|lease_term| lease_term.value.epoch)),
             connections: PeerConnections::default(),
             flushers: Flushers::default(),
+            supervisor: Supervisor::new(&group.name, group.fails_over_on_hang == Some(true)),
         };
         if !group.is_lock() {
             // Errors are retried and logged when the trigger is set.
@@ -431,6 +435,7 @@ impl GroupDriver {
     /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
     pub fn give_up(&mut self, what: String) -> Option<Input> {
         if !self.is_handing_over() {
+            self.supervisor.note_failure(std::time::Instant::now());
             self.starts.has_failed(&what, clock::now());
             self.failed = what; // keep the first failure, not its consequences
             self.reported.failed = Some(clock::now());

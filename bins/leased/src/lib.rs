@@ -34,6 +34,7 @@ mod placement_state;
 mod replicas;
 mod restarts;
 mod round_trips;
+mod services;
 mod standby;
 mod start_path;
 mod stop_commands;

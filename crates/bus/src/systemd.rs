@@ -113,13 +113,7 @@ pub trait Unit {
     #[zbus(property)]
     fn inactive_exit_timestamp_monotonic(&self) -> zbus::Result<u64>;
     #[zbus(property)]
-    fn inactive_enter_timestamp_monotonic(&self) -> zbus::Result<u64>;
-    #[zbus(property)]
-    fn state_change_timestamp_monotonic(&self) -> zbus::Result<u64>;
-    #[zbus(property)]
     fn active_enter_timestamp_monotonic(&self) -> zbus::Result<u64>;
-    #[zbus(property)]
-    fn active_exit_timestamp_monotonic(&self) -> zbus::Result<u64>;
     /// The units that are `PartOf=` this one.
     #[zbus(property(emits_changed_signal = "false"))]
     fn consists_of(&self) -> zbus::Result<Vec<String>>;
@@ -151,12 +145,6 @@ pub trait Service {
     fn result(&self) -> zbus::Result<String>;
     #[zbus(property)]
     fn exec_main_status(&self) -> zbus::Result<i32>;
-    #[zbus(property)]
-    fn exec_main_exit_timestamp_monotonic(&self) -> zbus::Result<u64>;
-    #[zbus(property(emits_changed_signal = "false"))]
-    fn notify_access(&self) -> zbus::Result<String>;
-    #[zbus(property(emits_changed_signal = "false"), name = "RuntimeMaxUSec")]
-    fn runtime_max_usec(&self) -> zbus::Result<u64>;
     #[zbus(property(emits_changed_signal = "false"), name = "Type")]
     fn service_type(&self) -> zbus::Result<String>;
     #[zbus(property(emits_changed_signal = "false"))]

@@ -1,7 +1,8 @@
 //! Lets the lease client trigger hotspare-strays.service for groups with units outside the gate's control. That service
-//! verifies the finding itself.
+//! verifies the finding itself. It also restarts and kills failed services, which the lease client may not do.
 
 use crate::Trigger;
+use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -71,6 +72,44 @@ pub fn named() -> io::Result<Vec<String>> {
     let mut text = String::new();
     std::fs::File::open(order().0)?.take(crate::LINE_MAX as u64).read_to_string(&mut text)?;
     Ok(names(&text))
+}
+
+/// What to do to a service that hangs or has crashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RecoveryAction {
+    Restart,
+    Kill,
+}
+
+/// A request that applies to one invocation of a service, so that it is harmless if it is late or repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub group: String,
+    pub unit: String,
+    pub invocation: String,
+    pub action: RecoveryAction,
+}
+
+impl Recovery {
+    fn file() -> Trigger {
+        Trigger::new("all", "recover")
+    }
+
+    /// Replaces the pending requests. [`name`] starts the service that carries them out.
+    pub fn publish(requests: &[Recovery]) -> io::Result<()> {
+        Recovery::file().fire_with(&serde_json::to_string(requests)?)
+    }
+
+    /// Returns the pending requests. The lease client repeats them, so a partly written file counts as empty.
+    #[must_use]
+    pub fn pending() -> Vec<Recovery> {
+        let Ok(file) = std::fs::File::open(Recovery::file().0) else { return Vec::new() };
+        let reader = io::BufReader::new(file.take(crate::LINE_MAX as u64));
+        let mut requests: Vec<Recovery> = serde_json::from_reader(reader).unwrap_or_default();
+        requests.retain(|request| names(&request.group) == [request.group.as_str()]);
+        requests
+    }
 }
 
 fn names(text: &str) -> Vec<String> {

@@ -67,6 +67,8 @@ pub async fn serve(
     tokio::spawn(health::follow(services, changes.clone()));
     link_quality::watch(&node.config, &node.me.name, changes.clone());
     accounts::watch(&node.config, &node.me.name, changes.clone());
+    let scanned = node.groups.iter().map(|(id, run)| (*id, run.supervisor.subscribe())).collect();
+    crate::services::scanner::start(scanned, changes.clone());
     tokio::spawn(bus::run(node.watched(), changes, requests));
     notify::ready("starting");
     let mut leaving: Option<(u64, Shutdown)> = None;

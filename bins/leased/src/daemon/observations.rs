@@ -5,6 +5,7 @@ use crate::events::GroupEvent;
 use hotspare_core::GroupId;
 use hotspare_core::lease::Input;
 use hotspare_wire::{Frame, FrameBody};
+use std::time::Instant;
 
 impl Daemon {
     pub(super) fn on_observation(&mut self, group: GroupId, observed: GroupEvent, out: &mut Outgoing) {
@@ -35,6 +36,8 @@ impl Daemon {
                 Input::Tick
             }
             GroupEvent::UnitState { unit, active } => return run.outages.note_unit(&unit, active),
+            GroupEvent::Services(services) => return run.supervisor.set_services(services, Instant::now()),
+            GroupEvent::Stalls(stalls) => return run.supervisor.set_stalls(stalls),
             GroupEvent::Strays(found) => return run.note_strays(found),
             GroupEvent::Connections(observed) => {
                 let frame = |stretch| Frame { group, body: FrameBody::Connections(stretch) };

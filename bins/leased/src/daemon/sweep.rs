@@ -33,6 +33,7 @@ impl Daemon {
     /// Runs the periodic checks of every group.
     fn sweep_groups(&mut self, stamp: Timestamp, out: &mut Outgoing) {
         self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
+        self.supervise_services(out);
         self.check_reachability(stamp, out);
         self.request_stray_cleanup(stamp);
         self.poll_starts(stamp, out);
@@ -89,10 +90,18 @@ impl Daemon {
         }
     }
 
+    fn supervise_services(&mut self, out: &mut Outgoing) {
+        let failed: Vec<_> = self.groups.iter_mut().filter_map(|(id, run)| Some((*id, run.supervise()?))).collect();
+        for (group, input) in failed {
+            self.input(group, input, out);
+        }
+    }
+
     fn request_stray_cleanup(&mut self, now: Timestamp) {
         let groups = self.groups.values_mut().filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
         let groups: Vec<String> = groups.collect();
-        if !groups.is_empty()
+        let recoveries = self.groups.values().flat_map(|run| run.supervisor.recoveries()).cloned().collect();
+        if (self.recoveries.publish(recoveries) || !groups.is_empty())
             && let Err(error) = hotspare_local::strays::name(&groups)
         {
             tracing::error!("{error}; cannot stop units that run without the primary role");

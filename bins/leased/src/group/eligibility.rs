@@ -64,6 +64,8 @@ pub struct Eligibility {
     /// The result of the last evaluation, which the state machine has received as its restriction.
     pub(super) observed: Vec<Reason>,
     sent: Option<(Timestamp, CandidateReport)>,
+    /// When another node last reported that it was primary but served no clients.
+    pub(super) peer_hung_at: Option<std::time::Instant>,
 }
 
 impl Eligibility {
@@ -77,6 +79,9 @@ impl Eligibility {
 
     pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
         self.timers.merge(&report.timers);
+        if report.reasons.iter().any(|reason| reason.cause == Cause::NotServing) {
+            self.peer_hung_at = Some(std::time::Instant::now());
+        }
         self.peers.insert(node, (clock::now(), report));
     }
 
@@ -205,6 +210,7 @@ impl GroupDriver {
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
+        observed.extend_from_slice(self.supervisor.reasons());
         observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.resource_in_use(config, now));

@@ -100,6 +100,7 @@ impl GroupDriver {
         let has_failed = |unit: &str| self.reported.failed.is_some() && self.failed.starts_with(unit);
         let units = self.outages.inactive_since.iter().filter(|(unit, _)| has_failed(unit));
         let units = units.map(|(_, since)| clock::now().longest_since(*since));
+        let units = units.chain(self.supervisor.unanswered_for());
         let probes = group.probes.iter().enumerate().filter(|(index, _)| has_failed(&group.probe_unit(*index)));
         let checks = group.checks.iter().enumerate().filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
         let uplinks_failed = !self.uplinks.is_empty() && self.uplinks.values().all(|good| !good);

@@ -130,6 +130,7 @@ impl GroupDriver {
         let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
         let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
         let found = found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit)));
+        let found = found.filter(|unit| !self.supervisor.is_between_runs(unit, !self.config.addresses.is_empty()));
         found.cloned().chain(self.stopped_replica()).collect()
     }
 

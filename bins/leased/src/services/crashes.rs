@@ -1,0 +1,49 @@
+//! Tells a crash loop from a single crash.
+
+use super::state::Service;
+use std::time::{Duration, Instant};
+
+/// Two crashes are a loop if they are at most this far apart. Three may each be twice as far apart.
+const REPEAT_TIME: Duration = Duration::from_secs(30);
+/// A shorter burst is no loop, because many services exit until the database that starts with them is ready.
+const BURST_TIME: Duration = Duration::from_secs(12);
+
+/// The crashes of a service since it last ran stably.
+pub struct Crashes {
+    first: Instant,
+    pub last: Instant,
+    count: u32,
+    result: String,
+}
+
+impl Crashes {
+    pub fn new(now: Instant) -> Crashes {
+        Crashes { first: now, last: now, count: 0, result: String::new() }
+    }
+
+    pub fn record(&mut self, result: &str, now: Instant) {
+        self.last = now;
+        self.count += 1;
+        self.result = result.into();
+    }
+
+    pub fn is_loop(&self) -> bool {
+        let span = self.last - self.first;
+        span >= BURST_TIME && (self.count > 2 || span <= REPEAT_TIME)
+    }
+
+    /// Returns whether it is too early to call the service healthy.
+    pub fn are_recent(&self, now: Instant) -> bool {
+        self.count > 1 || now - self.last < REPEAT_TIME
+    }
+
+    /// Returns whether another crash would be unrelated. A start can take long to fail.
+    pub fn have_ended(&self, service: &Service, now: Instant) -> bool {
+        service.came_up && now - self.last >= REPEAT_TIME * 2
+    }
+
+    pub fn describe(&self, unit: &str) -> String {
+        let what = if self.count == 1 { "has just crashed" } else { "keeps crashing" };
+        format!("{unit} {what} with result '{}' (journalctl -u {unit})", self.result)
+    }
+}

@@ -1,0 +1,225 @@
+use super::queue::Queue;
+use super::scanner::{Progress, Sample};
+use super::state::{Phase, Service};
+use super::supervisor::{Holding, Supervisor};
+use hotspare_address::queues::Port;
+use hotspare_core::Epoch;
+use hotspare_core::eligibility::Cause;
+use hotspare_local::strays::RecoveryAction;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+/// A primary with one service, in steps of one second.
+struct Primary {
+    supervisor: Supervisor,
+    progress: Progress,
+    service: Service,
+    holding: Holding,
+    now: Instant,
+}
+
+impl Primary {
+    fn new(fails_over_on_hang: bool) -> Primary {
+        let mut primary = Primary {
+            supervisor: Supervisor::new("web", fails_over_on_hang),
+            progress: Progress::default(),
+            service: Service {
+                unit: "web.service".into(),
+                start_timeout: Duration::from_secs(90),
+                ..Service::default()
+            },
+            holding: Holding {
+                epoch: Epoch(1),
+                is_stopping: false,
+                is_paused: false,
+                has_successor: true,
+                peer_hung_at: None,
+            },
+            now: Instant::now(),
+        };
+        primary.restart();
+        primary.step(tcp(0, 0..0));
+        primary
+    }
+
+    fn restart(&mut self) {
+        self.service.invocation.push('1');
+        self.service.phase = Phase::Running;
+        self.service.crash = None;
+        self.service.came_up = true;
+    }
+
+    fn exit(&mut self, crash: Option<&str>) {
+        self.service.phase = Phase::AwaitingRestart;
+        self.service.crash = crash.map(Into::into);
+    }
+
+    /// Returns whether the group fails over.
+    fn step(&mut self, sample: Sample) -> bool {
+        self.now += Duration::from_secs(1);
+        self.supervisor.set_services(vec![self.service.clone()], self.now);
+        self.supervisor.set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
+        let fails_over = self.supervisor.poll(Some(self.holding), self.now).is_some();
+        self.holding.is_stopping |= fails_over;
+        fails_over
+    }
+
+    /// Returns the second in which the group fails over.
+    fn run(&mut self, seconds: u64, sample: impl Fn(u64) -> Sample) -> Option<u64> {
+        (0..seconds).find(|second| self.step(sample(*second)))
+    }
+
+    fn causes(&self) -> Vec<Cause> {
+        self.supervisor.reasons().iter().map(|reason| reason.cause).collect()
+    }
+
+    fn actions(&self) -> Vec<RecoveryAction> {
+        self.supervisor.recoveries().iter().map(|recovery| recovery.action).collect()
+    }
+}
+
+fn sample(port: Port, queue: Queue) -> Sample {
+    Sample { ports: [(port, queue)].into(), has_processes: true, ..Sample::default() }
+}
+
+fn tcp(length: u64, waiting: Range<u64>) -> Sample {
+    sample(Port::Tcp(80), Queue { length: length as usize, waiting: waiting.collect(), ..Queue::default() })
+}
+
+fn idle(_: u64) -> Sample {
+    tcp(0, 0..0)
+}
+
+fn hung(_: u64) -> Sample {
+    tcp(1, 0..1)
+}
+
+fn downloading(second: u64) -> Sample {
+    sample(Port::Tcp(80), Queue { length: 1, waiting: [0].into(), accepted: [(9, second)].into() })
+}
+
+#[test]
+fn a_hang_is_reported_then_fails_over_and_is_killed_if_it_does_not_stop() {
+    let mut primary = Primary::new(true);
+    assert_eq!(primary.run(11, hung), None);
+    assert_eq!(primary.causes(), [Cause::NotServing]);
+    assert_eq!(primary.run(60, hung), Some(9));
+    assert_eq!(primary.actions(), []);
+
+    primary.service.phase = Phase::InTransition;
+    primary.run(10, hung);
+    assert_eq!(primary.actions(), [RecoveryAction::Kill]);
+}
+
+#[test]
+fn clients_that_reset_their_connections_are_no_progress() {
+    assert_eq!(Primary::new(true).run(60, |second| tcp(second + 1, second..second + 1)), Some(20));
+    assert_eq!(Primary::new(true).run(60, |_| tcp(1, 0..0)), Some(20));
+}
+
+#[test]
+fn a_hang_is_only_reported_without_the_setting_or_while_paused() {
+    for (is_paused, cause) in [(false, Cause::Notice), (true, Cause::NotServing)] {
+        let mut primary = Primary::new(is_paused);
+        primary.holding.is_paused = is_paused;
+        assert_eq!(primary.run(300, hung), None);
+        assert_eq!((primary.causes(), primary.actions()), (vec![cause], vec![]));
+    }
+}
+
+#[test]
+fn a_saturated_server_that_makes_progress_stays() {
+    let full = |second| tcp(128, second / 5..second / 5 + 128);
+    let growing = |second| tcp(second + 1, second..2 * second + 1);
+    for queue in [full, growing] {
+        let mut primary = Primary::new(true);
+        assert_eq!(primary.run(300, queue), None);
+        assert_eq!(primary.causes(), []);
+    }
+    assert_eq!(Primary::new(true).run(300, downloading), None);
+    assert_eq!(Primary::new(true).run(300, |second| Sample { is_suspended: true, ..downloading(second) }), Some(20));
+}
+
+#[test]
+fn an_unread_udp_socket_is_a_hang_unless_the_server_computes() {
+    let udp = |length, cpu_time| Sample { cpu_time, ..sample(Port::Udp(53), Queue { length, ..Queue::default() }) };
+    assert_eq!(Primary::new(true).run(300, |second| udp(second as usize, 0)), Some(21));
+    assert_eq!(Primary::new(true).run(300, |second| udp(5000, second)), None);
+}
+
+#[test]
+fn a_start_may_take_its_timeout_and_a_reload_is_no_hang() {
+    let mut primary = Primary::new(true);
+    primary.service.sockets = vec!["[::]:80".parse().unwrap()];
+    assert_eq!(primary.run(300, hung), Some(89));
+    assert_eq!(Primary::new(true).run(300, |second| Sample { cpu_time: second * 500_000, ..hung(second) }), Some(89));
+
+    let mut primary = Primary::new(true);
+    primary.service.phase = Phase::InTransition;
+    assert_eq!(primary.run(300, hung), None);
+}
+
+#[test]
+fn a_hang_that_follows_the_group_restarts_in_place() {
+    let mut primary = Primary::new(true);
+    primary.holding = Holding { epoch: Epoch(2), peer_hung_at: Some(primary.now), ..primary.holding };
+    for _ in 0..20 {
+        assert_eq!(primary.run(61, hung), None);
+        assert_eq!(primary.actions()[0], RecoveryAction::Restart);
+        primary.restart();
+        primary.run(60, idle);
+    }
+
+    primary.run(600, idle);
+    assert_eq!(primary.run(60, hung), Some(20), "a later hang is unrelated");
+}
+
+#[test]
+fn a_crash_loop_fails_over_within_thirty_seconds_and_is_never_healthy() {
+    for (lifetime, restart_sec) in [(0, 1), (3, 5), (10, 1), (10, 5), (20, 60), (0, 3600)] {
+        let mut primary = Primary::new(false);
+        let mut next_change = 0;
+        let fails_over = (0..30).any(|second| {
+            if primary.service.crash.is_some() && (second == next_change || !primary.actions().is_empty()) {
+                primary.restart();
+                next_change = second + lifetime;
+            }
+            if second == next_change {
+                primary.exit(Some("signal"));
+                next_change = second + restart_sec;
+            }
+            let fails_over = primary.step(idle(second));
+            assert_eq!(primary.causes(), [Cause::ServiceFault]);
+            fails_over
+        });
+        assert!(fails_over, "it runs for {lifetime} s, with RestartSec={restart_sec}");
+    }
+}
+
+#[test]
+fn rare_crashes_and_clean_exits_are_no_loop() {
+    for (crash, lifetime) in [(Some("signal"), 60), (None, 1)] {
+        let mut primary = Primary::new(true);
+        for _ in 0..20 {
+            primary.exit(crash);
+            assert_eq!(primary.run(2, idle), None);
+            primary.restart();
+            assert_eq!(primary.run(lifetime, idle), None);
+            assert_eq!(primary.causes(), []);
+        }
+    }
+}
+
+#[test]
+fn only_long_running_processes_of_a_oneshot_are_missed() {
+    for (lifetime, causes) in [(0, vec![]), (3, vec![]), (30, vec![Cause::ServiceFault])] {
+        let mut primary = Primary { progress: Progress::default(), ..Primary::new(true) };
+        primary.service.phase = Phase::Exited;
+        assert_eq!(primary.run(90, |second| Sample { has_processes: second < lifetime, ..Sample::default() }), None);
+        assert_eq!(primary.causes(), causes);
+    }
+
+    let mut server = Primary::new(true);
+    server.service.phase = Phase::Exited;
+    assert_eq!(server.run(90, |_| Sample::default()), Some(20));
+}
