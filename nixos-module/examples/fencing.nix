@@ -62,6 +62,7 @@
         "alpha"
         "beta"
       ];
+      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

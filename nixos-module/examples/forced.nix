@@ -47,6 +47,7 @@
       ];
       outageBudget = "2s";
       failback = "manual";
+      onHang = "failover";
       services = [ "nginx.service" ];
       probes = [
         {

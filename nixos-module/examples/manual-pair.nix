@@ -21,6 +21,7 @@
         "alpha"
         "beta"
       ];
+      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

@@ -36,6 +36,7 @@
           };
         }
       ];
+      onHang = "failover";
       services = [ "smbd.service" ]; # starts after mounting
       addresses = [
         {

@@ -46,6 +46,7 @@
       ];
       outageBudget = "2s";
       failback = "manual";
+      onHang = "failover";
       services = [ "nginx.service" ];
       probes = [
         {

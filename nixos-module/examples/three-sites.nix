@@ -33,6 +33,7 @@
           lagBytes = "256MiB";
         };
       };
+      onHang = "failover";
       services = [ "shop.service" ];
       addresses = [
         {

@@ -25,6 +25,7 @@
           "alpha"
           "beta"
         ];
+        onHang = "failover";
         services = [ "nginx.service" ];
         addresses = [
           {
@@ -39,6 +40,7 @@
           "beta"
           "alpha"
         ];
+        onHang = "failover";
         services = [ "postgresql@17-main.service" ];
         standbyServices = [ "pg-archive.timer" ];
         addresses = [

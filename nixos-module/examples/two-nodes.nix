@@ -37,6 +37,7 @@ in
         "beta"
       ];
       outageBudget = "36s";
+      onHang = "failover";
       services = [ "nginx.service" ];
       addresses = [
         {

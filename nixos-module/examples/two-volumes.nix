@@ -37,6 +37,7 @@
           fsType = "xfs";
         };
       };
+      onHang = "failover";
       services = [ "database.service" ]; # starts after mounting
       addresses = [
         {

@@ -29,6 +29,7 @@
         mount.path = "/srv/data";
         create = true; # only if the device is blank
       };
+      onHang = "failover";
       services = [ "shop.service" ]; # starts after mounting
       addresses = [
         {

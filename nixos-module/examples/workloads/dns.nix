@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "dns";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "bind.service" ];
     probes = [ { tcp = "127.0.0.1:53"; } ];
     addresses = [

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "docker-compose";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "app.service" ];
     probes = [ { http = "http://127.0.0.1:8080/"; } ];
     addresses = [

@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "iscsi";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "tgtd.service" ];
     volumes.data = {
       backing = "/dev/vdb";

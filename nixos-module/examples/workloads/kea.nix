@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "kea";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "kea-dhcp4-server.service" ];
     addressOrder = "first";
     probes = [

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "lamp";
   services.hotspare.groups.default = {
+    onHang = "failover";
     modules = [
       "mysql"
       "httpd"

@@ -32,6 +32,7 @@ in
 
   services.hotspare.cluster = "libvirt";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "guest.service" ];
     exclude = [
       "libvirtd.service"

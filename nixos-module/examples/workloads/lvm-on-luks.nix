@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "lvm-on-luks";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "nginx.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "lvs";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "lvs.service" ];
     uplinks =
       map

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "mail";
   services.hotspare.groups.default = {
+    onHang = "failover";
     modules = [
       "dovecot2"
       "postfix"

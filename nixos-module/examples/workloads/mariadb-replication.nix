@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
+    onHang = "failover";
     replica = {
       service = "mysql.service";
       adapter = "mariadb";

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "mysql.service" ];
     volumes.data = {
       backing = "/dev/vdb";

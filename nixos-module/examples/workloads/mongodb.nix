@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "mongodb";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "mongodb.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "nats";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "nats.service" ];
     probes = [ { tcp = "127.0.0.1:4222"; } ];
     volumes.data = {

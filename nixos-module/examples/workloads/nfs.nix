@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "nfs";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [
       "rpc-statd.service"
       "nfsdcld.service"

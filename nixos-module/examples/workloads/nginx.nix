@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "nginx";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "nginx.service" ];
     probes = [ { http = "http://127.0.0.1/"; } ];
     addresses = [

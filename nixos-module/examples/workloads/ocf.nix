@@ -19,6 +19,7 @@ in
 
   services.hotspare.cluster = "ocf-files";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "ocf-files.service" ];
     probes = [
       {

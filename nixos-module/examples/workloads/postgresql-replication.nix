@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "postgresql";
   services.hotspare.groups.default = {
+    onHang = "failover";
     replica = {
       service = "postgresql.service";
       adapter = "postgresql";

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "postgresql";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "postgresql.target" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -13,6 +13,7 @@ in
 
   services.hotspare.cluster = "nginx";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "nginx.service" ];
     addresses = [
       {

@@ -21,6 +21,7 @@
         "beta"
       ];
       outageBudget = "10s";
+      onHang = "failover";
       services = [ "nginx.service" ];
       shared = [
         {

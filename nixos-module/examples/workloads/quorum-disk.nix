@@ -21,6 +21,7 @@
         "beta"
       ];
       outageBudget = "10s";
+      onHang = "failover";
       services = [ "nginx.service" ];
       probes = [ { http = "http://127.0.0.1/"; } ];
       addresses = [

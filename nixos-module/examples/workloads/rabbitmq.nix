@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "rabbitmq";
   services.hotspare.groups.default = {
+    onHang = "failover";
     modules = [ "rabbitmq" ];
     exclude = [ "epmd" ]; # the port mapper has no state
     hostName = "alpha";

@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "samba";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "samba.target" ];
     exclude = [ "/var/lib/samba" ]; # "private dir" keeps the accounts on the volume
     volumes.data = {

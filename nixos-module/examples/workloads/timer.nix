@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "timer";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [
       "poll.timer"
       "report.timer"

@@ -5,6 +5,7 @@
 
   services.hotspare.cluster = "valkey";
   services.hotspare.groups.default = {
+    onHang = "failover";
     replica = {
       service = "redis-shop.service";
       adapter = "valkey";

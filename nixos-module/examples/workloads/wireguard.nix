@@ -8,6 +8,7 @@ in
 
   services.hotspare.cluster = "wireguard";
   services.hotspare.groups.default = {
+    onHang = "failover";
     services = [ "wg-quick-wg0.service" ];
     probes = [
       {
