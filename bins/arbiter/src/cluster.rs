@@ -1,8 +1,9 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
+mod announce;
 mod relay;
 
-use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
+use crate::digests::ConfigDifferences;
 use crate::disk_test::DiskTest;
 use crate::group::GroupVoter;
 use crate::resources::ResourceGuard;
@@ -19,6 +20,7 @@ use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState};
+use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Endpoint, Frame, FrameBody, ResourceMessage, Service, decode, encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +52,7 @@ pub struct ClusterVoter {
     /// Reachability monitors of the groups that this node is not a candidate of.
     monitors: BTreeMap<GroupId, Monitor>,
     differences: ConfigDifferences,
+    problems: VoterProblems,
     /// When the configuration's digest is next announced, on the boot clock.
     next_announcement: u64,
     /// Datagrams for the voters of quorum disks, each with its socket.
@@ -99,6 +102,7 @@ impl ClusterVoter {
             mismatched: BTreeSet::new(),
             monitors,
             differences: ConfigDifferences::default(),
+            problems: VoterProblems::default(),
             next_announcement: 0,
             to_disks: Vec::new(),
         })
@@ -123,6 +127,9 @@ impl ClusterVoter {
         let route = |node| routes.for_reply(node, source);
         let mut out: Vec<Outgoing> = received.send.into_iter().map(|(node, bytes)| (bytes, route(node))).collect();
         let Some((from, bytes)) = received.message.filter(|_| self.machine.difference().is_none()) else {
+            if out.is_empty() && self.peers.is_addressed(datagram) {
+                self.note_rejected_handshake(now, source.ip());
+            }
             return Ok(out);
         };
         if let Some(boot) = endpoint.boot_of(from) {
@@ -184,7 +191,10 @@ impl ClusterVoter {
                 continue;
             }
             if let FrameBody::Candidate(report) = &body {
-                self.differences.record(from, now, report.config != self.config.digest);
+                self.differences.record(from, now, !report.has_config(self.config.digest, self.config.settings));
+                if !from_client {
+                    self.problems.record(from, now, report.reasons.clone());
+                }
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
             if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
@@ -295,15 +305,11 @@ impl ClusterVoter {
                 }
             }
         }
+        let mut out = self.encrypt(now, outbox);
         if now.boot >= self.next_announcement {
-            self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
-            let list = identity::voter_list(&self.config).digest();
-            let peers = self.config.nodes.iter().filter(|node| node.id != self.me.id);
-            for peer in peers.filter(|node| self.config.runs_voter(&node.name)) {
-                outbox.peers.entry((peer.id, list)).or_default().push(Frame::config_digest(self.config.digest));
-            }
+            out.extend(self.announce(now));
         }
-        let (mut out, now) = (self.encrypt(now, outbox), Duration::from_nanos(now.boot));
+        let now = Duration::from_nanos(now.boot);
         for (group, monitor) in &mut self.monitors {
             monitor.tick(now);
             let messages = monitor.take_messages().into_iter();
@@ -376,6 +382,7 @@ impl ClusterVoter {
             groups: groups.collect(),
             config: Some(format!("{:016x}", self.config.digest)),
             duplicates: self.duplicates(now),
+            voter_problems: self.problems.current(now, |node| self.config.node_name(node)),
             versions: identity::versions(&self.config, &self.me, [&self.clients, &self.peers]),
             quorum_disks: self.config.quorum_disks_of(&self.me.name).filter_map(crate::quorum_disk::status).collect(),
             config_differs: self.differences.nodes(now).map(|node| self.config.node_name(node).into()).collect(),

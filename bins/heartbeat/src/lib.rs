@@ -26,7 +26,7 @@ use hotspare_local::status::links::LinkStatus;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
 use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
-use peers::{LOSS_REPORT, Peers};
+use peers::{LOSS_REPORT, Peers, SETTINGS_REPORT};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -113,7 +113,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 routes.refresh();
                 for (node, link, beat) in peers.beats(now) {
                     // With several links, a learned address could make a dead one look alive.
-                    let learned = routes.learned(node).filter(|_| me.links.len() == 1 && beat.link & !LOSS_REPORT == 0);
+                    let learned = routes.learned(node).filter(|_| me.links.len() == 1 && matches!(beat.link, 0 | LOSS_REPORT | SETTINGS_REPORT));
                     let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
                     let to: Vec<_> = learned.into_iter().chain(configured).collect();
                     for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {

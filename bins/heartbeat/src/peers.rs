@@ -16,6 +16,9 @@ const DISK: &str = "disk";
 /// A heartbeat with this bit in its link number reports loss on that link, with the percentage as its sequence number.
 /// Earlier releases ignore it as a heartbeat for an unknown link.
 pub const LOSS_REPORT: u8 = 0x80;
+/// A heartbeat with this link number has the digest of the sender's settings as its sequence number. It is sent only to
+/// peers that are not known to have the same text.
+pub const SETTINGS_REPORT: u8 = u8::MAX;
 
 /// One network or disk path to a peer.
 struct Link {
@@ -39,6 +42,8 @@ struct Peer {
     links: Vec<Link>,
     sequence: u64,
     config: Option<u64>,
+    /// The digest of a text of the peer that has the same settings as that of this node.
+    equivalent: Option<u64>,
 }
 
 /// All peers of this node.
@@ -46,6 +51,7 @@ pub struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     interval: Duration,
     digest: u64,
+    settings: u64,
     /// Sequence number of the last disk heartbeat.
     sequence: u64,
 }
@@ -72,10 +78,13 @@ impl Peers {
         let disk = disk.then_some(None);
         let peers = config.active_nodes().filter(|node| node.id != me.id).map(|node| {
             let links = node.links.iter().cloned().map(Some).chain(disk.clone()).map(link).collect();
-            (node.id, Peer { name: node.name.clone(), links, sequence: now.boot / 1000, config: None })
+            (
+                node.id,
+                Peer { name: node.name.clone(), links, sequence: now.boot / 1000, config: None, equivalent: None },
+            )
         });
         let (interval, digest) = (config.heartbeat.interval, config.digest);
-        Peers { peers: peers.collect(), interval, digest, sequence: now.boot / 1000 }
+        Peers { peers: peers.collect(), interval, digest, settings: config.settings, sequence: now.boot / 1000 }
     }
 
     /// Returns the heartbeats to send now, each with its destination.
@@ -93,6 +102,10 @@ impl Peers {
                     echo: link.last.map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
                     config: self.digest,
                 };
+                if peer.config != Some(self.digest) {
+                    let report = Heartbeat { link: SETTINGS_REPORT, sequence: self.settings, ..beat };
+                    beats.push((*id, address.clone(), report));
+                }
                 if let Some(percent) = link.estimator.inbound_loss() {
                     let report = Heartbeat { link: beat.link | LOSS_REPORT, sequence: percent, ..beat };
                     beats.push((*id, address.clone(), report));
@@ -107,6 +120,10 @@ impl Peers {
     pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<LinkStatus> {
         let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
         peer.config = Some(beat.config);
+        if beat.link == SETTINGS_REPORT {
+            peer.equivalent = (beat.sequence == self.settings).then_some(beat.config);
+            return Vec::new();
+        }
         let link = peer.links.get_mut(usize::from(beat.link & !LOSS_REPORT)).filter(|link| link.address.is_some());
         let Some(link) = link else { return Vec::new() };
         if beat.link & LOSS_REPORT != 0 {
@@ -174,6 +191,11 @@ impl Peers {
         events
     }
 
+    /// Returns the digest of a peer's configuration, or that of this node if their settings are the same.
+    fn config_of(&self, peer: &Peer) -> Option<u64> {
+        peer.config.map(|digest| if peer.equivalent == Some(digest) { self.digest } else { digest })
+    }
+
     pub fn interval(&self) -> Duration {
         self.interval
     }
@@ -183,7 +205,7 @@ impl Peers {
         let one = |peer: &Peer, link: &Link| {
             let mut line = describe(&peer.name, link, None, now);
             // `hotspare doctor` compares the digests to detect configuration drift.
-            line.config = peer.config.map(|digest| format!("{digest:016x}"));
+            line.config = self.config_of(peer).map(|digest| format!("{digest:016x}"));
             line
         };
         self.peers.values().flat_map(|peer| peer.links.iter().map(move |link| one(peer, link))).collect()
@@ -211,8 +233,11 @@ impl Peers {
     pub fn summary(&self) -> String {
         let one = |peer: &Peer| {
             let alive = peer.links.iter().filter(|link| alive(link)).count();
-            let drift =
-                if peer.config.is_some_and(|digest| digest != self.digest) { ", different configuration" } else { "" };
+            let drift = if self.config_of(peer).is_some_and(|digest| digest != self.digest) {
+                ", different configuration"
+            } else {
+                ""
+            };
             format!("{} {alive}/{} links{drift}", peer.name, peer.links.len())
         };
         self.peers.values().map(one).collect::<Vec<_>>().join("; ")

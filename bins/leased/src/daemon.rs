@@ -24,6 +24,7 @@ use hotspare_core::{GroupId, NodeId};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity};
+use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_wire::{Endpoint, Frame, FrameBody, Key, Service};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -47,6 +48,7 @@ pub struct Daemon {
     history: history::History,
     round_trips: round_trips::RoundTrips,
     recoveries: crate::services::requests::RecoveryRequests,
+    voter_problems: VoterProblems,
     /// Earliest time of the next sweep over all groups.
     next_sweep: u64,
     /// Something may have changed since the last sweep.
@@ -107,6 +109,7 @@ impl Daemon {
             history: history::History::open(),
             round_trips: round_trips::RoundTrips::default(),
             recoveries: Default::default(),
+            voter_problems: VoterProblems::default(),
             next_sweep: 0,
             sweep_pending: false,
         };

@@ -5,7 +5,6 @@
 
 use crate::events::GroupEvent;
 use hotspare_core::GroupId;
-use hotspare_daemon::active_config::digest_of;
 use hotspare_local::strays::refresh_request;
 use hotspare_local::{GATES, STALE};
 use std::collections::BTreeSet;
@@ -57,23 +56,29 @@ impl OutdatedUnits {
 }
 
 /// Reads the file on another thread, because its disk may be stalled.
-async fn has_digest(file: PathBuf, digest: &str) -> bool {
-    let Ok(Ok(bytes)) = tokio::task::spawn_blocking(move || hotspare_config::read(&file)).await else { return false };
-    hotspare_config::decode(&bytes).is_ok_and(|decoded| digest_of(decoded.text.as_bytes()) == digest)
+/// Returns its digest if it has these `settings`.
+async fn equivalent_digest(file: PathBuf, settings: u64) -> Option<String> {
+    let config = tokio::task::spawn_blocking(move || hotspare_config::load(&file).ok()).await.ok()??;
+    (config.settings == settings).then(|| format!("{:016x}", config.digest))
 }
 
 /// Reports whether each group's units are outdated whenever that changes. `active` is the digest of the configuration
-/// that this daemon has loaded from `file`.
+/// that this daemon has loaded from `file`, and `settings` that of its settings.
 pub async fn follow(
     groups: Vec<(GroupId, String)>,
     file: PathBuf,
     active: String,
+    settings: u64,
     changes: Sender<(GroupId, GroupEvent)>,
 ) {
     let _ = refresh_request().prepare(); // errors are logged on first use
     let mut outdated = OutdatedUnits::default();
+    // The digests of the texts that are known to have the active settings.
+    let mut equivalent = BTreeSet::from([active.clone()]);
     loop {
-        let is_outdated = |name: &str| has_other_source(Path::new(SOURCES), name, &active) && !is_left_to_gate(name);
+        let is_outdated = |name: &str| {
+            equivalent.iter().all(|digest| has_other_source(Path::new(SOURCES), name, digest)) && !is_left_to_gate(name)
+        };
         let found: BTreeSet<GroupId> = groups.iter().filter(|(_, name)| is_outdated(name)).map(|(id, _)| *id).collect();
         for group in outdated.update(found) {
             let event = GroupEvent::OutdatedUnits(outdated.confirmed.contains(&group));
@@ -81,7 +86,10 @@ pub async fn follow(
                 return;
             }
         }
-        let is_file_active = !outdated.confirmed.is_empty() && has_digest(file.clone(), &active).await;
+
+        let of_file = if outdated.seen.is_empty() { None } else { equivalent_digest(file.clone(), settings).await };
+        let is_file_active = of_file.as_ref() == Some(&active);
+        equivalent.extend(of_file);
         if outdated.needs_reload(is_file_active)
             && let Err(error) = refresh_request().set()
         {

@@ -101,8 +101,10 @@ pub struct Config {
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
-    /// The [`digest()`] of the source text, used to detect differences between nodes.
+    /// The [`digest()`] of the source text, which identifies a version of the file.
     pub digest: u64,
+    /// The digest of the settings, by which nodes compare their configurations.
+    pub settings: u64,
 }
 
 /// A cluster member.
@@ -466,7 +468,9 @@ impl Config {
         let mut raw = schema::read(&document, &mut problems);
         list_limits::enforce(&mut raw, &mut problems);
         match rules::check(raw, text, &mut problems) {
-            Some(config) if problems.is_empty() => Ok(config),
+            Some(config) if problems.is_empty() => {
+                Ok(Config { settings: digest::settings_digest(&document, text), ..config })
+            }
             _ => Err(Problems::new(name, text, problems)),
         }
     }

@@ -93,6 +93,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
         disk: crate::disks::heartbeat_disk(&raw, problems),
         digest: crate::digest(text.as_bytes()),
+        settings: 0, // The caller has the document.
     })
 }
 

@@ -7,6 +7,7 @@ const CLEAN: &str = include_str!("../../../kdl-examples/three-node.kdl");
 fn read(name: &str, text: &str) -> Config {
     let mut config = Config::parse(name, text).unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     config.digest = 0; // The source texts differ.
+    config.settings = 0;
     config
 }
 
@@ -108,7 +109,7 @@ fn unambiguous_typing_errors_are_repaired() {
     for (from, to) in cases {
         assert!(CLEAN.contains(from), "{from}");
         match Config::parse(to, &CLEAN.replace(from, to)) {
-            Ok(config) if Config { digest: 0, ..config.clone() } == clean => {}
+            Ok(config) if Config { digest: 0, settings: 0, ..config.clone() } == clean => {}
             Ok(config) => wrong.push(format!("{to}: means something else: {config:?}")),
             Err(problems) => wrong.push(problems.render(false)),
         }
@@ -158,6 +159,7 @@ fn common_encodings_are_decoded() {
         assert_eq!(found.is_ok(), good, "{name}: {found:?}");
         if let Ok(mut config) = found {
             config.digest = 0;
+            config.settings = 0;
             assert_eq!(config, read("clean", CLEAN), "{name}");
         }
     }

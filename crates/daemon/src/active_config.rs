@@ -90,6 +90,18 @@ pub fn digest_of(text: &[u8]) -> String {
     format!("{:016x}", hotspare_config::digest(text))
 }
 
+/// Returns the digest of the settings in `text`, if it is valid.
+#[must_use]
+pub fn settings_of(text: &str) -> Option<u64> {
+    Config::parse(hotspare_config::PATH, text).ok().map(|config| config.settings)
+}
+
+/// Returns whether two texts differ at most in comments and layout.
+#[must_use]
+pub fn is_equivalent(one: &str, other: &str) -> bool {
+    one == other || settings_of(one).is_some_and(|settings| settings_of(other) == Some(settings))
+}
+
 /// Returns the log message for a fallback.
 #[must_use]
 pub fn fallback_message(file: &Path, good: &Path, why: &str) -> String {

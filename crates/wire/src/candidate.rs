@@ -23,6 +23,8 @@ const REASONS_MAX: usize = 12;
 pub struct CandidateReport {
     /// The digest of the active configuration.
     pub config: u64,
+    /// The digest of its settings. `None` from releases up to 0.4.0.
+    pub settings: Option<u64>,
     /// The sender holds the lease.
     pub primary: bool,
     /// The primary role is up and is not being stopped.
@@ -44,6 +46,12 @@ pub struct CandidateReport {
 impl CandidateReport {
     /// The number of timers that fit in one report.
     pub const TIMERS_MAX: usize = 4;
+
+    /// Returns whether the sender has the configuration with these digests, apart from comments and layout.
+    #[must_use]
+    pub fn has_config(&self, text: u64, settings: u64) -> bool {
+        self.config == text || self.settings == Some(settings)
+    }
 }
 
 pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
@@ -72,11 +80,12 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) = report.reasons.iter().partition(is_trailing);
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
-    write_reasons(&mut body, &reasons, tail.0.len() + 2);
+    write_reasons(&mut body, &reasons, tail.0.len() + 2 + size_of::<u64>());
     body.0.extend(tail.0);
     if report.evidence.is_some() {
-        write_reasons(&mut body, &trailing, 1);
+        write_reasons(&mut body, &trailing, 1 + size_of::<u64>());
         body.bool(report.has_managed_data);
+        report.settings.iter().for_each(|digest| body.u64(*digest));
     }
     fragments::write(w, MESSAGE_ID, &body.0);
 }
@@ -114,6 +123,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
         report.evidence = Some(evidence::read(&mut r)?);
         read_reasons(&mut r, &mut report.reasons)?;
         report.has_managed_data = !r.0.is_empty() && r.bool()?;
+        report.settings = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
     }
     Ok((group, report))
 }
@@ -145,6 +155,7 @@ mod tests {
                 fence: Some(FenceEvidence::Failed),
             }),
             config: 7,
+            settings: (count > 0).then_some(8),
             has_managed_data: count > 0,
             primary: true,
             serving: false,

@@ -7,11 +7,12 @@ use crate::resources::{self, ResourceMessage};
 use crate::start::{self, StartMessage};
 use crate::{evidence, footprint, fragments, reachability};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
+use hotspare_core::eligibility::Reason;
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
     FromVoter, Pause, PeerMessage, Pin, Refusal, SendTime, SwitchoverReply, ToVoter, VoterMessage,
 };
-use hotspare_core::takeover::VoteEvidence;
+use hotspare_core::takeover::{Evidence, VoteEvidence};
 use hotspare_core::voter::Register;
 use hotspare_core::{GroupId, Timestamp};
 use std::time::Duration;
@@ -61,10 +62,12 @@ impl Frame {
         !matches!(self.body, FrameBody::Reachability(_))
     }
 
-    /// Returns the frame with which a voter announces the digest of its configuration to the other voters.
+    /// Returns the frame with which a voter announces the digests of its configuration, and its problems.
     #[must_use]
-    pub fn config_digest(config: u64) -> Frame {
-        let report = CandidateReport { config, ..CandidateReport::default() };
+    pub fn voter_report(config: u64, settings: u64, reasons: Vec<Reason>) -> Frame {
+        // The digest of the settings is encoded after the evidence.
+        let evidence = Some(Evidence { votes: Default::default(), fence: None });
+        let report = CandidateReport { config, settings: Some(settings), reasons, evidence, ..Default::default() };
         Frame { group: NO_GROUP, body: FrameBody::Candidate(Box::new(report)) }
     }
 

@@ -255,7 +255,8 @@ impl Endpoint {
     }
 
     /// Whether `datagram` is an initiation for this cluster and service.
-    fn is_addressed(&self, datagram: &[u8]) -> bool {
+    #[must_use]
+    pub fn is_addressed(&self, datagram: &[u8]) -> bool {
         datagram.get(..2) == Some(&[VERSION, 1])
             && datagram.get(2..10) == Some(&self.cluster.tag)
             && datagram.get(10) == Some(&(self.service as u8))

@@ -13,6 +13,7 @@ const REVISIONS_MAX: usize = 100;
 pub struct Revision {
     number: u64,
     digest: String,
+    settings: Option<u64>,
     /// In Unix seconds.
     time: u64,
 }
@@ -33,7 +34,7 @@ pub fn record(file: &Path, number: Option<u64>, text: &str) -> Result<Vec<Revisi
     }
     let number = number.unwrap_or_else(|| all.last().map_or(1, |latest| latest.number + 1));
     all.retain(|revision| revision.number < number);
-    all.push(Revision { number, digest, time: super::node::unix_time() });
+    all.push(Revision { number, digest, settings: active_config::settings_of(text), time: super::node::unix_time() });
     all.drain(..all.len().saturating_sub(REVISIONS_MAX));
     atomic_file::write(file, serde_json::json!(all).to_string().as_bytes(), 0o600)
         .map_err(Exit::IoErr.context(what))?;

@@ -114,7 +114,7 @@ impl Rollout {
     /// Refuses `text` if it would revert a change that this node has missed.
     pub fn ensure_current(&self, text: &str) -> Result<(), Failure> {
         let Some(local) = self.local() else { return Ok(()) };
-        let Some((name, newer)) = self.nodes.iter().find(|(_, it)| it.active != text && !local.includes(it)) else {
+        let Some((name, newer)) = self.nodes.iter().find(|(_, it)| !it.runs(text) && !local.includes(it)) else {
             return Ok(());
         };
         let (ours, theirs) = (local.number().unwrap_or_default(), newer.number().unwrap_or_default());
@@ -224,7 +224,7 @@ impl Rollout {
     fn record(&self, text: &str, existing: Option<u64>) {
         let latest = self.nodes.iter().filter_map(|(_, state)| state.number()).max().unwrap_or_default();
         let is_new = self.nodes.iter().any(|(_, state)| state.number() == Some(latest) && state.active != text);
-        let number = existing.unwrap_or(latest + u64::from(is_new)).max(1);
+        let number = existing.filter(|number| *number >= latest).unwrap_or(latest + u64::from(is_new)).max(1);
         for (name, _) in self.nodes.iter().filter(|(_, state)| state.number() != Some(number) || state.active != text) {
             let _ = call(name, &NodeRequest::Record { number, text: text.into() });
         }
@@ -236,7 +236,7 @@ fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Resul
     let latest = newest(nodes).ok();
     for (name, state) in nodes {
         let Ok(before) = parse(&state.active) else { continue };
-        let is_current = latest.is_none_or(|latest| latest.active == state.active);
+        let is_current = latest.is_none_or(|latest| latest.runs(&state.active));
         let groups = before.groups.iter().filter(|group| is_current || local_data::holder(group) == Some(name));
         let problems: Vec<String> = groups.filter_map(|group| local_data::check(&before, group, after)).collect();
         if !problems.is_empty() {
@@ -347,8 +347,11 @@ mod tests {
         let texts = ["; removed-data \"1f\"", "", " \"beta\""]
             .map(|rest| format!("{head}\ngroup \"g\" {{ unit \"g.service\"; candidates \"alpha\"{rest}; }}"));
         let node = |name: &str, count: usize| {
-            let revisions =
-                (1..).take(count).map(|number: u64| Revision { number, digest: number.to_string(), time: 0 });
+            let revisions = (1..).take(count).map(|number: u64| Revision {
+                number,
+                digest: number.to_string(),
+                ..Revision::default()
+            });
             let state = ConfigState { active: texts[count - 1].clone(), edit: None, revisions: revisions.collect() };
             (name.to_owned(), state)
         };

@@ -41,7 +41,7 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
     if let Some(node) = rollout.unreachable.first() {
         return Err(retry(&format!("{node} is unreachable")));
     }
-    if let Some((node, _)) = rollout.nodes.iter().find(|(_, state)| state.active != text) {
+    if let Some((node, _)) = rollout.nodes.iter().find(|(_, state)| !state.runs(text)) {
         return Err(retry(&format!("{node} has a different configuration")));
     }
     eprintln!("hotspare: waiting for {name} to copy the voters' state, which takes 66 s");

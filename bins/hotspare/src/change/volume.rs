@@ -41,9 +41,9 @@ impl Configurations {
         }
         let newest = newest(&nodes)?.clone();
         // The node that commits numbers its revision by itself, so it must not start from a lower number than another.
-        for (name, state) in nodes.iter().filter(|(_, state)| !dry_run && state.active == newest.active) {
+        for (name, state) in nodes.iter().filter(|(_, state)| !dry_run && state.runs(&newest.active)) {
             if let Some(number) = newest.number().filter(|number| Some(*number) > state.number()) {
-                cluster.call(name, &NodeRequest::Record { number, text: newest.active.clone() })?;
+                cluster.call(name, &NodeRequest::Record { number, text: state.active.clone() })?;
             }
         }
         Ok(Configurations { newest: newest.active, nodes })

@@ -1,7 +1,7 @@
 //! Checks the local daemons and their view of the cluster.
 
 use super::Report;
-use crate::local::active::drift;
+use crate::local::active::{drift, running_config};
 use crate::local::control;
 use crate::local::process::output;
 use hotspare_config::{Config, Node};
@@ -140,7 +140,10 @@ fn disk_problems(config: &Config, own: &ClusterStatus, unreachable: &[&str]) -> 
 
 /// Checks that all nodes run the same configuration.
 pub fn same_config(config: &Config, report: &mut Report) {
-    let Some((last_seen, other)) = drift(&format!("{:016x}", config.digest)) else { return };
+    let running = running_config().filter(|running| running.settings == config.settings);
+    let Some((last_seen, other)) = drift(&format!("{:016x}", running.as_ref().unwrap_or(config).digest)) else {
+        return;
+    };
     match (last_seen, other.is_empty()) {
         (0, _) => report.warn("configuration", "cannot compare configurations, because no other node is reachable"),
         (_, true) => report.passed("configuration", "identical on all reachable nodes"),

@@ -187,8 +187,7 @@ fn configure(before: &str, text: &str) -> Result<(), Failure> {
     }
     let _lock = lock_configuration()?;
     let state = ConfigState::read()?;
-    if ![before, text].contains(&state.active.as_str())
-        && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text)
+    if !state.runs(before) && !state.runs(text) && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text)
     {
         return Err(refusal("another command has changed the configuration meanwhile"));
     }

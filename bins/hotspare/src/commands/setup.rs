@@ -20,6 +20,7 @@ use crate::checks::host::SYSTEMD_MIN;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, login};
 use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
 use hotspare_core::timetable::Timetable;
+use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::{Exit, Failure, identity, print};
 use hotspare_wire::Key;
 use ipnetwork::IpNetwork;
@@ -168,7 +169,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
         .filter_map(|facts| facts.text.clone())
         .filter(|text| has_same_nodes(text, &options.nodes))
         .collect();
-    existing.dedup();
+    existing.dedup_by(|one, other| is_equivalent(one, other));
     if existing.len() > 1 {
         let why = "the nodes have different configurations; run `hotspare push` on the node that has the right one";
         return Err(preflight_error(&[why.into()]));

@@ -40,7 +40,7 @@ pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand
     match command {
         VolumeCommand::Add { volume, group, data, .. } => {
             // An edit of the file, such as the unit that will use the volume, is applied along with it.
-            let local = configs.nodes.iter().find(|(name, state)| name == me && state.active == configs.newest);
+            let local = configs.nodes.iter().find(|(name, state)| name == me && state.runs(&configs.newest));
             let edit = local.and_then(|(_, state)| state.edit.as_ref()).filter(|edit| parse(edit).is_ok());
             volume_add::plan(cluster, configs, edit.unwrap_or(&configs.newest), group, volume, data)
         }

@@ -15,6 +15,7 @@ use crate::ui::prompt::explain_undo;
 use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
+use hotspare_daemon::active_config::is_equivalent;
 use hotspare_daemon::{Exit, Failure, identity, say, shell_quote};
 use hotspare_local::status::voter::ClusterStatus;
 use std::collections::BTreeMap;
@@ -250,7 +251,7 @@ impl Cluster {
                 text = newer;
                 continue;
             }
-            let differs = |other: &str| other != text && rank(other) == rank(&text);
+            let differs = |other: &str| !is_equivalent(other, &text) && rank(other) == rank(&text);
             if let Some((name, _)) = rollout.nodes.iter().find(|(_, state)| differs(&state.active)) {
                 return Err(refusal(format!(
                     "{name} has a different configuration\nRun this first: hotspare config sync"

@@ -196,7 +196,7 @@ impl World {
         let history = self.hosts.values().map(|host| host.config.revisions.clone()).max_by_key(Vec::len);
         let mut revisions = history.unwrap();
         if revisions.last().is_none_or(|last| last.digest != text) {
-            revisions.push(Revision { number: revisions.len() as u64 + 1, digest: text.into(), time: 0 });
+            revisions.push(Revision { number: revisions.len() as u64 + 1, digest: text.into(), ..Revision::default() });
         }
         let host = self.host(node);
         host.config = ConfigState { active: text.into(), edit: None, revisions };

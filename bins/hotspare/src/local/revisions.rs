@@ -12,10 +12,12 @@ const REVISIONS_MAX: usize = 100;
 pub const REPLACED_EDIT: &str = "/etc/hotspare/cluster.kdl.replaced";
 
 /// One applied configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
     pub number: u64,
     pub digest: String,
+    /// The digest of the settings. `None` from releases up to 0.4.0.
+    pub settings: Option<u64>,
     /// When it was recorded, in Unix seconds.
     pub time: u64,
 }
@@ -51,8 +53,18 @@ impl ConfigState {
     /// Returns whether a change that starts from this state takes the active configuration of `other` into account.
     pub fn includes(&self, other: &ConfigState) -> bool {
         let (Some(oldest), Some(theirs)) = (self.revisions.first(), other.revisions.last()) else { return true };
-        let is_ancestor = theirs.number < oldest.number || self.revisions.iter().any(|it| it.digest == theirs.digest);
-        self.active == other.active || (Some(theirs.number) < self.number() && is_ancestor)
+        let settings = active_config::settings_of(&other.active);
+        let is_theirs = |it: &&Revision| it.digest == theirs.digest || (settings.is_some() && it.settings == settings);
+        // A revision that only changes comments is not newer than its predecessor.
+        let since = other.revisions.iter().rev().take_while(is_theirs).last().unwrap_or(theirs).number;
+
+        let is_ancestor = theirs.number < oldest.number || self.revisions.iter().any(|it| is_theirs(&it));
+        self.runs(&other.active) || (Some(since) < self.number() && is_ancestor)
+    }
+
+    /// Returns whether the settings of `text` are active.
+    pub fn runs(&self, text: &str) -> bool {
+        active_config::is_equivalent(&self.active, text)
     }
 }
 
@@ -76,7 +88,8 @@ impl RevisionStore {
         let revision = |file: std::fs::DirEntry| {
             let number = file.file_name().to_str()?.strip_suffix(".kdl")?.parse().ok()?;
             let time = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
-            Some(Revision { number, digest: digest(&self.text(number).ok()?), time })
+            let text = self.text(number).ok()?;
+            Some(Revision { number, digest: digest(&text), settings: active_config::settings_of(&text), time })
         };
         let mut all: Vec<_> = std::fs::read_dir(&self.0).into_iter().flatten().flatten().filter_map(revision).collect();
         all.sort_by_key(|revision| revision.number);
@@ -118,6 +131,16 @@ mod tests {
         let store = RevisionStore(directory.path().join("revisions"));
         history.iter().for_each(|(number, text)| store.record(*number, text).unwrap());
         ConfigState { active: history.last().unwrap().1.into(), edit: None, revisions: store.list() }
+    }
+
+    #[test]
+    fn comments_do_not_conflict() {
+        let base = include_str!("../../../../kdl-examples/three-node.kdl");
+        let [one, two, changed] = ["// one", "// two", "port 9000"].map(|line| format!("{base}{line}\n"));
+        let commented = state(&[(1, &one), (2, &two)]);
+        let newer = state(&[(1, base), (2, &changed)]);
+        assert!(state(&[(1, base)]).includes(&commented));
+        assert!(newer.includes(&commented) && !commented.includes(&newer));
     }
 
     #[test]

@@ -63,7 +63,13 @@ pub async fn serve(
     let services = node.groups.iter().filter(|(_, run)| !run.config.is_lock());
     let services: Vec<(GroupId, String)> = services.map(|(id, run)| (*id, run.config.name.clone())).collect();
     let digest = format!("{:016x}", node.config.digest);
-    tokio::spawn(unit_sources::follow(services.clone(), args.config.clone(), digest, changes.clone()));
+    tokio::spawn(unit_sources::follow(
+        services.clone(),
+        args.config.clone(),
+        digest,
+        node.config.settings,
+        changes.clone(),
+    ));
     tokio::spawn(health::follow(services, changes.clone()));
     link_quality::watch(&node.config, &node.me.name, changes.clone());
     accounts::watch(&node.config, &node.me.name, changes.clone());

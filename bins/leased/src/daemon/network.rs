@@ -95,6 +95,10 @@ impl Daemon {
                     run.eligibility.record_peer(from, *report);
                     Input::Tick
                 }
+                FrameBody::Candidate(report) => {
+                    self.voter_problems.record(from, clock::now(), report.reasons);
+                    continue;
+                }
                 FrameBody::Resources(message) if from_voter => {
                     let Some(run) = self.groups.get_mut(&group) else { continue };
                     out.voters.entry(from).or_default().extend(run.on_resource_message(from, message));

@@ -4,7 +4,7 @@ use super::Daemon;
 use crate::bus::BusRequest;
 use crate::group::{self, GroupDriver};
 use hotspare_core::GroupId;
-use hotspare_daemon::{identity, notify};
+use hotspare_daemon::{clock, identity, notify};
 use hotspare_local::NodeStatus;
 
 impl Daemon {
@@ -20,6 +20,7 @@ impl Daemon {
             paused: self.groups.values().any(GroupDriver::paused),
             fences: self.fence_lines(),
             versions: identity::versions(&self.config, &self.me, [&self.voters, &self.peers]),
+            voter_problems: self.voter_problems.current(clock::now(), |node| self.config.node_name(node)),
             groups,
         }
     }

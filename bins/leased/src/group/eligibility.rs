@@ -89,9 +89,9 @@ impl Eligibility {
         self.peers.get(&node).map(|(_, report)| report)
     }
 
-    /// Returns whether a peer has reported the configuration with this digest.
-    pub fn has_config(&self, node: NodeId, digest: u64) -> bool {
-        self.peers.get(&node).is_some_and(|(_, report)| report.config == digest)
+    /// Returns whether a peer has reported the same settings as `config`.
+    pub fn has_config(&self, node: NodeId, config: &Config) -> bool {
+        self.peers.get(&node).is_some_and(|(_, report)| report.has_config(config.digest, config.settings))
     }
 
     pub fn hung_up(&mut self, caller: Caller) {
@@ -315,7 +315,7 @@ impl GroupDriver {
         let primary = config.node_name(node);
         let volume = self.config.volumes.first().map(|volume| volume.name.as_str());
         let mut reasons = state.accounts.mismatches(primary, &report.uids, &self.config.name, volume);
-        if report.config != config.digest {
+        if !report.has_config(config.digest, config.settings) {
             if now.longest_since(since) >= ROLLOUT_GRACE {
                 // A primary that has to leave, for example for its own update, may hand over to an updated node.
                 let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
@@ -349,6 +349,7 @@ impl GroupDriver {
         let devices = self.eligibility.evidence.poll_fence(config, &self.config, me, now);
         let report = CandidateReport {
             config: config.digest,
+            settings: Some(config.settings),
             evidence: Some(self.evidence(&status, devices)),
             primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),

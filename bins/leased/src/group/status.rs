@@ -57,7 +57,7 @@ impl GroupDriver {
             status,
             reasons: self.reasons(status, me),
             stopping: if status.phase == PhaseName::Yielding { self.stopping() } else { String::new() },
-            shares_config: status.elsewhere.is_some_and(|node| self.eligibility.has_config(node, config.digest)),
+            shares_config: status.elsewhere.is_some_and(|node| self.eligibility.has_config(node, config)),
             unhealthy: &self.unhealthy,
         }
     }

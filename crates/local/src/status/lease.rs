@@ -20,6 +20,9 @@ pub struct NodeStatus {
     /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<String, Option<String>>,
+    /// The problems of the voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voter_problems: BTreeMap<String, Vec<Reason>>,
 }
 
 /// The state of a node's fence devices.

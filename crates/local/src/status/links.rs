@@ -26,7 +26,7 @@ pub struct LinkStatus {
     /// The time since the last heartbeat, without stalls of the local daemon. `heard_ms` includes them.
     pub silent_ms: Option<u64>,
     pub heard_ms: Option<u64>,
-    /// The digest of the peer's configuration.
+    /// The digest of the peer's configuration, or that of this node if their settings are the same.
     pub config: Option<String>,
     /// `None` for the heartbeat disk, and from an earlier release.
     pub quality: Option<LinkQuality>,

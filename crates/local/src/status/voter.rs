@@ -29,6 +29,9 @@ pub struct ClusterStatus {
     /// The version of this node and of each node that it hears from; `None` for releases up to 0.3.0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<String, Option<String>>,
+    /// The problems of the voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voter_problems: BTreeMap<String, Vec<Reason>>,
     /// The status of each quorum disk's voter that runs on this node, with the disk's name as `node`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_disks: Vec<ClusterStatus>,

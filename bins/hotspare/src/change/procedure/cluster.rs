@@ -125,7 +125,7 @@ impl Cluster for SshCluster {
     fn distribute(&self, base: &str, text: &str) -> Result<(), Failure> {
         let rollout = Rollout::begin(&parse(text)?)?;
         let newest = newest(&rollout.nodes)?;
-        if newest.active != base && newest.active != text {
+        if !newest.runs(base) && !newest.runs(text) {
             return Err(refusal("another command has changed the configuration meanwhile"));
         }
         if rollout.nodes.iter().all(|(_, state)| state.active == text) {

@@ -32,7 +32,7 @@ impl Restore {
         }
         let facts: ImageFacts = volume.query(cluster, me, VolumeAction::CheckImage { image: image.clone() })?;
         let generation = volume.survey(cluster, me)?.replica.map(|it| it.generation);
-        let mut is_unfinished = configs.nodes.iter().any(|(_, it)| it.active != configs.newest);
+        let mut is_unfinished = configs.nodes.iter().any(|(_, it)| !it.runs(&configs.newest));
         for node in &volume.nodes.clone() {
             is_unfinished |= volume.survey(cluster, node)?.replica.map(|it| it.generation) != generation;
         }
