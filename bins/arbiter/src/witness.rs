@@ -7,12 +7,12 @@
 //! child when the configuration has changed or the child has exited.
 
 pub mod node;
-mod revisions;
+pub mod revisions;
 mod supervisor;
 
 use clap::Parser;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, run, say};
+use hotspare_daemon::{Exit, Failure, clusters, run, say};
 use hotspare_local::status::voter::{self, ClusterStatus};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use std::fs::{File, TryLockError};
@@ -51,14 +51,19 @@ pub fn main() -> ExitCode {
         Command::Witness => supervisor::supervise(),
         Command::Node => node::serve(),
         Command::Status => {
-            say!("{:#}", serde_json::json!([status()?]));
+            let mut files: Vec<PathBuf> = clusters::files().filter(|file| file.exists()).collect();
+            if files.is_empty() {
+                files.push(PATH.into());
+            }
+            let all: Result<Vec<_>, _> = files.iter().map(|file| status(file)).collect();
+            say!("{:#}", serde_json::json!(all?));
             Ok(Exit::Done)
         }
     })
 }
 
-fn status() -> Result<ClusterStatus, Failure> {
-    let cluster = hotspare_config::load(Path::new(PATH))?.cluster;
+fn status(file: &Path) -> Result<ClusterStatus, Failure> {
+    let cluster = hotspare_config::load(file)?.cluster;
     let status = voter::query(&cluster, Duration::from_secs(2)).map_err(|error| error.to_string());
     let status = status.and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")));
     status.map_err(|why| {

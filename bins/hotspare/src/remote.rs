@@ -19,4 +19,4 @@ pub mod volume;
 pub use error::RemoteError;
 pub use facts::{Facts, interface_for};
 pub use protocol::{DrillAction, Envelope, NodeReply, NodeRequest, READY};
-pub use ssh::{PendingCall, call, hold, identify, spawn};
+pub use ssh::{PendingCall, call, hold, identify, spawn, witness_facts};

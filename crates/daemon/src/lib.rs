@@ -10,6 +10,7 @@ pub mod block;
 pub mod cgroup;
 pub mod child;
 pub mod clock;
+pub mod clusters;
 pub mod datagrams;
 pub mod disk;
 pub mod disk_socket;

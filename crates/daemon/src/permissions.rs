@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// The user and group that the daemons run as.
 const DAEMON_USER: &str = "hotspare";
 /// The configurations of additional clusters that the arbiter votes in.
-const CLUSTERS_DIRECTORY: &str = "/etc/hotspare/clusters.d";
+pub(crate) const CLUSTERS_DIRECTORY: &str = "/etc/hotspare/clusters.d";
 
 /// Returns `path` and its ancestors, both as given and with symbolic links resolved.
 fn ancestors_of(path: &Path) -> Vec<(PathBuf, Metadata)> {

@@ -4,15 +4,17 @@ use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, revisions, 
 use crate::safeguards::{register_refusals, voter_refusals};
 use hotspare_config::{Config, PATH};
 use hotspare_core::joining::JoinStage;
+use hotspare_daemon::clusters::{self, ClusterSelector};
 use hotspare_daemon::{Exit, Failure, atomic_file, identity, say};
 use hotspare_local::status::voter::{self, ClusterStatus, VotingState};
 use hotspare_local::{ControlError, OTHER_VOTERS};
 use hotspare_wire::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The maximum size of a request, which may contain a JSON-encoded configuration.
@@ -83,7 +85,8 @@ struct Recipient {
     name: Option<String>,
     keys: Vec<String>,
     /// The public keys of all nodes.
-    cluster: Vec<String>,
+    cluster: BTreeSet<String>,
+    cluster_names: BTreeSet<String>,
 }
 
 /// Reads one request line, handles it and prints the reply.
@@ -100,9 +103,21 @@ pub(super) fn serve() -> Result<Exit, Failure> {
         // After this status, the caller sends the steps that need no recovery without a session.
         return Ok(Exit::Usage);
     }
-    let reply = recipient.unwrap_or_default().verify(&request).and_then(|()| handle(request));
+    let reply = select(recipient, &request).and_then(|file| handle(request, &file));
     say!("{}", reply.unwrap_or_else(|failure| json!({"is": "refused", "reason": failure.message})));
     Ok(Exit::Done)
+}
+
+/// Returns the configuration file that `request` is meant for.
+fn select(recipient: Option<Recipient>, request: &Request) -> Result<PathBuf, Failure> {
+    if recipient.is_none() && matches!(request, Request::Install { .. } | Request::Leave) {
+        clusters::ensure_unambiguous()?;
+    }
+
+    let recipient = recipient.unwrap_or_default();
+    let selector = ClusterSelector { names: &recipient.cluster_names, keys: &recipient.cluster };
+    let file = selector.select(&clusters::installed(), || false)?;
+    recipient.verify(request, &file).map(|()| file)
 }
 
 fn refusal(message: impl std::fmt::Display) -> Failure {
@@ -111,14 +126,14 @@ fn refusal(message: impl std::fmt::Display) -> Failure {
 
 impl Recipient {
     /// Fails if `request` is meant for another machine.
-    fn verify(&self, request: &Request) -> Result<(), Failure> {
+    fn verify(&self, request: &Request, file: &Path) -> Result<(), Failure> {
         let Some(name) = &self.name else { return Ok(()) };
         let has_key = [identity::KEY, SPARE_KEY].into_iter().flat_map(public_key).any(|key| self.keys.contains(&key));
         let host = identity::host_name()?;
         let has_name = host == *name || host.split('.').next() == Some(name.as_str());
         // A caller that has missed a change of this key must be able to catch up.
         let catches_up = matches!(request, Request::Lock | Request::ConfigState)
-            && hotspare_config::load(Path::new(PATH)).is_ok_and(|config| {
+            && hotspare_config::load(file).is_ok_and(|config| {
                 config.nodes.iter().any(|node| self.cluster.contains(&identity::format_public_key(&node.key)))
             });
         if has_key || has_name && (self.keys.is_empty() || catches_up) {
@@ -131,10 +146,11 @@ impl Recipient {
     }
 }
 
-fn handle(request: Request) -> Result<Value, Failure> {
+/// Handles a request for the cluster in `file`.
+fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
     let text_reply = |text: String| Ok(json!({"is": "text", "text": text}));
     match request {
-        Request::Facts => return facts(),
+        Request::Facts => return facts(file),
         Request::Check { text } => {
             parse(&text)?;
             let lines = Vec::from_iter((!is_supervised()?).then_some(NOT_RUNNING));
@@ -146,9 +162,12 @@ fn handle(request: Request) -> Result<Value, Failure> {
             if public_key(SPARE_KEY).ok() != Some(identity::format_public_key(&me.key)) {
                 identity::load_key(&config, me)?;
             }
-            let before = hotspare_config::load(Path::new(PATH)).ok();
+            let before = hotspare_config::load(file).ok();
             let reply = voter::query(&before.as_ref().unwrap_or(&config).cluster, TIMEOUT);
-            check_change(before.as_ref(), &config, reply)?;
+            // The arbiter may run for other clusters only.
+            if file.exists() || !matches!(reply, Ok(None)) {
+                check_change(before.as_ref(), &config, reply)?;
+            }
             let problems = register_refusals(before.as_ref().unwrap_or(&config), &config, me, Path::new(STATE));
             if !problems.is_empty() {
                 return Err(refusal(problems.join("\n")));
@@ -156,9 +175,12 @@ fn handle(request: Request) -> Result<Value, Failure> {
         }
         Request::Key if Path::new(identity::KEY).exists() => return text_reply(public_key(identity::KEY)?),
         Request::Key => return text_reply(generate_key(identity::KEY)?),
-        Request::SpareKey => return text_reply(generate_key(SPARE_KEY)?),
+        Request::SpareKey => {
+            clusters::ensure_key_is_unshared()?;
+            return text_reply(generate_key(SPARE_KEY)?);
+        }
         Request::PrimaryGroups => return text_reply(String::new()),
-        Request::VoterStatus => return text_reply(json!(status().ok()).to_string()),
+        Request::VoterStatus => return text_reply(json!(status(file).ok()).to_string()),
         Request::Lock => {
             let busy = "another command is changing the configuration; try again when it has finished";
             let _lock = Lock::Change.try_acquire()?.ok_or_else(|| refusal(busy))?;
@@ -166,25 +188,25 @@ fn handle(request: Request) -> Result<Value, Failure> {
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
         }
         Request::ConfigState => {
-            let active = read_config()?;
-            let all = active.as_ref().map(|text| revisions::record(Path::new(revisions::FILE), None, text));
+            let active = read_config(file)?;
+            let all = active.as_ref().map(|text| revisions::record(&revisions::path(file), None, text));
             let all = all.transpose()?.unwrap_or_default();
             return Ok(json!({"is": "config-state", "active": active.unwrap_or_default(), "revisions": all}));
         }
         Request::Record { number, text } => {
-            if status().is_ok_and(|status| status.config == Some(digest(&text))) {
-                remove(SPARE_KEY, std::fs::remove_file)?;
+            if status(file).is_ok_and(|status| status.config == Some(digest(&text))) {
+                remove(Path::new(SPARE_KEY), std::fs::remove_file)?;
             }
-            revisions::record(Path::new(revisions::FILE), Some(number), &text)?;
+            revisions::record(&revisions::path(file), Some(number), &text)?;
         }
-        Request::Install { text } => install(&text)?,
+        Request::Install { text } => install(file, &text)?,
         Request::Apply if !is_supervised()? => say!("warning: {NOT_RUNNING}"),
         Request::Start if !is_supervised()? => return Err(refusal(NOT_RUNNING)),
-        Request::Apply | Request::Start => wait_for_arbiter()?,
-        Request::Leave => leave()?,
+        Request::Apply | Request::Start => wait_for_arbiter(file)?,
+        Request::Leave => leave(file)?,
         Request::Host { act: HostAction::Withdraw { text } } => {
-            leave()?;
-            text.map_or(Ok(()), |text| install(&text))?;
+            leave(file)?;
+            text.map_or(Ok(()), |text| install(file, &text))?;
         }
         Request::Host { .. } | Request::Session | Request::Unsupported => {
             return Err(refusal("it is a standalone witness, which only votes"));
@@ -235,28 +257,30 @@ fn digest(text: &str) -> String {
     hotspare_daemon::active_config::digest_of(text.as_bytes())
 }
 
-fn read_config() -> Result<Option<String>, Failure> {
-    match std::fs::read_to_string(PATH) {
+fn read_config(file: &Path) -> Result<Option<String>, Failure> {
+    match std::fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(Exit::IoErr.context(format!("cannot read {PATH}"))),
+        read => read.map(Some).map_err(Exit::IoErr.context(format!("cannot read {}", file.display()))),
     }
 }
 
-fn install(text: &str) -> Result<(), Failure> {
+fn install(file: &Path, text: &str) -> Result<(), Failure> {
     parse(text)?;
-    write(PATH, text)
+    write(file, text)
 }
 
-fn write(path: &str, text: &str) -> Result<(), Failure> {
-    let failed = || Exit::CantCreate.context(format!("cannot write {path}"));
-    atomic_file::create_directory(Path::new(DIRECTORY)).map_err(failed())?;
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let failed = || Exit::CantCreate.context(format!("cannot write {}", path.display()));
+    atomic_file::create_directory(path.parent().unwrap_or(path)).map_err(failed())?;
     ensure_durable(Path::new(DIRECTORY))?;
-    atomic_file::write(Path::new(path), text.as_bytes(), 0o600).map_err(failed())
+    atomic_file::write(path, text.as_bytes(), 0o600).map_err(failed())
 }
 
-fn remove<'a>(path: &'a str, remove: fn(&'a str) -> io::Result<()>) -> Result<(), Failure> {
+fn remove<'a>(path: &'a Path, remove: fn(&'a Path) -> io::Result<()>) -> Result<(), Failure> {
     match remove(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(refusal(format!("cannot remove {path}: {error}"))),
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(refusal(format!("cannot remove {}: {error}", path.display())))
+        }
         _ => Ok(()),
     }
 }
@@ -268,7 +292,7 @@ fn public_key(path: &str) -> Result<String, Failure> {
 
 fn generate_key(path: &str) -> Result<String, Failure> {
     let (private, public) = identity::format_key(&Key::generate());
-    write(path, &private).map(|()| public)
+    write(Path::new(path), &private).map(|()| public)
 }
 
 fn is_supervised() -> Result<bool, Failure> {
@@ -280,13 +304,13 @@ fn timed_out(action: &str) -> Failure {
 }
 
 /// Waits until the arbiter runs with the configuration file.
-fn wait_for_arbiter() -> Result<(), Failure> {
-    let config = hotspare_config::load(Path::new(PATH))?;
+fn wait_for_arbiter(file: &Path) -> Result<(), Failure> {
+    let config = hotspare_config::load(file)?;
     if !config.runs_voter(&identity::this_node(&config, None)?.name) {
         return Ok(());
     }
     let wanted = Some(format!("{:016x}", config.digest));
-    let loaded = poll(TIMEOUT, || Ok(status().ok().filter(|status| status.config == wanted)))?;
+    let loaded = poll(TIMEOUT, || Ok(status(file).ok().filter(|status| status.config == wanted)))?;
     check_voter_list(&loaded.ok_or_else(|| timed_out("start"))?)
 }
 
@@ -302,15 +326,18 @@ fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes the configuration, which stops the arbiter, and then the cluster's registers.
-fn leave() -> Result<(), Failure> {
-    let Some(text) = read_config()? else { return Ok(()) };
-    let cluster = hotspare_config::load(Path::new(PATH))?.cluster;
-    write(&format!("{PATH}.backup"), &text)?;
-    remove(PATH, std::fs::remove_file)?;
-    let _lock = Lock::Registers.acquire(TIMEOUT)?.ok_or_else(|| timed_out("stop"))?;
-    remove(revisions::FILE, std::fs::remove_file)?;
-    remove(&format!("{STATE}/{cluster}"), std::fs::remove_dir_all)
+/// Removes the configuration, which ends its votes, and then the cluster's registers.
+fn leave(file: &Path) -> Result<(), Failure> {
+    let Some(text) = read_config(file)? else { return Ok(()) };
+    let cluster = hotspare_config::load(file)?.cluster;
+    write(&file.with_added_extension("backup"), &text)?;
+    remove(file, std::fs::remove_file)?;
+
+    let has_left =
+        || Ok(matches!(voter::query(&cluster, TIMEOUT), Ok(None)) || Lock::Registers.try_acquire()?.is_some());
+    poll(TIMEOUT, || has_left().map(|left| left.then_some(())))?.ok_or_else(|| timed_out("stop"))?;
+    remove(&revisions::path(file), std::fs::remove_file)?;
+    remove(&Path::new(STATE).join(&cluster), std::fs::remove_dir_all)
 }
 
 pub(super) fn unix_time() -> u64 {
@@ -321,15 +348,15 @@ pub(super) fn unix_time() -> u64 {
 ///
 /// # Errors
 /// Fails if the host name or the configuration file is unreadable.
-pub fn facts() -> Result<Value, Failure> {
-    let status = status().ok();
+pub fn facts(file: &Path) -> Result<Value, Failure> {
+    let status = status(file).ok();
     let knows_no_primary = match &status {
         Some(status) => status.groups.iter().all(|group| match &group.state {
             VotingState::Voting(record) => record.epoch == 0,
             VotingState::Joining { joining, .. } => *joining != JoinStage::Returning,
             VotingState::Refused { .. } => false,
         }),
-        None => !std::fs::read_dir(STATE).is_ok_and(|mut entries| entries.next().is_some()),
+        None => !clusters::has_registers(file, Path::new(STATE)),
     };
     Ok(json!({
         "is": "facts",
@@ -340,7 +367,8 @@ pub fn facts() -> Result<Value, Failure> {
         "clock": unix_time(),
         "systemd": 0,
         "networks": networks(),
-        "text": read_config()?,
+        "text": read_config(file)?,
+        "clusters": clusters::texts(),
         "runs": status.is_some(),
         "knows_no_primary": knows_no_primary,
         "installed": [], "active": [], "busy": [], "taken": [],

@@ -1,25 +1,36 @@
-//! The numbers and digests of the configurations that a standalone witness has had. With them, a candidate notices that
+//! The numbers and digests of the configurations that a witness has had. With them, a candidate notices that
 //! it has missed a change even while the other candidate is down.
 
 use hotspare_daemon::{Exit, Failure, active_config, atomic_file};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-pub const FILE: &str = "/etc/hotspare/revisions.json";
+const FILE: &str = "/etc/hotspare/revisions.json";
 const REVISIONS_MAX: usize = 100;
 
-#[derive(Serialize, Deserialize)]
+/// One applied configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
-    number: u64,
-    digest: String,
-    settings: Option<u64>,
+    pub number: u64,
+    pub digest: String,
+    /// The digest of the settings. `None` from releases up to 0.4.0.
+    pub settings: Option<u64>,
     /// In Unix seconds.
-    time: u64,
+    pub time: u64,
+}
+
+/// Returns the file with the revisions of the configuration `config`.
+#[must_use]
+pub fn path(config: &Path) -> PathBuf {
+    if config == Path::new(hotspare_config::PATH) { FILE.into() } else { config.with_extension("revisions") }
 }
 
 /// Records `text` as the latest revision, and returns all of them, oldest first. Without a `number`, a new text gets
 /// the next one.
+///
+/// # Errors
+/// Fails if `file` is invalid or cannot be written.
 pub fn record(file: &Path, number: Option<u64>, text: &str) -> Result<Vec<Revision>, Failure> {
     let what = format!("cannot update {}", file.display());
     let mut all: Vec<Revision> = match std::fs::read(file) {

@@ -3,13 +3,14 @@
 
 use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable};
 use crate::args::Args;
-use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, atomic_file, eprintln, identity};
+use hotspare_config::Config;
+use hotspare_daemon::{Exit, Failure, atomic_file, clusters, eprintln, identity};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{Mode, umask};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpid, getppid};
+use std::collections::BTreeMap;
 use std::ffi::{c_char, c_int};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -23,17 +24,25 @@ pub fn supervise() -> Result<Exit, Failure> {
     // A predecessor that is exiting, or a request that tests the lock, holds it only for a moment.
     let lock = Lock::Supervisor.acquire(Duration::from_secs(2))?;
     let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "cannot start the witness: it is already running"))?;
+    wait_for_disk();
     prepare_directories()?;
     prepare_process();
     let supervisor = getpid();
-    let mut file = ConfigFile::default();
+    let mut files: BTreeMap<PathBuf, ConfigFile> = BTreeMap::new();
     let mut child = None;
     let mut next_start = Instant::now();
-    if !Path::new(PATH).exists() {
+    if !clusters::files().any(|file| file.exists()) {
         eprintln!("waiting for a configuration; on a candidate, name this machine in `hotspare setup` or `voters`");
     }
     loop {
-        if file.poll(Path::new(PATH)) {
+        for path in clusters::files() {
+            files.entry(path).or_default();
+        }
+        let mut has_changed = false;
+        for (path, file) in &mut files {
+            has_changed |= file.poll(path);
+        }
+        if has_changed {
             child.take().into_iter().for_each(stop);
             next_start = Instant::now();
         }
@@ -41,17 +50,32 @@ pub fn supervise() -> Result<Exit, Failure> {
             eprintln!("the arbiter has exited; restarting it in {} s", RESTART_DELAY.as_secs());
             next_start = Instant::now() + RESTART_DELAY;
         }
-        if let Some(config) = file.config.as_ref().filter(|_| child.is_none() && Instant::now() >= next_start) {
+        let configs: BTreeMap<_, _> =
+            files.iter().filter_map(|(path, file)| Some((path, file.config.as_ref()?))).collect();
+        if !configs.is_empty() && child.is_none() && Instant::now() >= next_start {
             // SAFETY: This process has only one thread.
             #[allow(unsafe_code)]
             let forked = unsafe { fork() };
             match forked {
-                Ok(ForkResult::Child) => return vote(config, supervisor),
+                Ok(ForkResult::Child) => return vote(&configs, supervisor),
                 Ok(ForkResult::Parent { child: pid }) => child = Some(pid),
                 Err(error) => eprintln!("cannot start the arbiter: {error}"),
             }
         }
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits while a directory is a symbolic link to a disk that is not mounted yet.
+fn wait_for_disk() {
+    for directory in [DIRECTORY, STATE].map(Path::new) {
+        let is_missing = || directory.is_symlink() && !directory.exists();
+        if is_missing() {
+            eprintln!("waiting for the target of {}; check that its disk is mounted", directory.display());
+        }
+        while is_missing() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 }
 
@@ -90,12 +114,12 @@ fn stop(child: Pid) {
     let _ = waitpid(child, None);
 }
 
-fn vote(config: &Config, supervisor: Pid) -> Result<Exit, Failure> {
+fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit, Failure> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL).map_err(Exit::OsErr.context("cannot follow the supervisor"))?;
     let lock = Lock::Registers.try_acquire()?.filter(|_| getppid() == supervisor);
     let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "another process is using the registers"))?;
     let spare = identity::read_key(Path::new(SPARE_KEY)).ok().flatten();
-    if spare.is_some_and(|spare| config.nodes.iter().any(|node| node.key == spare.public())) {
+    if spare.is_some_and(|spare| configs.values().flat_map(|it| &it.nodes).any(|node| node.key == spare.public())) {
         let swap = || {
             renameat2(AT_FDCWD, SPARE_KEY, AT_FDCWD, identity::KEY, RenameFlags::RENAME_EXCHANGE)?;
             std::fs::File::open(DIRECTORY)?.sync_all()
@@ -103,10 +127,15 @@ fn vote(config: &Config, supervisor: Pid) -> Result<Exit, Failure> {
         swap().map_err(Exit::IoErr.context("cannot activate the new key"))?;
     }
     let state = Some(STATE.into());
-    crate::vote(&Args { config: vec![PATH.into()], config_dir: PathBuf::new(), state, ..Args::default() })
+    crate::vote(&Args {
+        config: configs.keys().copied().cloned().collect(),
+        config_dir: PathBuf::new(),
+        state,
+        ..Args::default()
+    })
 }
 
-/// Follows the configuration file.
+/// Follows one configuration file.
 #[derive(Default)]
 struct ConfigFile {
     /// The content at the last poll.
@@ -130,7 +159,10 @@ impl ConfigFile {
         }
         self.settled = previous;
         let loaded = self.settled.as_ref().map(|_| hotspare_config::load(path)).transpose();
-        loaded.map(|config| self.config = config).inspect_err(|error| eprintln!("ignoring {PATH}: {error}")).is_ok()
+        loaded
+            .map(|config| self.config = config)
+            .inspect_err(|error| eprintln!("ignoring {}: {error}", path.display()))
+            .is_ok()
     }
 }
 

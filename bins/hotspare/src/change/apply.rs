@@ -111,6 +111,15 @@ fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result<(), 
     config.quorum_disks_of(me).try_for_each(|disk| systemctl(&["start", "--no-block", &disk.unit()]))
 }
 
+/// Fails if the voter refuses to vote because its registers have another voter list.
+pub fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
+    let mut states = voter.groups.iter().map(|group| &group.state);
+    if states.any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS)) {
+        return Err(Failure::new(Exit::No, OTHER_VOTERS));
+    }
+    Ok(())
+}
+
 /// Checks whether the unit of an optional component is installed.
 fn is_installed(daemon: &str) -> bool {
     let shown = Command::new("systemctl").args(["show", "-p", "LoadState", "--value", daemon]).output();
@@ -198,13 +207,9 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     }
     apply_to_quorum_disks(&config, &me, &digest)?;
     apply_to_arbiter(&config, &me, &digest)?;
-    let votes = crate::local::control::arbiter_status().unwrap_or_default();
-    let mut states = votes.iter().flat_map(|status| &status.groups).map(|group| &group.state);
-    if states.any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS)) {
-        return Err(Failure::new(Exit::No, OTHER_VOTERS));
-    }
-    // The daemons fall back to the last valid configuration if their sandbox hides the file.
     let voter = crate::local::active::voter_status();
+    voter.iter().try_for_each(check_voter_list)?;
+    // The daemons fall back to the last valid configuration if their sandbox hides the file.
     let loaded = voter.as_ref().and_then(|status| status.config.as_deref());
     if loaded.is_some_and(|loaded| loaded != digest) && !config.is_lost(&me) {
         let help =

@@ -41,11 +41,7 @@ pub fn predict_as(
         say!("this host is not a node in the active configuration, which {name} would replace");
         return Ok(Exit::Done);
     };
-    let mut refused = refusals(&before, &after, &me, status.as_ref());
-    let voter = voter_status_of(&before.cluster);
-    refused.extend(super::safeguards::refusals(&before, &after, status.as_ref(), voter.as_ref()));
-    refused.extend(super::safeguards::outdated_registers(&before, &after));
-    refused.extend(voter.and_then(|voter| premature_stage(&before, &after, &voter)));
+    let mut refused = quorum_refusals(&before, &after, &me, status.as_ref());
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
     refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
@@ -65,6 +61,16 @@ pub fn predict_as(
         say!("{name} moves no group to another node");
     }
     Ok(Exit::Done)
+}
+
+/// Lists the reasons why a change would endanger the leases or the votes of node `me`.
+pub fn quorum_refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatus>) -> Vec<String> {
+    let mut refused = refusals(before, after, me, status);
+    let voter = voter_status_of(&before.cluster);
+    refused.extend(super::safeguards::refusals(before, after, status, voter.as_ref()));
+    refused.extend(super::safeguards::outdated_registers(before, after));
+    refused.extend(voter.and_then(|voter| premature_stage(before, after, &voter)));
+    refused
 }
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.

@@ -12,7 +12,7 @@ use crate::checks::local_data;
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
 use crate::remote::session::HostAction;
-use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
+use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for, witness_facts};
 use crate::ui::prompt::{confirm, explain_undo};
 use hotspare_config::{Config, Group, Link, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, identity, say};
@@ -57,7 +57,11 @@ fn required_units(config: &Config) -> Vec<String> {
 /// Connects to the machine at `destination`, and returns its node name and facts.
 fn inspect(config: &Config, destination: &str) -> Result<(String, Facts), Failure> {
     let request = NodeRequest::Facts { units: required_units(config), addresses: Vec::new(), port: config.port };
-    identify(destination, &request).map_err(|error| error.into_failure(destination))
+    let (name, mut facts) = identify(destination, &request).map_err(|error| error.into_failure(destination))?;
+    if config.node(&name).is_some() && config.groups_of(&name).next().is_none() {
+        facts = witness_facts(&name, facts, &request).map_err(|error| error.into_failure(&name))?;
+    }
+    Ok((name, facts))
 }
 
 /// Adds a node as a candidate of every group.
@@ -414,7 +418,8 @@ fn explain_restore(config: &Config) -> String {
     };
     format!(
         "To undo this, {first}run on every node:\n  install -m 644 {BACKUP} {PATH} && systemctl daemon-reload && \
-         systemctl enable --now hotspare.target"
+         systemctl enable --now hotspare.target\nOn a witness that has the backup in clusters.d, restore it there, and \
+         restart the arbiter."
     )
 }
 

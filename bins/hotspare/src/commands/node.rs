@@ -1,6 +1,7 @@
 //! `hotspare node`: the remote end of cluster-wide commands such as `hotspare setup`.
 
 mod leave;
+mod other_cluster;
 mod session;
 
 use crate::change::apply;
@@ -13,16 +14,16 @@ use crate::local::control::call;
 use crate::local::revisions::{ConfigState, REPLACED_EDIT, RevisionStore};
 use crate::local::{active, file, key, process};
 use crate::remote::firewall::Firewall;
-use crate::remote::recipient::Machine;
+use crate::remote::recipient::{Machine, Recipient};
 use crate::remote::session::HostAction;
 use crate::remote::volume::PROGRESS_END;
 use crate::remote::{Envelope, Facts, NodeReply, NodeRequest, READY, exchange, ports, quorum_disk};
 use crate::state::timeline;
 use crate::storage::service;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, atomic_file, identity, permissions};
+use hotspare_daemon::{Exit, Failure, atomic_file, clusters, identity, permissions};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Locked by the command that is changing the configuration.
@@ -36,12 +37,14 @@ pub fn serve() -> Result<Exit, Failure> {
     }
     let Envelope { request, recipient } =
         serde_json::from_str(&text).map_err(Exit::Usage.context("this version does not support the request"))?;
-    let accepted = recipient.map_or(Ok(()), |recipient| {
-        exchange::greet();
-        Machine::local()?.accept(&recipient, &request)
-    });
+    let file = select(recipient, &request);
     let reports_progress = request.reports_progress();
-    let reply = accepted.and_then(|()| handle(request));
+    let reply = match file {
+        Ok(file) if file == Path::new(PATH) => handle(request),
+        // Sessions belong to the machine's own cluster. After this status, the caller sends its steps without one.
+        Ok(_) if matches!(request, NodeRequest::Session { .. }) => return Ok(Exit::Usage),
+        file => file.and_then(|file| other_cluster::handle(&file, request, handle)),
+    };
     if reports_progress {
         say!("{PROGRESS_END}");
     }
@@ -50,14 +53,33 @@ pub fn serve() -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
+/// Returns the configuration file that `request` is meant for.
+fn select(recipient: Option<Recipient>, request: &NodeRequest) -> Result<PathBuf, Failure> {
+    let leaves = matches!(request, NodeRequest::Leave { .. });
+    if let Some(recipient) = &recipient {
+        exchange::greet();
+        Machine::local()?.accept(recipient, request)?;
+    } else if leaves || matches!(request, NodeRequest::Install { .. }) {
+        clusters::ensure_unambiguous()?;
     }
+
+    edit::require_root()?;
+    recipient.unwrap_or_default().selector().select(&clusters::installed(), || !leaves && is_switched_off())
+}
+
+/// Returns whether hotspare neither runs nor starts at boot.
+fn is_switched_off() -> bool {
+    let any =
+        |state: &str, unit: &str| process::output("systemctl", &[state, "-q", "hotspare-arbiter", unit]).is_some();
+    !any("is-active", "hotspare-leased") && !any("is-enabled", "hotspare.target")
+}
+
+/// Handles a request for the cluster in [`PATH`].
+fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
     match request {
         NodeRequest::Facts { units, addresses, port } => {
             session::wait_for_recovery();
-            Ok(NodeReply::Facts(Box::new(Facts::gather(&units, &addresses, port)?)))
+            Ok(NodeReply::Facts(Box::new(Facts::gather(Path::new(PATH), &units, &addresses, port)?)))
         }
         NodeRequest::Check { text } => {
             file::ensure_config_writable()?;
@@ -90,6 +112,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             key::public(identity::KEY).map(|text| NodeReply::Text { text })
         }
         NodeRequest::SpareKey => {
+            clusters::ensure_key_is_unshared()?;
             key::generate(Path::new(key::SPARE))?;
             key::public(key::SPARE).map(|text| NodeReply::Text { text })
         }
@@ -121,6 +144,9 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Apply => apply::apply(call).map(|_| NodeReply::Done),
         NodeRequest::Start => {
             systemctl(&["daemon-reload"])?;
+            if leave::votes_elsewhere() {
+                systemctl(&["try-restart", "hotspare-arbiter.service"])?;
+            }
             systemctl(&["enable", "--now", "hotspare.target"]).map(|()| NodeReply::Done)
         }
         NodeRequest::Status => {
@@ -157,7 +183,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
 
 /// Calls `action` with a temporary file that contains `text`.
 fn with_draft<T>(text: &str, action: impl FnOnce(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
-    let draft = &std::path::PathBuf::from(format!("/run/hotspare-draft-{}.kdl", std::process::id()));
+    let draft = &PathBuf::from(format!("/run/hotspare-draft-{}.kdl", std::process::id()));
     atomic_file::write(draft, text.as_bytes(), 0o600).map_err(Exit::CantCreate.context("cannot write a draft"))?;
     let result = action(draft);
     let _ = std::fs::remove_file(draft);

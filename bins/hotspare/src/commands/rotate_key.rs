@@ -22,7 +22,7 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
     if config.voters.len() < 3 {
         return Err(refusal("cannot rotate keys: with fewer than three voters, replacing a key costs quorum"));
     }
-    let names = if names.is_empty() { config.active_nodes().map(|node| node.name.clone()).collect() } else { names };
+    let names = if names.is_empty() { nodes_with_own_key(&config)? } else { names };
     let mut steps = Vec::new();
     for name in names {
         steps.push((primary_groups(&name).map_err(|error| error.into_failure(&name))?, name));
@@ -42,6 +42,21 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
     }
     explain_undo(yes, "The old keys are deleted. To undo a switchover, run: hotspare switchover GROUP --to NODE");
     wait_for_redundancy(&config).map(|()| Exit::Done)
+}
+
+/// Lists the nodes whose key no other cluster knows.
+fn nodes_with_own_key(config: &Config) -> Result<Vec<String>, Failure> {
+    let request = NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: config.port };
+    let mut names = Vec::new();
+    for name in config.active_nodes().map(|node| &node.name) {
+        match call(name, &request).map_err(|error| error.into_failure(name))? {
+            NodeReply::Facts(facts) if facts.clusters.as_ref().is_some_and(|all| all.len() > 1) => {
+                say!("{name} keeps its key, because it also votes in another cluster.");
+            }
+            _ => names.push(name.clone()),
+        }
+    }
+    Ok(names)
 }
 
 fn rotate_one(config: &Config, name: &str) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
 mod addresses;
+mod cluster_name;
 mod database;
 mod group;
 pub mod pair;
@@ -125,6 +126,16 @@ impl SetupOptions {
         self.database.iter().chain(&self.units).cloned().collect()
     }
 
+    fn facts_request(&self) -> NodeRequest {
+        let addresses = self.addresses.iter().map(|net| net.ip().to_string()).collect();
+        NodeRequest::Facts { units: self.required_units(), addresses, port: PORT_DEFAULT }
+    }
+
+    fn is_candidate(&self, name: &String, facts: &Facts) -> bool {
+        let has_units = self.required_units().iter().all(|unit| facts.installed.contains(unit));
+        has_units && !self.witnesses.contains(name) && !facts.standalone
+    }
+
     fn cluster(&self) -> &str {
         let of_unit = self.database.as_ref().or(self.units.first()).and_then(|unit| unit.split(['.', '@']).next());
         self.name.as_deref().or(of_unit).unwrap_or("hotspare")
@@ -156,6 +167,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
         plan(options, &all)?; // No choice would solve these problems.
         pair::choose(options, &mut all, yes)?;
     }
+    cluster_name::choose(options, &mut all)?;
     let options = &*options;
     options.nodes.iter().filter(|_| !dry_run).try_for_each(|name| cluster.open(name))?;
     let mut plan = plan(options, &all)?;
@@ -314,8 +326,7 @@ fn ensure_source_runs_all(source: &str, all: &FactsByNode) -> Result<(), Failure
 
 /// Gathers the facts of every node, and replaces the ssh destinations in `options` with node names.
 fn gather_facts(options: &mut SetupOptions) -> Result<FactsByNode, Failure> {
-    let addresses = options.addresses.iter().map(|net| net.ip().to_string()).collect();
-    let request = NodeRequest::Facts { units: options.required_units(), addresses, port: PORT_DEFAULT };
+    let request = options.facts_request();
     let (mut all, mut problems) = (FactsByNode::new(), Vec::new());
     for destination in &mut options.nodes {
         eprintln!("hotspare: checking {destination}");
@@ -350,10 +361,9 @@ fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
 /// Chooses the candidates and links, or reports every problem found.
 fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
     let mut problems = Vec::new();
-    let is_witness = |name: &String| options.witnesses.contains(name) || all[name].standalone;
     let required = options.required_units();
-    let has_all = |name: &&String| !is_witness(name) && required.iter().all(|unit| all[*name].installed.contains(unit));
-    let mut candidates: Vec<String> = options.nodes.iter().filter(has_all).cloned().collect();
+    let mut candidates = options.nodes.clone();
+    candidates.retain(|name| options.is_candidate(name, &all[name]));
     // Prefer a node that already runs the service.
     candidates.sort_by_key(|name| !options.units.iter().any(|unit| all[name].active.contains(unit)));
     if candidates.len() < 2 {
@@ -391,8 +401,8 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
         }
         if facts.runs && facts.text.as_ref().is_some_and(|text| !has_same_nodes(text, &options.nodes)) {
             problems.push(format!(
-                "{name} belongs to a cluster with other nodes; change it with `hotspare push` or remove it with \
-             `hotspare dissolve`"
+                "{name} belongs to a cluster with other nodes; to let it vote in this one too, add --witness {name}. \
+                 To change its cluster, use `hotspare push` there."
             ));
         }
         if let Some(ip) = facts.taken.first().filter(|_| !all.values().any(|facts| facts.runs)) {

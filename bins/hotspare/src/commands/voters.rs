@@ -10,7 +10,7 @@ use crate::change::network::{find_links, ssh_address};
 use crate::change::quorum_disk::{DiskPlan, UNNAMED};
 use crate::change::voters::{advance, begin, cancel, document, insert_disk_line, names, next_list, obstacle, progress};
 use crate::local::active;
-use crate::remote::{NodeReply, NodeRequest, call, identify};
+use crate::remote::{NodeReply, NodeRequest, call, identify, witness_facts};
 use crate::ui::prompt::explain_undo;
 use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
@@ -194,10 +194,12 @@ impl Target {
         if config.node(&name).is_some() {
             return Ok(name);
         }
+        let facts = witness_facts(&name, facts, &request).map_err(|error| error.into_failure(&name))?;
         if facts.runs {
             return Err(refusal(format!(
                 "cannot add {name}: it already runs hotspare\nIf it is a former voter of this cluster, run there: \
-                 systemctl disable --now hotspare.target hotspare-arbiter hotspare-heartbeat"
+                 systemctl disable --now hotspare.target hotspare-arbiter hotspare-heartbeat\nIf it is the witness of \
+                 another cluster, upgrade it instead."
             )));
         }
         let links = find_links(&config.nodes[0], &facts, config).or_else(|| Some(vec![ssh_address(&name)?]));

@@ -6,21 +6,12 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
+pub use hotspare_arbiter::witness::revisions::Revision;
+
 const DIRECTORY: &str = "/var/lib/hotspare-keep/revisions";
 const REVISIONS_MAX: usize = 100;
 /// Where an edit is saved when a change from another node replaces it.
 pub const REPLACED_EDIT: &str = "/etc/hotspare/cluster.kdl.replaced";
-
-/// One applied configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revision {
-    pub number: u64,
-    pub digest: String,
-    /// The digest of the settings. `None` from releases up to 0.4.0.
-    pub settings: Option<u64>,
-    /// When it was recorded, in Unix seconds.
-    pub time: u64,
-}
 
 /// A node's active configuration and its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

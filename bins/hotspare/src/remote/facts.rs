@@ -3,15 +3,15 @@
 use super::firewall::Firewall;
 use crate::checks::properties::LoadedUnits;
 use crate::footprint::learned::written_directories;
+use crate::local::active;
 use crate::local::process::output;
 use crate::storage::scope::LocalScope;
 use hotspare_address::announce::Announcer;
 use hotspare_address::interface_index;
-use hotspare_config::PATH;
 use hotspare_core::joining::JoinStage;
-use hotspare_daemon::{Failure, identity};
+use hotspare_daemon::{Failure, clusters, identity};
 use hotspare_generator::membership;
-use hotspare_local::status::voter::VotingState;
+use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +40,8 @@ pub struct Facts {
     /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
+    /// The configurations of all its clusters. `None` from releases that apply every request to `cluster.kdl`.
+    pub clusters: Option<Vec<String>>,
     /// The host's registers, if it has any, record no lease term. Leaving the cluster then loses nothing.
     #[serde(default)]
     pub knows_no_primary: bool,
@@ -69,13 +71,16 @@ impl Facts {
         self.default_interfaces[usize::from(ip.is_ipv6())].as_deref()
     }
 
-    pub fn gather(units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
+    /// Gathers the facts for the cluster in `file`.
+    pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
         let is = |word: &str, unit: &str| output("systemctl", &[word, "-q", "--", unit]).is_some();
         let loaded = |unit: &&String| {
             output("systemctl", &["show", "-p", "LoadState", "--value", "--", unit])
                 .is_some_and(|state| state.trim() == "loaded")
         };
         let runs = ["hotspare-arbiter.service", "hotspare-leased.service"].iter().any(|unit| is("is-active", unit));
+        let installed = clusters::installed();
+        let own = installed.iter().find(|it| it.file == file);
         let version = output("systemctl", &["--version"]).unwrap_or_default();
         let scope = LocalScope::read()?;
         let members = membership::expected(&LoadedUnits::default(), units);
@@ -88,9 +93,10 @@ impl Facts {
             standalone: false,
             networks: networks().into_iter().map(|(interface, net)| (interface, net.to_string())).collect(),
             default_interfaces: ["-4", "-6"].map(default_interface),
-            text: std::fs::read_to_string(Path::new(PATH)).ok(),
-            runs,
-            knows_no_primary: knows_no_primary(),
+            text: std::fs::read_to_string(file).ok(),
+            runs: runs && (own.is_some() || installed.is_empty()),
+            clusters: Some(clusters::texts()),
+            knows_no_primary: knows_no_primary(file, own.and_then(|it| active::voter_status_of(&it.config.cluster))),
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             running: crate::local::units::running_with_dependents(units),
@@ -106,9 +112,9 @@ impl Facts {
     }
 }
 
-fn knows_no_primary() -> bool {
-    let Some(status) = crate::local::active::voter_status() else {
-        return !std::fs::read_dir(crate::local::node::REGISTERS).is_ok_and(|mut entries| entries.next().is_some());
+fn knows_no_primary(file: &Path, voter: Option<ClusterStatus>) -> bool {
+    let Some(status) = voter else {
+        return !clusters::has_registers(file, Path::new(crate::local::node::REGISTERS));
     };
     status.groups.iter().all(|group| match &group.state {
         VotingState::Voting(record) => record.epoch == 0,

@@ -8,7 +8,7 @@ pub mod boot_file;
 use crate::checks::host::interface_of;
 use crate::local::process::output;
 use hotspare_config::Config;
-use hotspare_daemon::identity;
+use hotspare_daemon::{clusters, identity};
 use serde_json::Value;
 
 /// The comment that identifies hotspare's rules.
@@ -132,7 +132,13 @@ impl Firewall {
     fn commands(&self, config: &Config, add: bool) -> Vec<String> {
         let zones = if *self == Firewall::Firewalld { zone_options(config) } else { Vec::new() };
         let mut commands = Vec::new();
-        for ports in Ports::all(config) {
+        let mut all = Ports::all(config);
+        if let Firewall::Nftables(_) = self {
+            // These rules replace all marked ones, including those of the machine's other clusters.
+            let others = clusters::installed().into_iter().filter(|it| it.config.cluster != config.cluster);
+            all.extend(others.flat_map(|it| Ports::all(&it.config)));
+        }
+        for ports in all {
             let (protocol, dashed, colon) = (ports.protocol, ports.range('-'), ports.range(':'));
             match self {
                 Firewall::Firewalld => {

@@ -3,7 +3,7 @@
 use super::credentials::{Invoker, ask_password};
 use super::error::RemoteError;
 use super::exchange::{Exchange, GREETING, TIMEOUT, Timeouts, has_greeting};
-use super::recipient::{Recipient, cluster_keys, is_host_name_of};
+use super::recipient::{Recipient, is_host_name_of};
 use crate::checks::host::interfaces;
 use crate::local::{active, node};
 use hotspare_config::Config;
@@ -43,10 +43,15 @@ struct Registry {
     /// The destinations to try for each node, in order.
     destinations: BTreeMap<String, Vec<String>>,
     established: BTreeMap<String, Login>,
-    /// The identity of each node according to the active and the wanted configuration.
-    configured: BTreeMap<String, Recipient>,
+    /// The keys of each node according to the active and the wanted configuration.
+    configured: BTreeMap<String, BTreeSet<String>>,
+    cluster_names: BTreeSet<String>,
     /// The keys of the machines that this command sets up. They replace the configured ones.
     identified: BTreeMap<String, BTreeSet<String>>,
+    /// The nodes that are a candidate of some group.
+    candidates: BTreeSet<String>,
+    /// The cluster that `setup` has chosen on each machine, in place of the configured one. `None` is `cluster.kdl`.
+    chosen: BTreeMap<String, Option<String>>,
     /// The directories of ssh's control sockets, by the uid that owns them.
     sockets: BTreeMap<Option<u32>, PathBuf>,
     /// The last password that sudo accepted. It is tried first on the next node.
@@ -58,7 +63,10 @@ fn registry() -> MutexGuard<'static, Registry> {
         destinations: BTreeMap::new(),
         established: BTreeMap::new(),
         configured: BTreeMap::new(),
+        cluster_names: BTreeSet::new(),
         identified: BTreeMap::new(),
+        candidates: BTreeSet::new(),
+        chosen: BTreeMap::new(),
         sockets: BTreeMap::new(),
         password: None,
     });
@@ -73,9 +81,9 @@ pub fn register(config: &Config) {
         let all = node.ssh.iter().cloned().chain([node.name.clone()]).chain(link).collect();
         let mut registry = registry();
         registry.destinations.entry(node.name.clone()).or_insert(all);
-        let recipient = registry.configured.entry(node.name.clone()).or_default();
-        recipient.keys.insert(identity::format_public_key(&node.key));
-        recipient.cluster.extend(cluster_keys(config));
+        registry.configured.entry(node.name.clone()).or_default().insert(identity::format_public_key(&node.key));
+        registry.cluster_names.insert(config.cluster.clone());
+        registry.candidates.extend(config.groups_of(&node.name).map(|_| node.name.clone()));
     }
 }
 
@@ -84,16 +92,33 @@ fn register_own_cluster() {
     ONCE.call_once(|| node::config().iter().chain(&active::last_applied()).for_each(register));
 }
 
-/// Returns the identity that node `name` must have.
+/// Returns the identity that node `name` must have, and the cluster that requests to it mean.
 pub fn recipient(name: &str) -> Recipient {
-    if is_local(name) {
-        return Recipient::default();
-    }
     register_own_cluster();
     let registry = registry();
-    let configured = registry.configured.get(name).cloned().unwrap_or_default();
-    let keys = registry.identified.get(name).cloned().unwrap_or(configured.keys);
-    Recipient { name: Some(name.into()), keys, cluster: configured.cluster }
+    let mut recipient = Recipient::default();
+    if !is_local(name) {
+        let configured = registry.configured.get(name);
+        recipient.name = Some(name.into());
+        recipient.keys = registry.identified.get(name).or(configured).cloned().unwrap_or_default();
+    }
+
+    if let Some(chosen) = registry.chosen.get(name) {
+        recipient.cluster_names.extend(chosen.clone());
+    } else if recipient.name.is_some() {
+        recipient.cluster = registry.configured.values().flatten().cloned().collect();
+        recipient.cluster_names.clone_from(&registry.cluster_names);
+    }
+    recipient
+}
+
+/// Directs the requests for node `name` to the cluster with this name, or else to the one in its `cluster.kdl`.
+pub fn choose_cluster(name: &str, cluster: Option<String>) {
+    registry().chosen.insert(name.into(), cluster);
+}
+
+pub fn is_candidate(name: &str) -> bool {
+    registry().candidates.contains(name)
 }
 
 /// Records a key that node `name` has generated.
@@ -101,7 +126,7 @@ pub fn add_key(name: &str, key: &str) {
     let mut registry = registry();
     match registry.identified.get_mut(name) {
         Some(keys) => keys.insert(key.into()),
-        None => registry.configured.entry(name.into()).or_default().keys.insert(key.into()),
+        None => registry.configured.entry(name.into()).or_default().insert(key.into()),
     };
 }
 

@@ -249,7 +249,10 @@ mod tests {
             let understood: Request = serde_json::from_value(serde_json::json!(request)).unwrap();
             assert!(!format!("{understood:?}").contains("Unsupported"), "{request:?}");
         }
-        let reply = serde_json::from_value(facts().unwrap_or_else(|failure| panic!("{}", failure.message))).unwrap();
+        let reply = serde_json::from_value(
+            facts(hotspare_config::PATH.as_ref()).unwrap_or_else(|failure| panic!("{}", failure.message)),
+        )
+        .unwrap();
         assert!(matches!(reply, NodeReply::Facts(facts) if facts.standalone));
     }
 

@@ -1,8 +1,9 @@
-//! The node for which a request is meant. An ssh destination can lead to another machine, which must refuse it.
+//! The node and cluster for which a request is meant. An ssh destination can lead to another machine.
 
 use super::protocol::NodeRequest;
 use crate::local::{key, node};
 use hotspare_config::Config;
+use hotspare_daemon::clusters::ClusterSelector;
 use hotspare_daemon::identity::{self, format_public_key};
 use hotspare_daemon::{Exit, Failure};
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,14 @@ pub struct Recipient {
     pub keys: BTreeSet<String>,
     /// The public keys of all nodes, which identify the cluster.
     pub cluster: BTreeSet<String>,
+    /// See [`ClusterSelector::names`].
+    pub cluster_names: BTreeSet<String>,
+}
+
+impl Recipient {
+    pub fn selector(&self) -> ClusterSelector<'_> {
+        ClusterSelector { names: &self.cluster_names, keys: &self.cluster }
+    }
 }
 
 /// The identity of the machine that has received a request.
@@ -27,7 +36,7 @@ pub struct Machine {
     cluster: BTreeSet<String>,
 }
 
-pub fn cluster_keys(config: &Config) -> BTreeSet<String> {
+fn cluster_keys(config: &Config) -> BTreeSet<String> {
     config.nodes.iter().map(|node| format_public_key(&node.key)).collect()
 }
 
@@ -101,7 +110,12 @@ mod tests {
             ("its predecessor or successor", "b", "beta", "n", "an", [false, false, true]),
             ("reinstalled", "b", "beta", "", "", [false, true, true]),
         ] {
-            let recipient = Recipient { name: Some("beta".into()), keys: set(expected), cluster: set("ab") };
+            let recipient = Recipient {
+                name: Some("beta".into()),
+                keys: set(expected),
+                cluster: set("ab"),
+                ..Recipient::default()
+            };
             let machine = Machine { host: host.into(), keys: set(keys), cluster: set(cluster) };
             assert_eq!(requests.each_ref().map(|it| machine.accept(&recipient, it).is_ok()), accepted, "{case}");
         }

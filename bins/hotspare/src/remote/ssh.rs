@@ -6,7 +6,7 @@ use super::facts::Facts;
 use super::login::{self, Login};
 use super::protocol::{Envelope, NodeReply, NodeRequest, READY};
 use super::recipient::{Recipient, wrong_machine};
-use hotspare_config::PORT_DEFAULT;
+use hotspare_config::{Config, PATH, PORT_DEFAULT};
 use hotspare_daemon::Exit;
 use std::sync::mpsc::{Sender, channel};
 
@@ -31,6 +31,17 @@ pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Fac
     Ok((name, *facts))
 }
 
+/// Returns the facts of an identified machine as a witness of this cluster, which leave out its other clusters.
+pub fn witness_facts(name: &str, facts: Facts, request: &NodeRequest) -> Result<Facts, RemoteError> {
+    if facts.clusters.as_ref().is_none_or(Vec::is_empty) {
+        return Ok(facts);
+    }
+    match call(name, request)? {
+        NodeReply::Facts(facts) => Ok(*facts),
+        other => Err(RemoteError::refused(format!("unexpected reply {other:?}"))),
+    }
+}
+
 /// A request that is still running on a node. Dropping it closes its input, which ends it.
 pub struct PendingCall {
     exchange: Exchange,
@@ -52,18 +63,30 @@ fn send(login: Login, name: &str, recipient: Recipient, request: &NodeRequest) -
     Ok(PendingCall { exchange: login.spawn(&line, request.timeout())?, refusal: None, name: name.into(), login })
 }
 
-/// Fails if a machine whose release ignores the recipient of a request is another node of the cluster.
+/// Fails if a machine whose release ignores the recipient of a request is another node of the cluster, or would
+/// apply the request to another cluster.
 fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> {
-    if login.greets {
+    if login.greets && (login::is_candidate(name) || login::is_local(name)) {
         return Ok(());
     }
     let request = NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: PORT_DEFAULT };
     match send(login.clone(), name, Recipient::default(), &request)?.finish() {
-        Ok(NodeReply::Facts(facts)) if login::is_other_node(&facts.host, name) => {
+        Ok(NodeReply::Facts(facts)) if !login.greets && login::is_other_node(&facts.host, name) => {
             Err(RemoteError::refused(wrong_machine(name, &facts.host)))
+        }
+        Ok(NodeReply::Facts(facts)) if facts.clusters.is_none() && has_other_cluster(&facts, name) => {
+            let reason =
+                "it also votes in another cluster, which its release cannot tell from this one\nUpgrade it first.";
+            Err(RemoteError::refused(reason.into()))
         }
         result => result.map(drop),
     }
+}
+
+/// Returns whether the `cluster.kdl` of node `name` is not the file with which it takes part in this cluster.
+fn has_other_cluster(facts: &Facts, name: &str) -> bool {
+    let Some(text) = &facts.text else { return facts.runs && !login::is_candidate(name) };
+    Config::parse(PATH, text).is_ok_and(|config| !login::recipient(name).selector().matches(&config, Some(name)))
 }
 
 /// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a

@@ -63,7 +63,7 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure>
 }
 
 /// A witness may also vote in other clusters.
-fn votes_elsewhere() -> bool {
+pub fn votes_elsewhere() -> bool {
     !permissions::other_cluster_files().is_empty()
 }
 

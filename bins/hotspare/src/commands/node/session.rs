@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a new command waits for the recovery of an earlier one.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
-type Handler = fn(NodeRequest) -> Result<NodeReply, Failure>;
+pub type Handler = fn(NodeRequest) -> Result<NodeReply, Failure>;
 
 #[derive(Default, Serialize, Deserialize)]
 struct State {
