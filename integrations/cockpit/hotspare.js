@@ -212,7 +212,7 @@ async function loadTimeline(/** @type {Element} */ box, /** @type {Assessment} *
     timelines.set(box, { move, key, timeline });
     if (!timeline) {
         const none = admin.allowed ? "None recorded." : "Turn on administrative access to see it.";
-        write(find(".sum", box), moved ? `${moved.at}: ${moved.from} → ${moved.to}, outage up to ${span(moved.out_ms)}.` : none);
+        write(find(".sum", box), moved ? `${moved.at}: ${moved.from} → ${moved.to}, units started within ${span(moved.out_ms)}.` : none);
         showTimeline(box, null);
     }
     if (!admin.allowed) return;
@@ -237,7 +237,7 @@ function showTimeline(/** @type {Element} */ box, /** @type {Timeline?} */ timel
     find("figure", box).hidden = find("details", box).hidden = !timeline;
     if (!timeline) return;
     let took = "the group did not finish starting";
-    if (timeline.out_ms !== null) took = timeline.granted_ms ? `outage up to ${span(timeline.out_ms)}` : "outage unknown";
+    if (timeline.out_ms !== null) took = timeline.granted_ms ? `units started within ${span(timeline.out_ms)}` : "outage unknown";
     const away = timeline.away.length ? ` Journal unavailable: ${timeline.away.join(", ")}.` : "";
     write(find(".sum", box), `${new Date(timeline.began_ms).toLocaleString()}: ${timeline.from || "(none)"} → ${timeline.to}, ${took}.${away}`);
     const place = find(".picture", box);

@@ -10,7 +10,7 @@ from nspawn import Nspawn
 
 def wait_for_action(node: Nspawn, words: str) -> str:
     """Waits until status on `node` has an action that contains `words`, and returns it."""
-    return node.wait_until_succeeds(f"(hotspare status || true) | grep '^  action: ' | grep -F {shlex.quote(words)}", timeout=120)
+    return node.wait_until_succeeds(f"(hotspare status -v || true) | grep '^  action: ' | grep -F {shlex.quote(words)}", timeout=120)
 
 
 def follow(node: Nspawn, words: str, last_status: int = 0) -> None:

@@ -42,7 +42,7 @@ STOCK = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light
 NODES = ["alpha", "beta", "witness", "client"]
 VIP4, VIP6 = "192.0.2.100", "2001:db8:1::100"
 PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
-LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume")
+LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume", "lab-witness")
 INSTALLED_SOURCES = ("docs", "integrations", "kdl-examples", "packaging", "units")  # the directories that packaging/install.sh reads
 
 CONFIG = """cluster "lab"

@@ -1,5 +1,6 @@
 //! The state of the cluster: a snapshot, its assessment, forecasts and history.
 
+pub mod absence;
 pub mod assessment;
 pub mod forecast;
 pub mod group;

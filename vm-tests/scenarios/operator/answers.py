@@ -62,7 +62,7 @@ with subtest("moves are paused"):
 with subtest("it fails on both nodes: it runs nowhere, and the last line is what brings it back"):
     alpha.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     text = all_say(1, "no standby: default runs on beta", "nginx.service failed on alpha")
-    assert "alpha -> beta, nginx.service failed, outage up to" in beta.succeed("hotspare status || true")
+    assert "alpha -> beta, nginx.service failed, units started within" in beta.succeed("hotspare status || true")
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     text = all_say(2, "default is not running since", "DOWN", "nginx.service failed on alpha (", "nginx.service failed on beta (")
     command = re.search("action: on beta, check `journalctl -u nginx.service` and fix the cause, then run `(.*)`", text)[1]

@@ -16,7 +16,7 @@ def check(node, name, script):
 start_all()
 alpha.wait_for_unit("cluster-up.service")
 alpha.wait_until_succeeds("hotspare status")
-for node in (alpha, beta):
+for node in (alpha, beta, witness):
     # As in the service, but a look each 0.2 s.
     node.succeed("mkdir -p /run/systemd/system/hotspare-health.service.d; printf '[Service]\\nExecStart=\\nExecStart=hotspare health --every 200ms\\n' > /run/systemd/system/hotspare-health.service.d/fast.conf; systemctl daemon-reload; systemctl restart hotspare-health")
 
@@ -34,15 +34,25 @@ with subtest("a warning is told there alone, and moves nothing"):
     alpha.succeed("hotspare status | grep 'ends next week'")
     beta.succeed("hotspare status")
 
+with subtest("a full file system that no service uses is only a warning"):
+    alpha.succeed("mkdir /srv/backup; mount -t tmpfs -o size=4m tmpfs /srv/backup; head -c 4M /dev/zero > /srv/backup/old || true")
+    alpha.wait_until_succeeds("hotspare status | grep 'warning  /srv/backup: 100 % full'")
+    alpha.succeed("umount /srv/backup")
+
+with subtest("the other nodes show a critical finding of the witness"):
+    check(witness, "fan", "echo it has stopped; exit 2")
+    status(alpha, "OK", "warning  witness: ", "it has stopped")
+    witness.succeed("rm /etc/hotspare/health.d/fan")
+
 with subtest("a file system that is full: the group leaves, and every node says why it doesn't come back"):
-    alpha.succeed("mkdir /var/lib/shop; mount -t tmpfs -o size=4m tmpfs /var/lib/shop; head -c 4M /dev/zero > /var/lib/shop/log || true")
+    alpha.succeed("mkdir /var/lib/nginx/shop; mount -t tmpfs -o size=4m tmpfs /var/lib/nginx/shop; head -c 4M /dev/zero > /var/lib/nginx/shop/log || true")
     beta.wait_for_unit("cluster-up.service")
-    status(beta, "no standby", "alpha: ", "/var/lib/shop: 100 % full", "on alpha, run `hotspare health`")
-    assert "this node is unhealthy (/var/lib/shop: 100 % full" in alpha.succeed("hotspare events")
+    status(beta, "no standby", "alpha: ", "/var/lib/nginx/shop: 100 % full", "on alpha, run `hotspare health`")
+    assert "this node is unhealthy (/var/lib/nginx/shop: 100 % full" in alpha.succeed("hotspare events")
     assert json.loads(alpha.execute("hotspare health --json")[1])[0]["grade"] == "bad"
 
 with subtest("it is mended: ready, and nothing moves"):
-    alpha.succeed("rm /var/lib/shop/log")
+    alpha.succeed("rm /var/lib/nginx/shop/log")
     beta.wait_until_succeeds("hotspare status")
     beta.succeed("systemctl is-active cluster-up.service")
 

@@ -8,7 +8,9 @@ mod mounts;
 mod network;
 mod plugins;
 mod space;
+mod usage;
 
+pub use network::has_recovered;
 pub use plugins::DIRECTORY as PLUGIN_DIRECTORY;
 
 use crate::local::node;
@@ -148,7 +150,7 @@ impl Sampler {
         found.extend(self.clock.sample());
         found.extend(mounts::sample(&groups));
         let mounts = space::mounts(&mount_points(&groups));
-        found.extend(space::sample(&mounts));
+        found.extend(usage::demote_unused(space::sample(&mounts), &mounts, &groups));
         found.extend(self.disks.sample(&devices(&mounts, here)));
         found.extend(here.iter().flat_map(|(config, me)| self.network.sample(config, me)));
         found.extend(plugins::run_all());

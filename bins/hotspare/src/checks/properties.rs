@@ -16,7 +16,7 @@ const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,T
     RootDirectory,RootImage,RestrictAddressFamilies,SystemCallFilter,TemporaryFileSystem,InaccessiblePaths,NoExecPaths,\
     ExecSearchPath,After,RuntimeDirectory,Where,BindPaths,BindReadOnlyPaths,LoadError,ExecCondition,Group,\
     SupplementaryGroups,ConfigurationDirectory,ProtectHome,ReadWritePaths,ReadOnlyPaths,ExecPaths,SocketUser,SocketGroup,\
-    Listen,FreeBind";
+    Listen,FreeBind,RequiresMountsFor";
 /// Units per query, which keeps the command line within its limit.
 const BATCH: usize = 256;
 

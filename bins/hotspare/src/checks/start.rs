@@ -128,7 +128,7 @@ fn with_required_services(graph: &impl UnitGraph, roots: &[String], members: &Me
 /// finding. `systemctl show` always refuses a template.
 fn failed_query(name: &str, properties: &Properties) -> Option<unit::Problem> {
     (properties.get("LoadState").is_empty() && !name.contains("@."))
-        .then(|| unit::Problem::new("systemd did not answer the start check".into(), "hotspare doctor".into()))
+        .then(|| unit::Problem::new("systemd did not answer the start check".into(), "journalctl -b _PID=1".into()))
 }
 
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
@@ -238,7 +238,9 @@ fn find_problems(
     let others = helpers::problems(group, me, has_dynamic_users).into_iter().chain(storage::problems(group, me));
     found.extend(others.map(|(subject, problem)| bad(&subject, problem)));
     let components = components::missing(&Config { groups: vec![group.clone()], ..config.clone() }).into_iter();
-    found.extend(components.map(|cause| bad("hotspare", unit::Problem::new(cause, "hotspare doctor".into()))));
+    found.extend(
+        components.map(|cause| bad("hotspare", unit::Problem::new(cause, "install the missing component".into()))),
+    );
     for address in &group.addresses {
         let interface = address.interface_on(me);
         let text = match Link::query(interface) {

@@ -29,7 +29,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         if !only_start {
             check_ports(&config, &mut report);
             match Snapshot::collect() {
-                Ok(snapshot) => report_verdict(&assess(&snapshot), &mut report),
+                Ok(snapshot) => report_verdict(&assess(&snapshot), &me.name, &mut report),
                 Err(_) => report.warn("status", "the state of the cluster is unknown (see `hotspare status`)"),
             }
         }
@@ -61,11 +61,11 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
 }
 
 /// Adds each group's verdict. Outages and faults that hide behind running nodes are bad; a missing node is a warning.
-pub fn report_verdict(verdict: &Verdict, report: &mut Report) {
+pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
     use Problem::{AddressConflict, FenceDevice, NoMajority, QuorumAtRisk, Starting, TooFewVoters};
     verdict.ungrouped_faults().for_each(|fault| report.warn("status", fault.text.as_str()));
     for group in &verdict.groups {
-        let text = group.text().replace('\n', "; ");
+        let text = group.text().lines().filter(|line| !advises_doctor(line, me)).collect::<Vec<_>>().join("; ");
         let has = |cause| group.faults().any(|fault| fault.cause == cause);
         let is_hidden =
             has(AddressConflict) || [FenceDevice, NoMajority, TooFewVoters].into_iter().any(has) && !has(QuorumAtRisk);
@@ -76,6 +76,10 @@ pub fn report_verdict(verdict: &Verdict, report: &mut Report) {
             Some(_) => report.warn("status", text),
         }
     }
+}
+
+fn advises_doctor(line: &str, me: &str) -> bool {
+    line.starts_with(&format!("action: on {me}, run `hotspare doctor`"))
 }
 
 /// Sends test packets between all nodes that ssh reaches.

@@ -145,7 +145,7 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
     let mut gauge = Gauge::new(
         &mut text,
         "last_outage_seconds",
-        "Upper bound of the outage during the last failover or switchover",
+        "Time until the units had started in the last failover or switchover",
     );
     for (group, moved) in &moves {
         gauge.line(&[cluster, ("group", group)], Duration::from_millis(moved.out_ms).as_secs_f64());

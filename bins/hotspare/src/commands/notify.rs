@@ -268,6 +268,7 @@ mod tests {
                 |name: &str, condition| CandidateState { name: name.into(), condition, ..CandidateState::default() };
             let candidate = vec![candidate("alpha", alpha), candidate("beta", beta)];
             let facts = GroupState {
+                absent_voters: Default::default(),
                 group: &config.groups[0],
                 candidates: candidate,
                 served_ms: None,

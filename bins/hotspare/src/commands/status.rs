@@ -1,5 +1,6 @@
 //! `hotspare status`: show the state of the cluster.
 
+mod brief;
 pub mod check;
 pub mod json;
 pub mod screen;

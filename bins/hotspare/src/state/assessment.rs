@@ -196,6 +196,11 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
     let health =
         details.health.iter().flatten().filter(|found| snapshot.leased.is_err() || found.grade < health::Grade::Bad);
     notes.extend(health.map(|found| Finding::new(Problem::Warning, format!("{} ({})", found.describe(), found.next))));
+    for (name, reason) in snapshot.voter_problems().filter(|(_, reason)| !reason.restricts()) {
+        notes.push(
+            Finding::new(Problem::Warning, format!("{name}: {} (run `hotspare health` there)", reason.text)).on(name),
+        );
+    }
     let links = details.links_error.as_ref().map(|error| match error {
         ControlError::Absent { .. } => {
             "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat".into()
@@ -206,7 +211,7 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
     notes
 }
 
-fn are(names: &[String]) -> String {
+pub fn are(names: &[String]) -> String {
     format!("{} {}", names.join(" and "), if names.len() == 1 { "is" } else { "are" })
 }
 

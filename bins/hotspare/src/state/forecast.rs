@@ -267,6 +267,7 @@ mod tests {
         };
         let candidate = vec![candidate("alpha", CandidateCondition::Primary), candidate("beta", beta)];
         let facts = GroupState {
+            absent_voters: Default::default(),
             group: &config.groups[0],
             candidates: candidate,
             served_ms: None,

@@ -1,5 +1,6 @@
 //! The state of a group, merged from the replies of the local arbiter and lease client.
 
+use super::absence::Absence;
 use super::assessment::span;
 use super::legacy;
 use hotspare_config::{Config, Group};
@@ -9,6 +10,7 @@ use hotspare_core::takeover::{CandidateFacts, ClusterFacts, Evidence, GroupFacts
 use hotspare_local::reachability::Reachability;
 use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
 use hotspare_local::{CandidateSummary, GroupStatus, ResyncSummary, Role};
+use std::collections::BTreeMap;
 
 /// Age at which a report is stale. Candidates report every second.
 const REPORT_EXPIRY_MS: u64 = 3500;
@@ -30,6 +32,10 @@ pub struct CandidateState {
     pub catching_up: Option<ResyncSummary>,
     /// The voters that the node reaches, if it has reported them.
     pub voters: Option<Vec<String>>,
+    /// Why it does not report, if it is up.
+    pub absence: Option<Absence>,
+    /// Its condition has arrived, but not its reasons.
+    pub lacks_report: bool,
 }
 
 /// The state of a group with services, as seen from this node.
@@ -42,6 +48,8 @@ pub struct GroupState<'a> {
     pub copies: Vec<String>,
     pub cut_off: Option<QuorumLoss>,
     pub reachability: Option<Reachability>,
+    /// The voters that are up, but do not answer.
+    pub absent_voters: BTreeMap<String, Absence>,
 }
 
 /// Why this node has no quorum.
@@ -74,9 +82,12 @@ impl<'a> GroupState<'a> {
         // The lease client hears a majority, whereas the local voter may have missed a change while it was off.
         let of_majority = here.filter(|here| here.quorum).map(|here| &here.copies);
         let copies = [of_majority, record.map(|record| &record.copies), here.map(|here| &here.copies)];
+        let mut candidates: Vec<CandidateState> = group.candidates.iter().map(candidate).collect();
+        discount_failed_voters(&mut candidates);
         Some(GroupState {
+            absent_voters: BTreeMap::new(),
             group,
-            candidates: group.candidates.iter().map(candidate).collect(),
+            candidates,
             reachability: here.and_then(|here| here.reachability.clone()).or_else(|| voter?.reachability.clone()),
             served_ms: voter.and_then(|voter| voter.served_ms),
             copies: copies.into_iter().flatten().find(|copies| !copies.is_empty()).cloned().unwrap_or_default(),
@@ -99,6 +110,11 @@ impl<'a> GroupState<'a> {
         let reporting =
             self.primary().into_iter().chain(self.candidates.iter().filter(|candidate| candidate.condition.is_some()));
         reporting.filter_map(|candidate| candidate.voters.as_ref()).next()
+    }
+
+    pub fn lacks_vote(&self, voter: &String) -> bool {
+        let answering = self.cut_off.as_ref().map(|loss| &loss.reachable_voters).or(self.answering());
+        answering.is_some_and(|all| !all.contains(voter))
     }
 
     pub fn candidate(&self, name: &str) -> Option<&CandidateState> {
@@ -145,6 +161,7 @@ impl CandidateState {
     /// Treats missing reasons as a fault, for a node whose release reports them together with its evidence.
     pub fn require_reasons(&mut self) {
         if matches!(self.condition, Some(CandidateCondition::Ready | CandidateCondition::Primary)) {
+            self.lacks_report = self.reasons.is_none();
             self.reasons.get_or_insert_with(|| vec![Reason::new(Cause::Other, "its full report has not arrived yet")]);
         }
     }
@@ -153,7 +170,9 @@ impl CandidateState {
     pub fn problem(&self) -> String {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!("{} failed on {}", legacy::failed_subject(&failed.what), self.name),
-            (None, None) => format!("{} is unreachable", self.name),
+            (None, None) => {
+                self.absence.as_ref().map_or_else(|| format!("{} is unreachable", self.name), |it| it.reason.clone())
+            }
             (None, Some(condition)) if condition != CandidateCondition::Stopping && !self.faults().is_empty() => {
                 format!("{}: {}", self.name, describe(&self.faults()))
             }
@@ -210,8 +229,22 @@ impl CandidateState {
             Some(CandidateCondition::Ready) => "standby",
             Some(CandidateCondition::Primary) => "primary",
             Some(CandidateCondition::Incomplete) => "primary (partial)",
+            None if self.absence.is_some() => "no report",
             condition => condition.map_or("unreachable", CandidateCondition::as_str),
         }
+    }
+}
+
+/// Just after a failover, the new primary still counts the voter of the failed node as one that withholds its vote.
+fn discount_failed_voters(candidates: &mut [CandidateState]) {
+    let missing: Vec<String> =
+        candidates.iter().filter(|it| it.condition.is_none()).map(|it| it.name.clone()).collect();
+    for node in candidates {
+        let evidence = node.evidence();
+        let has_failed = |voter: &String| {
+            missing.contains(voter) && evidence.vote(voter) == VoteEvidence::NotRenewing { refuses: false }
+        };
+        node.voters.iter_mut().for_each(|voters| voters.retain(|voter| !has_failed(voter)));
     }
 }
 
@@ -257,6 +290,7 @@ fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) 
         moved: report.moved,
         catching_up: report.catching_up,
         voters: Some(report.voters),
+        ..CandidateState::default()
     }
 }
 

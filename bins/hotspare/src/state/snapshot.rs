@@ -1,22 +1,28 @@
 //! Collects the state of the cluster from this node's daemons and files. All I/O for a verdict happens here.
 
+use super::absence::{self, PortState};
 use super::group::{CandidateState, GroupState};
+use crate::checks::health::has_recovered;
 use crate::checks::local_data;
 use crate::local::{active, control, file, node};
 use hotspare_config::{Config, PATH};
+use hotspare_core::eligibility::Reason;
 use hotspare_core::heartbeat::Health;
+use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::{Exit, Failure, permissions};
 use hotspare_local::replica::PeerProgress;
 use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::volume::{self, VolumeStatus};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long to wait for a daemon that only adds details.
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a daemon that has just started needs for the reports of the other nodes, which repeat every second.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
 
 /// The status replies of the local daemons at one point in time.
 pub struct Snapshot {
@@ -43,6 +49,8 @@ pub struct Details {
     pub links: Vec<LinkStatus>,
     /// Why `links` is empty, although hotspare-heartbeat is installed.
     pub links_error: Option<ControlError>,
+    /// The ports that do not answer, on machines that are up.
+    pub ports: BTreeMap<(String, u16), PortState>,
     /// The local replicas that answered.
     pub volumes: Vec<VolumeStatus>,
     /// `None` if hotspare-health.service is not running.
@@ -77,6 +85,18 @@ impl Snapshot {
     /// # Errors
     /// Fails if neither responds, or if access is denied.
     pub fn collect() -> Result<Snapshot, Failure> {
+        let started = Instant::now();
+        loop {
+            let snapshot = Snapshot::query()?;
+            let is_partial = snapshot.groups().iter().flat_map(|it| &it.candidates).any(|node| node.lacks_report);
+            if !is_partial || started.elapsed() > REPORT_DELAY {
+                return Ok(snapshot);
+            }
+            std::thread::sleep(REPORT_DELAY / 10);
+        }
+    }
+
+    fn query() -> Result<Snapshot, Failure> {
         let leased = match query_lease_client() {
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
             reply => reply,
@@ -127,6 +147,8 @@ impl Snapshot {
         details.unfinished.retain(|name| crate::storage::is_migrating(name));
         details.local_versions = snapshot.local_versions();
         details.health = health::read(Path::new(health::FINDINGS_FILE)).ok();
+        details.health.iter_mut().for_each(|findings| findings.retain(|it| !has_recovered(it)));
+        details.ports = snapshot.probe_missing_nodes();
         details.pending = match &snapshot.leased {
             Ok(status) => active::pending(status, snapshot.voter(), &details.links),
             Err(_) => {
@@ -135,6 +157,34 @@ impl Snapshot {
             }
         };
         Ok(Snapshot { details, ..snapshot })
+    }
+
+    /// Tests the ports of the daemons that do not answer, all at once.
+    fn probe_missing_nodes(&self) -> BTreeMap<(String, u16), PortState> {
+        let groups = self.groups();
+        let mut probes = Vec::new();
+        for node in self.config.active_nodes().filter(|node| node.name != self.me) {
+            let lacks_vote =
+                self.config.voters.contains(&node.name) && groups.iter().any(|it| it.lacks_vote(&node.name));
+            let lacks_report = groups.iter().filter_map(|it| it.candidate(&node.name)).any(|it| it.condition.is_none());
+            for port in lacks_vote.then_some(Port::Arbiter).into_iter().chain(lacks_report.then_some(Port::Lease)) {
+                let port = port.number(&self.config);
+                for ip in node.link_addresses() {
+                    probes.push((
+                        (node.name.clone(), port),
+                        std::thread::spawn(move || absence::probe((ip, port).into())),
+                    ));
+                }
+            }
+        }
+        probes.into_iter().filter_map(|(key, probe)| Some((key, probe.join().ok()??))).collect()
+    }
+
+    /// Returns the problems that the other voters have reported.
+    pub fn voter_problems(&self) -> impl Iterator<Item = (&String, &Reason)> {
+        let of_lease_client = self.leased.iter().flat_map(|status| &status.voter_problems);
+        let all = of_lease_client.chain(self.voter().into_iter().flat_map(|status| &status.voter_problems));
+        all.flat_map(|(name, reasons)| reasons.iter().map(move |reason| (name, reason)))
     }
 
     /// Returns the arbiter's status for this cluster.
@@ -162,6 +212,12 @@ impl Snapshot {
             let mut state = GroupState::merge(group, &self.me, voter, here)?;
             let current = state.candidates.iter_mut().filter(|node| !self.may_lack_reasons(&node.name));
             current.for_each(CandidateState::require_reasons);
+            for node in state.candidates.iter_mut().filter(|node| node.condition.is_none()) {
+                node.absence = absence::explain(self, &node.name, Port::Lease);
+            }
+            let explain = |name: &String| Some((name.clone(), absence::explain(self, name, Port::Arbiter)?));
+            state.absent_voters =
+                self.config.voters.iter().filter(|name| state.lacks_vote(name)).filter_map(explain).collect();
             Some(state)
         });
         states.collect()
@@ -224,7 +280,21 @@ impl Snapshot {
             });
             LinkSummary { node, all: links.len(), silent: silent.map(|link| link.link.clone()).collect() }
         };
-        self.details.links.chunk_by(|one, next| one.peer == next.peer).map(summarise).collect()
+        self.details
+            .links
+            .chunk_by(|one, next| one.peer == next.peer)
+            .filter(|links| !self.lacks_heartbeats(links))
+            .map(summarise)
+            .collect()
+    }
+
+    /// Returns whether the node at the end of `links` is reachable, but runs no heartbeat daemon for this cluster.
+    fn lacks_heartbeats(&self, links: &[LinkStatus]) -> bool {
+        let node = &links[0].peer;
+        let voters = self.leased.iter().flat_map(|status| &status.groups).flat_map(|group| &group.voters);
+        let answers = voters.filter(|voter| voter.name == *node).map(|voter| voter.answering).max();
+        let is_reachable = answers.unwrap_or_else(|| self.versions().any(|(name, _)| name == node));
+        is_reachable && links.iter().all(|link| link.heard_ms.is_none())
     }
 
     /// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.

@@ -1,5 +1,6 @@
 //! Tests of the verdict, from the daemons' replies to every renderer.
 
+mod causes;
 mod failover;
 mod recovery;
 mod simulation;
@@ -152,6 +153,11 @@ fn lose_quorum(s: &mut Snapshot) {
 fn fail(s: &mut Snapshot, what: &str) {
     report(s, 0).condition = Condition::Unready;
     report(s, 0).failed = Some(UnitFailure { what: what.into(), ms: 21_000, retry_ms: 101_000 });
+}
+
+/// Returns the screen, followed by the verbose explanation.
+fn render_all(s: &Snapshot) -> String {
+    render(s) + &screen::render_faults(&assess(s), false)
 }
 
 fn render(s: &Snapshot) -> String {
@@ -353,7 +359,12 @@ fn all_renderers_agree_on_every_finding() {
         fault(&mut snapshot);
         let verdict = assess(&snapshot);
         let group = &verdict.groups[0];
-        let text = render(&snapshot);
+        let text = render_all(&snapshot);
+        assert_eq!(
+            render(&snapshot).matches("  action: ").count() > 1,
+            verdict.groups.iter().filter(|it| it.grade() > Grade::Protected).count() > 1,
+            "{text}"
+        );
         assert_eq!(
             group.findings.iter().chain(&verdict.general).next().map(|worst| worst.cause),
             Some(cause),
@@ -374,8 +385,9 @@ fn all_renderers_agree_on_every_finding() {
         assert!(verbose.is_empty() == (status == 0) && group.actions().iter().all(|it| verbose.contains(it)), "{text}");
         assert!(cause != Problem::Warning || verdict.warnings().concat().contains(words), "{text}");
         let mut checks = Report::default();
-        doctor::report_verdict(&verdict, &mut checks);
+        doctor::report_verdict(&verdict, &snapshot.me, &mut checks);
         assert_eq!(checks.0[0].grade == crate::checks::Grade::Passed, status == 0, "{text}");
+        assert!(!checks.0[0].text.contains("on beta, run `hotspare doctor`"), "{text}");
         if matches!(cause, Problem::NoMajority | Problem::NoRoom | Problem::TooFewVoters | Problem::SlowVoter) {
             let forecast = predict(
                 &snapshot.config,
@@ -427,7 +439,7 @@ fn faults_outside_any_group_reach_every_renderer() {
             format!("hotspare_node_grade{{cluster=\"{}\",node=\"{}\"}} 1\n", snapshot.config.cluster, snapshot.me);
         assert!(metrics::render(&snapshot, &verdict).contains(&sample));
         let mut checks = Report::default();
-        doctor::report_verdict(&verdict, &mut checks);
+        doctor::report_verdict(&verdict, &snapshot.me, &mut checks);
         assert!(checks.0[0].grade == crate::checks::Grade::Warn && checks.0[0].text.contains(words));
         let alerts =
             notify::subjects(&snapshot).into_iter().filter(|it| it.is_sender && it.grade == Grade::Unprotected);
@@ -469,7 +481,7 @@ OK       default runs on alpha, and beta can take over
   alpha    primary  yes
   beta *   standby  yes
   witness  -        yes
-last takeover  00:00:40 beta -> alpha, outage up to 0.9 s
+last takeover  00:00:40 beta -> alpha, units started within 0.9 s
 ";
     assert_eq!(render(&snapshot), expected);
     assert_eq!(assess(&cluster(PAIR)).grade(), Grade::Protected);

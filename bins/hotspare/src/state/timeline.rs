@@ -304,7 +304,7 @@ impl Timeline {
     pub fn summary(&self) -> String {
         let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
         // The node may have kept serving for a moment after it was last seen.
-        let most = if self.estimated || self.observed { "up to " } else { "" };
+        let most = if self.estimated || self.observed { "about " } else { "" };
         let granted = span(self.granted_ms);
         // A later first response only means that no client was waiting.
         let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
@@ -375,7 +375,7 @@ mod tests {
                 "1567 beta primary in epoch 2: everything is up after 127 ms",
             ]
         );
-        let message = "outage up to 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
+        let message = "outage about 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
         assert_eq!(timeline.summary(), message);
     }
 

@@ -67,6 +67,9 @@ pub struct Finding {
     pub reported: Option<Cause>,
     pub text: String,
     pub reasons: Vec<String>,
+    /// Those of the reasons that only verbose output shows.
+    #[serde(skip)]
+    pub details: Vec<String>,
     /// Alternatives, the least destructive one first.
     pub actions: Vec<String>,
 }
@@ -80,6 +83,7 @@ impl Finding {
             reported: None,
             text: text.into(),
             reasons: Vec::new(),
+            details: Vec::new(),
             actions: Vec::new(),
         }
     }
@@ -234,6 +238,11 @@ impl Verdict<'_> {
         let warnings = of_groups.filter(|finding| finding.grade == Grade::Protected);
         unique(self.general.iter().chain(warnings).map(Finding::note))
     }
+}
+
+/// Returns whether `cause` only reflects that an operator has paused the cluster.
+pub fn is_intended(cause: Cause) -> bool {
+    matches!(cause, Cause::Paused | Cause::Pinned | Cause::Promised)
 }
 
 /// Removes repetitions and keeps the order.

@@ -130,7 +130,7 @@ impl GroupDriver {
             ("OUTAGE_USEC", outage.as_micros().to_string()),
         ];
         fields.extend(previous.map(|node| ("PEER", node.to_owned())));
-        let message = format!("{group}: service restored after an outage of up to {}", span(outage));
+        let message = format!("{group}: service restored after an outage of about {}", span(outage));
         record(message_id::SERVICE_RESTORED, Priority::Notice, message, &fields);
     }
 }

@@ -11,6 +11,12 @@ use std::path::Path;
 const LOST: u64 = 100;
 /// The minimum number of packets for a meaningful rate.
 const PACKETS: u64 = 100;
+const NO_CARRIER: &str = "the interface is down or has no carrier";
+
+/// Returns whether `finding` is about an interface whose carrier is back. The monitor keeps it for another minute.
+pub fn has_recovered(finding: &Finding) -> bool {
+    finding.text == NO_CARRIER && Link::query(&finding.what).is_ok_and(|link| link.carrier)
+}
 
 /// The packet and error counters of each interface at the previous sample.
 #[derive(Default)]
@@ -30,7 +36,7 @@ impl NetworkMonitor {
             // This is only a warning. The lease client reacts immediately for groups with an address on the interface.
             if Link::query(&name).is_ok_and(|link| !link.carrier) {
                 let next = format!("check the cable and the switch port, or run `ip link set {name} up`");
-                found.push(warn(&name, "the interface is down or has no carrier", &next));
+                found.push(warn(&name, NO_CARRIER, &next));
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
                 found.extend(self.0.get(&name).and_then(|before| evaluate(&name, *before, now)));

@@ -39,7 +39,7 @@ pub fn test(
         (uid != 0 && line.contains("Permission denied"))
             || (absent.iter().any(|text| line.contains(text)) && primary_only.iter().any(|path| line.contains(path)))
     };
-    let fix = format!("reproduce with `{}`, fix the error, then run `hotspare doctor`", command.join(" "));
+    let fix = format!("reproduce with `{}`, and fix the error", command.join(" "));
     let line = error_line(&output, addresses).filter(|line| !expected(line));
     Ok(line.map(|line| Problem::new(line.chars().take(OUTPUT_MAX).collect(), fix)))
 }

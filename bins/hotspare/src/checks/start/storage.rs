@@ -82,7 +82,7 @@ fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Problem> {
         Ok(Err(error)) => format!("cannot run dd: {error}"),
         Err(_) => format!("no response within {} s", READ_TIMEOUT.as_secs()),
     };
-    let fix = "check the disk and its connection (journalctl -k), then run `hotspare doctor`";
+    let fix = "check the disk and its connection (journalctl -k)";
     Err(Problem::new(format!("cannot read {}: {cause}", path.display()), fix.into()))
 }
 

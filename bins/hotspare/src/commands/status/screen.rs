@@ -1,5 +1,6 @@
 //! Renders the status screen: assessments by severity, the node table and the last takeovers.
 
+use super::brief;
 use super::json::votes;
 use crate::state::assessment::span;
 use crate::state::group::{CandidateState, GroupState};
@@ -17,7 +18,7 @@ const COLUMNS: usize = 4;
 pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
     let mut answers: Vec<&Assessment> = verdict.groups.iter().collect();
     answers.sort_by_key(|assessment| Reverse(assessment.grade()));
-    let mut text: String = answers.iter().map(|assessment| lines(assessment, &Paint(colour))).collect();
+    let mut text: String = answers.iter().map(|it| lines(it, &brief::causes(it), 1, colour)).collect();
     if let Some(unknown) = verdict.unknown() {
         text += &format!("{}\n", unknown.note());
     } else if answers.is_empty() {
@@ -34,18 +35,23 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
             || verdict.unknown().is_some_and(|unknown| unknown.note() == *note)
     };
     text.extend(verdict.notes().into_iter().filter(|note| !is_shown(note)).map(|note| note + "\n"));
+    if answers.iter().any(|assessment| assessment.actions().len() > 1) {
+        text += "For other ways to recover, run: hotspare status -v\n";
+    }
     text
 }
 
 /// Renders only what is not OK, as the first paragraph of the verbose output.
 pub fn render_faults(verdict: &Verdict, colour: bool) -> String {
     let groups = verdict.groups.iter().filter(|group| group.grade() > Grade::Protected);
-    let groups = groups.map(|group| lines(group, &Paint(colour)));
+    let groups = groups.map(|group| lines(group, &group.reasons(), usize::MAX, colour));
     let text: String = groups.chain(verdict.ungrouped_faults().map(|fault| fault.note() + "\n")).collect();
     if text.is_empty() { text } else { text + "\n" }
 }
 
-fn lines(assessment: &Assessment, paint: &Paint) -> String {
+/// Renders the headline, the `reasons` and at most so many `actions`.
+fn lines(assessment: &Assessment, reasons: &[impl std::fmt::Display], actions: usize, colour: bool) -> String {
+    let paint = Paint(colour);
     let word = format!("{:<8}", assessment.word());
     let word = match assessment.grade() {
         Grade::Protected => paint.good(&word),
@@ -53,8 +59,8 @@ fn lines(assessment: &Assessment, paint: &Paint) -> String {
         Grade::Down => paint.bad(&word),
     };
     let mut text = format!("{word} {}\n", assessment.headline());
-    text.extend(assessment.reasons().iter().map(|why| format!("  reason: {why}\n")));
-    text.extend(assessment.actions().iter().map(|next| format!("  action: {next}\n")));
+    text.extend(reasons.iter().map(|why| format!("  reason: {why}\n")));
+    text.extend(assessment.actions().iter().take(actions).map(|next| format!("  action: {next}\n")));
     text
 }
 
@@ -65,7 +71,7 @@ fn last_takeover(group: &GroupState, named: bool, snapshot: &Snapshot) -> Option
     let failed = group.candidate(&moved.from).and_then(|candidate| candidate.failed.as_ref());
     let failed = failed.map(|failed| format!(", {} failed", failed_subject(&failed.what))).unwrap_or_default();
     let (at, out) = (snapshot.clock_time(moved.ms), span(moved.out_ms));
-    Some(format!("last takeover  {at} {name}{} -> {}{failed}, outage up to {out}\n", moved.from, primary.name))
+    Some(format!("last takeover  {at} {name}{} -> {}{failed}, units started within {out}\n", moved.from, primary.name))
 }
 
 fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary]) -> String {
@@ -86,7 +92,9 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
         );
     }
     let answering = facts.iter().find_map(GroupState::answering);
-    columns.push(column("votes", &|node| Some(votes(config, answering, node).replace("silent", "unreachable"))));
+    let absent =
+        |node: &String| if facts.iter().any(|it| it.absent_voters.contains_key(node)) { "no" } else { "unreachable" };
+    columns.push(column("votes", &|node| Some(votes(config, answering, node).replace("silent", absent(node)))));
     if !links.is_empty() {
         columns
             .push(column("links", &|node| links.iter().find(|links| links.node == *node).map(LinkSummary::to_string)));

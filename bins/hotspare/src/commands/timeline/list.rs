@@ -43,7 +43,7 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
 
 fn line(one: &FailoverRecord) -> String {
     let what = match one.from.as_ref().zip(one.out_ms) {
-        Some((from, ms)) => format!("{from} -> {}, outage up to {}", one.to, span(ms)),
+        Some((from, ms)) => format!("{from} -> {}, units started within {}", one.to, span(ms)),
         None => format!("started on {}", one.to),
     };
     format!("{}  epoch {}  {what}\n", date(one.at_ms), one.epoch)

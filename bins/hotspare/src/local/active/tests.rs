@@ -16,13 +16,16 @@ const DIRECT_READERS: &[&str] = &[
     "bins/hotspare/src/commands/check.rs",
     "bins/hotspare/src/commands/keep.rs",
     "bins/hotspare/src/commands/members.rs",
+    "bins/hotspare/src/commands/node/other_cluster.rs",
     "bins/hotspare/src/commands/node.rs",
     "bins/hotspare/src/commands/push.rs",
     "bins/hotspare/src/commands/rotate_key.rs",
     "bins/hotspare/src/local/active.rs",
     "bins/hotspare/src/main.rs",
     "bins/leased/src/group/strays.rs",
+    "bins/leased/src/unit_sources.rs",
     "crates/daemon/src/active_config.rs",
+    "crates/daemon/src/clusters.rs",
     "crates/daemon/src/reload.rs",
 ];
 

@@ -1,9 +1,12 @@
 //! Explains the groups that fail over only when an operator takes over: those of a manual pair, and pinned ones.
 
+use super::advice;
 use crate::state::group::{CandidateState, GroupState};
 use crate::state::snapshot::Snapshot;
-use crate::state::verdict::{Finding, Problem};
+use crate::state::verdict::{Finding, Problem, is_intended};
 use hotspare_core::eligibility::Cause;
+use hotspare_core::joining::JoinStage;
+use hotspare_local::status::voter::VotingState;
 
 /// Reports a pause, and whether it pins the primary.
 pub fn paused(state: &GroupState, primary: &CandidateState) -> Finding {
@@ -21,18 +24,34 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
         !here.voters.iter().any(|voter| voter.name == **name && (voter.answering || voter.refuses))
             && state.candidate(name).is_none_or(|node| node.condition.is_none())
     };
-    let Some(name) = here.depends_on.as_ref().filter(is_silent) else { return finding };
     let is_manual = snapshot.config.is_manual_pair();
+    let peer = snapshot
+        .config
+        .voters
+        .iter()
+        .find(|name| is_manual && **name != snapshot.me && finding.cause == Problem::CutOff);
+    let Some(name) = here.depends_on.as_ref().or(peer).filter(is_silent) else { return finding };
     let mode = if is_manual { "manual failover" } else { "pinned" };
+    if finding.cause == Problem::NoPrimary {
+        finding.text = format!("{} has no reachable primary", here.name);
+        // A standby that waits as it has promised is not at fault.
+        let waits =
+            |node: &&CandidateState| node.condition.is_some() && node.faults().iter().all(|it| is_intended(it.cause));
+        finding.details.extend(state.candidates.iter().filter(waits).map(CandidateState::problem));
+    }
     finding.reasons.push(format!("{mode}: {name} needs no quorum, so it may still be running {}", here.name));
-    let can_vote = here.quorum || (is_manual && here.voters.iter().any(|voter| voter.answering));
-    if can_vote {
+
+    let voter = snapshot.voter().and_then(|voter| voter.group(&here.name));
+    let has_rebooted =
+        voter.is_some_and(|it| matches!(it.state, VotingState::Joining { joining: JoinStage::Returning, .. }));
+    if here.quorum || (is_manual && (has_rebooted || here.voters.iter().any(|voter| voter.answering))) {
         let loss = if state.group.has_data() { "; writes that only it has are lost" } else { "" };
-        let action =
-            format!("if {name} has failed, power it off and run `hotspare force --takeover-from {name}`{loss}");
+        let check = advice::find_candidates(state, std::slice::from_ref(name));
         // Neither a resume nor a switchover helps while it is missing.
-        finding.actions.retain(|action| !action.starts_with("run `hotspare resume`"));
-        finding.actions.insert(finding.actions.len().min(1), action);
+        finding.actions.retain(|action| !action.starts_with("run `hotspare resume`") && !action.starts_with(&check));
+        let action =
+            format!("{check}; if it has failed, power it off and run `hotspare force --takeover-from {name}`{loss}");
+        finding.actions.insert(0, action);
     }
     finding
 }

@@ -30,17 +30,17 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
     let waiting = local_voter_waits(snapshot, state.group);
     let mismatched = snapshot.mismatched_voters(state);
     silent.retain(|voter| (voter != me || waiting.is_none()) && !mismatched.contains(voter));
-    let unreachable = (!silent.is_empty()).then(|| format!("{} unreachable", are(&silent)));
-    let finding = finding.because(unreachable).because(waiting);
+    let (reasons, mut actions): (Vec<_>, Vec<_>) = advice::missing_voters(config, state, &silent).into_iter().unzip();
+    let failed = state.candidate(me).filter(|node| node.failed.is_some()).map(CandidateState::problem);
+    let finding = finding.because(failed).because(reasons).because(waiting);
     silent.retain(|voter| voter != me);
     if silent.is_empty() {
         return finding.advise([advice::run_doctor(me)]);
     }
     let names = silent.join(" and ");
-    let mut actions = vec![match silent.iter().any(|name| config.quorum_disk(name).is_some()) {
-        true => advice::check_voters(config, &silent),
-        false => format!("check the power and network of {names}, and run `hotspare status` there"),
-    }];
+    if silent.iter().all(|name| config.quorum_disk(name).is_none() && !state.absent_voters.contains_key(name)) {
+        actions[0] += ", and run `hotspare status` there";
+    }
     if config.forced.is_some() {
         actions.push("if a running node has missed an override, run `hotspare config sync --yes`".into());
     }
@@ -93,7 +93,7 @@ pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
     };
     finding
         .because(missing.iter().filter_map(|name| state.candidate(name)).map(CandidateState::problem))
-        .advise((!missing.is_empty()).then(|| advice::check_power(&missing)))
+        .advise((!missing.is_empty()).then(|| advice::find_candidates(state, &missing)))
         .advise(missing.iter().map(replace))
 }
 
@@ -165,7 +165,7 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
         return Finding::new(Problem::NoPrimary, format!("{name} has no reachable candidate{since}"))
             .because(problems)
             .advise([
-                advice::check_power(&state.group.candidates),
+                advice::find_candidates(state, &state.group.candidates),
                 format!("if every candidate is gone for good, {REBUILD} and restore a backup; later writes are lost"),
             ]);
     };
@@ -175,8 +175,7 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
         state.candidates.iter().filter_map(|node| Some((&node.name, node.failed.as_ref()?))).collect();
     failed.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.ms));
     if let Some((node, failure)) = failed.last() {
-        let log = legacy::failed_unit(&failure.what)
-            .map_or("hotspare events".into(), |unit| format!("journalctl -u {}", hotspare_daemon::shell_quote(unit)));
+        let log = advice::log_command(&failure.what);
         let reasons = failed.iter().map(|(node, failure)| {
             format!("{} failed on {node} ({})", legacy::failed_subject(&failure.what), snapshot.clock_time(failure.ms))
         });

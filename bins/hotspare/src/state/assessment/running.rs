@@ -13,7 +13,11 @@ pub fn assess(config: &Config, state: &GroupState, primary: &CandidateState) -> 
     let mut findings = Vec::new();
     if primary.condition == Some(CandidateCondition::Incomplete) {
         let text = format!("{} is only partly running on {on}", state.group.name);
-        findings.push(Finding::new(Problem::Incomplete, text).on(on).advise([advice::run_doctor(on)]));
+        findings.push(Finding::new(Problem::Incomplete, text).on(on).advise(advice::repair(
+            config,
+            state.group,
+            primary,
+        )));
     }
     if state.group.replica.as_ref().is_some_and(|replica| replica.strict) && state.copies.len() == 1 {
         let text = format!("{runs}, but writes wait in strict mode because no standby is in sync");
@@ -28,6 +32,9 @@ pub fn assess(config: &Config, state: &GroupState, primary: &CandidateState) -> 
         let name = &node.name;
         for reason in node.faults() {
             let (cause, text) = match reason.cause {
+                _ if node.lacks_report && name == on => {
+                    (Problem::PrimaryUnhealthy, format!("{runs}, but its health is unknown"))
+                }
                 _ if name != on => (Problem::StandbyUnhealthy, format!("{runs}, but {name} is unhealthy")),
                 Cause::NotServing => (Problem::NotServing, format!("{runs}, but does not serve its clients")),
                 _ => {

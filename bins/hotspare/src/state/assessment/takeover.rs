@@ -1,6 +1,6 @@
 //! Turns the forecast for the death of a group's primary into findings.
 
-use super::{advice, are, span};
+use super::{advice, span};
 use crate::checks::local_data;
 use crate::state::group::{CandidateState, GroupState};
 use crate::state::verdict::{Finding, Problem};
@@ -144,7 +144,7 @@ fn vote_problem(
     match standby.evidence().vote(voter) {
         VoteEvidence::Unreachable if is_disk => (format!("{name} cannot reach the quorum disk {voter}"), check_disk),
         VoteEvidence::Unreachable if state.answering().is_some_and(|all| !all.contains(voter)) => {
-            (format!("{voter} is unreachable"), advice::check_power(std::slice::from_ref(voter)))
+            advice::missing_voters(config, state, std::slice::from_ref(voter)).remove(0)
         }
         VoteEvidence::Unreachable => (
             format!("{name} cannot reach the voter {voter}"),
@@ -166,11 +166,9 @@ fn vote_problem(
             "on any node, run `hotspare config sync`".into(),
         ),
         VoteEvidence::NotRenewing { refuses: false } => (
+            format!("{voter} does not renew the lease of {name} yet"),
             format!(
-                "{voter} does not renew the lease of {name} yet; a rebooted voter first waits for earlier leases to expire"
-            ),
-            format!(
-                "wait {}; if this persists: {}",
+                "wait {} for earlier leases to expire; if this persists: {}",
                 span((state.group.timetable.quarantine() + state.group.timetable.hello_every()).as_millis() as u64),
                 advice::run_doctor(voter)
             ),
@@ -237,8 +235,7 @@ fn without_one_voter(
     let renewing = answering.len() - waiting.len();
     let is_any_missing = !silent.is_empty() || (!waiting.is_empty() && !lacks_majority);
     (is_any_missing && renewing <= hotspare_core::majority(config.voters.len())).then(|| {
-        let unreachable = (!silent.is_empty())
-            .then(|| (format!("{} unreachable", are(&silent)), advice::check_voters(config, &silent)));
+        let unreachable = advice::missing_voters(config, state, &silent);
         let waiting = waiting.iter().map(|voter| vote_problem(config, state, primary, voter, 1));
         let (reasons, actions): (Vec<_>, Vec<_>) = unreachable.into_iter().chain(waiting).unzip();
         Finding::new(

@@ -168,7 +168,7 @@ fn doctor_fails_for_a_missing_majority_behind_another_fault() {
     witness_vote(&mut snapshot, VoteEvidence::WriteFailed { errno: 30 });
     reason(&mut snapshot, 1, Cause::Unhealthy, "full");
     let mut checks = Report::default();
-    doctor::report_verdict(&assess(&snapshot), &mut checks);
+    doctor::report_verdict(&assess(&snapshot), &snapshot.me, &mut checks);
     assert!(checks.0[0].grade == crate::checks::Grade::Bad);
 }
 

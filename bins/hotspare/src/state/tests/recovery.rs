@@ -58,7 +58,7 @@ fn advice_follows_the_in_sync_set_of_a_majority() {
     for (change, present, absent) in CASES {
         let mut snapshot = outage();
         change(&mut snapshot);
-        let text = render(&snapshot);
+        let text = render_all(&snapshot);
         assert_eq!(assess(&snapshot).groups[0].findings[0].cause, Problem::NoCurrentData, "{text}");
         present.iter().for_each(|words| assert!(text.contains(words), "{words}\n{text}"));
         absent.iter().for_each(|words| assert!(!text.contains(words), "{words}\n{text}"));
@@ -68,10 +68,10 @@ fn advice_follows_the_in_sync_set_of_a_majority() {
 #[test]
 fn advice_for_a_fence_pair_includes_the_pause() {
     let mut snapshot = outage();
-    assert!(!render(&snapshot).contains("pause the cluster"));
+    assert!(!render_all(&snapshot).contains("pause the cluster"));
     let pair = cluster(include_str!("../../../../../kdl-examples/two-nodes.kdl")).config;
     (snapshot.config.nodes, snapshot.config.voters) = (pair.nodes, pair.voters);
-    let text = render(&snapshot);
+    let text = render_all(&snapshot);
     assert!(text.contains("pause the cluster"), "{text}");
 }
 

@@ -1,0 +1,105 @@
+//! Tests that the screen leads with the cause and one action, and is quiet if all is well.
+
+use super::*;
+use crate::state::absence::PortState;
+
+/// Returns the lines above the node table.
+fn summary(s: &Snapshot) -> Vec<String> {
+    render(s).lines().take_while(|line| !line.starts_with("  node")).map(|line| line.trim().into()).collect()
+}
+
+fn witness_reports(s: &mut Snapshot, cause: Cause, text: &str) {
+    s.arbiter.as_mut().unwrap()[0].voter_problems.insert("witness".into(), vec![Reason::new(cause, text)]);
+}
+
+#[test]
+fn a_crash_on_a_pinned_primary_is_not_blamed_on_the_pin() {
+    let mut s = healthy();
+    report(&mut s, 0).condition = Condition::Incomplete;
+    report(&mut s, 0).paused = true;
+    let stopped = Reason::new(Cause::UnitStopped, "a.service is not running (systemctl start a.service)");
+    report(&mut s, 0).reasons = Some(vec![stopped, Reason::new(Cause::Pinned, "pinned")]);
+    assert_eq!(
+        summary(&s)[1..],
+        ["reason: a.service is not running", "action: on alpha, run `systemctl start a.service`"]
+    );
+    assert_eq!(assess(&s).groups[0].reasons().len(), 3, "JSON keeps all of them");
+}
+
+#[test]
+fn an_unreachable_pinned_primary_is_not_called_stopped() {
+    let mut s = healthy();
+    report(&mut s, 0).heard_ms = 9000;
+    report(&mut s, 1).condition = Condition::Unready;
+    report(&mut s, 1).paused = true;
+    reason(&mut s, 1, Cause::Promised, "it has promised");
+    local_group(&mut s).depends_on = Some("alpha".into());
+    let lines = summary(&s);
+    assert_eq!(lines[..2], ["DOWN     default has no reachable primary", "reason: alpha is unreachable"]);
+    assert!(lines.len() == 4 && lines[3].ends_with("--takeover-from alpha`"), "{lines:?}");
+}
+
+#[test]
+fn a_node_without_quorum_names_its_failed_service_and_is_not_unreachable() {
+    let mut s = healthy();
+    s.me = "alpha".into();
+    fail(&mut s, "a.service (signal)");
+    report(&mut s, 0).voters.clear();
+    local_group(&mut s).quorum = false;
+    assert_eq!(summary(&s)[1], "reason: a.service failed on alpha");
+    assert!(!render(&s).lines().any(|line| line.contains("alpha") && line.contains("unreachable")), "{}", render(&s));
+}
+
+#[test]
+fn a_common_cause_is_stated_once() {
+    let mut s = healthy();
+    for node in 0..2 {
+        report(&mut s, node).condition = Condition::Unready;
+        reason(&mut s, node, Cause::NotStandby, "it waits for a (systemctl status a)");
+    }
+    assert_eq!(
+        summary(&s)[1..],
+        ["reason: alpha and beta: it waits for a", "action: on alpha, run `systemctl status a`"]
+    );
+}
+
+#[test]
+fn the_voter_of_a_failed_primary_is_unreachable() {
+    let mut s = healthy();
+    report(&mut s, 0).heard_ms = 1900;
+    report(&mut s, 1).condition = Condition::Primary;
+    report(&mut s, 1)
+        .evidence
+        .as_mut()
+        .unwrap()
+        .votes
+        .insert("alpha".into(), VoteEvidence::NotRenewing { refuses: false });
+    assert_eq!(summary(&s)[1..], ["reason: alpha is unreachable", "action: check the power and network of alpha"]);
+}
+
+#[test]
+fn a_voter_that_is_up_is_not_suspected_of_being_off() {
+    let mut s = healthy();
+    report(&mut s, 0).voters.truncate(2);
+    witness_vote(&mut s, VoteEvidence::Unreachable);
+    s.details.ports.insert(("witness".into(), s.config.port + 1), PortState::Silent);
+    assert!(summary(&s)[2].starts_with("action: open UDP port"), "{}", render(&s));
+
+    witness_reports(&mut s, Cause::Backoff, "it is joining");
+    assert_eq!(
+        summary(&s)[1..],
+        ["reason: witness does not vote: it is joining", "action: wait until witness has joined"]
+    );
+}
+
+#[test]
+fn links_without_heartbeats_are_down_only_if_the_node_is() {
+    let mut s = healthy();
+    let state = hotspare_core::heartbeat::Health::Dead;
+    s.details.links = vec![LinkStatus { heard_ms: None, state, ..link("witness", 0) }];
+    for answering in [true, false] {
+        local_group(&mut s).voters =
+            vec![VoterSummary { name: "witness".into(), answering, silent_ms: None, refuses: false }];
+        assert_eq!(metrics::render(&s, &assess(&s)).contains("hotspare_links_silent{"), !answering);
+    }
+}

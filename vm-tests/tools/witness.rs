@@ -1,0 +1,5 @@
+//! `lab-witness` is the standalone witness, without the static build.
+
+fn main() -> std::process::ExitCode {
+    hotspare_arbiter::witness::main()
+}
