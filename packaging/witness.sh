@@ -33,8 +33,8 @@ build() (
     [ "$1" = "$(uname -m)" ] || export "CARGO_TARGET_${1^^}_UNKNOWN_LINUX_GNU_LINKER=$1-linux-gnu-gcc"
     RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_STRIP=symbols CARGO_PROFILE_RELEASE_OPT_LEVEL=s \
         "${cargo[@]}" --locked --release --target "$target" --target-dir "$out" \
-        -p hotspare-arbiter --features witness --bin hotspare-witness
-    install -D "$out/$target/release/hotspare-witness" "$out/$1/hotspare"
+        -p hotspare-arbiter --features witness --example hotspare-witness
+    install -D "$out/$target/release/examples/hotspare-witness" "$out/$1/hotspare"
     echo "built $out/$1/hotspare"
 )
 

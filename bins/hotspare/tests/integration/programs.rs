@@ -97,3 +97,18 @@ fn the_version_identifies_the_build() {
             .stdout(format!("{name} {}\n", env!("HOTSPARE_VERSION")));
     }
 }
+
+/// `cargo install --git URL` needs a package name if several packages have binaries, even behind a feature.
+#[test]
+fn only_one_package_has_binaries() {
+    let arguments = ["metadata", "--format-version=1", "--no-deps", "--offline"];
+    let result = Command::new(env!("CARGO")).args(arguments).assert().success();
+    let metadata: serde_json::Value = serde_json::from_slice(&result.get_output().stdout).unwrap();
+
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let with_binaries: Vec<_> = packages
+        .filter(|package| package["targets"].as_array().unwrap().iter().any(|target| target["kind"][0] == "bin"))
+        .map(|package| &package["name"])
+        .collect();
+    assert_eq!(with_binaries, ["hotspare"], "move the other programs to bins/hotspare, or make them examples");
+}
