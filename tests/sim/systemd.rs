@@ -331,8 +331,8 @@ impl Manager {
                     return;
                 }
                 if target {
-                    // A unit that stops when it is unneeded does so at once (cluster-yield.target).
-                    let stays = !graph.transient.contains(&unit);
+                    // A unit that stops when it is unneeded does so at once (cluster-yield.target), unless another requires it.
+                    let stays = !graph.transient.contains(&unit) || !graph.deps[unit].fails.is_empty();
                     self.states[unit] = if stays { State::Active } else { State::Inactive };
                     self.jobs.remove(&unit);
                     return;

@@ -11,11 +11,11 @@ macro_rules! golden {
     };
 }
 
-const FILES: [(&str, &str); 14] = golden![
+const FILES: [(&str, &str); 15] = golden![
     "cluster-primary.target" "cluster-standby.target" "cluster-yield.target" "cluster-lease.service" "cluster-prove.service"
     "cluster-up.service" "cluster-served.socket" "cluster-address-1.service" "hotspare-enter.service"
     "nightly.timer.d/50-hotspare.conf" "replica.service.d/50-hotspare.conf" "web.service.d/50-hotspare.conf"
-    "web.socket.d/50-hotspare.conf" "hotspare-leased.service.d/50-default.conf"
+    "web.socket.d/50-hotspare.conf" "hotspare-leased.service.d/50-default.conf" "hotspare-role.target"
 ];
 const ASSERT: &str =
     "ConditionPathExists=/run/hotspare-gate/default.open\nAssertPathExists=/run/hotspare-gate/default.open";

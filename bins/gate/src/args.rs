@@ -76,6 +76,8 @@ pub enum Action {
     AwaitProof,
     /// Stop the replica unit cleanly before a switchover (ExecStop= of cluster-demote.service).
     Demote,
+    /// Start the standby role until one of the roles is active (hotspare-enter.service).
+    Enter,
 }
 
 impl Args {

@@ -14,6 +14,7 @@ extern crate hotspare_daemon;
 mod addresses;
 mod args;
 mod cleanup;
+mod enter;
 pub mod foreign_mounts;
 mod guard;
 pub mod mount_point;
@@ -62,6 +63,7 @@ pub fn main() -> ExitCode {
         Action::Timers => timers::advance_stamps(&args.timer),
         Action::AwaitProof => cleanup::await_proof(&args),
         Action::Demote => replica::stop(&args),
+        Action::Enter => enter::run(&args.group),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),

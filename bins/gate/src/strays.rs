@@ -25,14 +25,14 @@ const PROPERTIES: &str =
 
 /// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Unit {
-    name: String,
+pub struct Unit {
+    pub name: String,
     /// Neither inactive nor failed.
-    active: bool,
+    pub active: bool,
     /// Starting, stopping or reloading.
     in_transition: bool,
     /// A job for it is waiting or running.
-    queued: bool,
+    pub queued: bool,
     /// It ran and exited successfully, which indicates a manual stop.
     stopped: bool,
     /// It remains active without a main process, and is running its stop commands.
@@ -111,8 +111,11 @@ pub fn split_list(list: &str) -> impl Iterator<Item = String> {
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
-    let done =
-        Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.context("cannot run systemctl"))?;
+    let done = Command::new("systemctl")
+        .args(arguments)
+        .env_remove("NOTIFY_SOCKET")
+        .output()
+        .map_err(Exit::OsErr.context("cannot run systemctl"))?;
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
@@ -151,7 +154,7 @@ fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Fai
     Ok(names)
 }
 
-fn query_units(names: &[String]) -> Result<Vec<Unit>, Failure> {
+pub fn query_units(names: &[String]) -> Result<Vec<Unit>, Failure> {
     if names.is_empty() {
         return Ok(Vec::new()); // without arguments, systemctl would show the manager
     }

@@ -1,8 +1,9 @@
 //! Determines the implicit members of a group: units that are gated although the configuration does not list them.
 //!
 //! These are the members of a target, the service of a socket, timer or path unit, the private dependencies of a
-//! service, and every unit that requires a member or one of the group's mounts. The generator applies these rules to
-//! unit files. `hotspare reconcile` applies them to the units that systemd has loaded, and saves what the generator missed.
+//! service, the enabled units that trigger a member, and every unit that requires a member or one of the group's mounts.
+//! The generator applies these rules to unit files. `hotspare reconcile` applies them to the units that systemd has
+//! loaded, and saves what the generator missed.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,7 @@ pub enum MemberKind {
     Essential,
     /// Started by another unit, which also handles its failure.
     Auxiliary,
-    /// An enabled unit that requires a member. Its start at boot is skipped, so the group starts it.
+    /// An enabled unit that requires or triggers a member. Its start at boot is skipped, so the group starts it.
     EnabledDependent,
 }
 
@@ -194,6 +195,8 @@ fn dependencies(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<S
 
 fn dependents(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<String> {
     let mut units = graph.related(unit, &["RequiredBy", "BoundBy", "RequisiteOf"]);
+    // On a standby, a socket or path unit would trigger the skipped service until it fails at its rate limit.
+    units.extend(graph.related(unit, &["TriggeredBy"]).into_iter().filter(|trigger| is_enabled(graph, trigger)));
     // Ordering a unit of early boot after the gate could create a cycle, unless it is the group that starts it.
     let started_by_member = |unit: &str| graph.related(unit, &PULLED_IN_BY).iter().any(|by| members.contains(by));
     units.retain(|unit| {

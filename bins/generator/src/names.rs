@@ -66,6 +66,9 @@ impl UnitNames<'_> {
     pub fn path(&self, what: &str) -> String {
         self.unit(&format!("cluster-{what}"), "path")
     }
+    pub fn role(&self) -> String {
+        self.unit("hotspare-role", "target")
+    }
     pub fn enter(&self) -> String {
         self.unit("hotspare-enter", "service")
     }

@@ -38,6 +38,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     addresses.extend(group.attachments().map(|(unit, ..)| unit));
     files.insert(names.primary(), primary(&names, &addresses));
     files.insert(names.standby(), standby(&names));
+    files.insert(names.role(), role(&names));
     files.insert(names.up(), up(&names, &addresses, members));
     files.insert(names.seal(), seal(&names));
     files.insert(names.slice(), slice(&names));
@@ -149,17 +150,30 @@ fn primary(names: &UnitNames, addresses: &[String]) -> String {
         names.name(),
         names.standby(),
         names.standby(),
-        isolate(names),
+        role_dependencies(names),
     )
 }
 
 /// Only the default group supports `systemctl isolate`, which needs `Requires=multi-user.target`. Other groups avoid that
 /// dependency, because it makes systemd examine every unit of the machine on each role change.
-fn isolate(names: &UnitNames) -> &'static str {
-    match names.name() {
-        "default" => "Requires=multi-user.target\nAllowIsolate=yes\n",
-        _ => "PartOf=multi-user.target\n",
-    }
+fn allows_isolate(names: &UnitNames) -> bool {
+    names.name() == "default"
+}
+
+fn role_dependencies(names: &UnitNames) -> String {
+    format!("Requires={}\n{}", names.role(), if allows_isolate(names) { "AllowIsolate=yes\n" } else { "" })
+}
+
+/// Renders the target through which both roles depend on multi-user.target. A direct dependency would order them after
+/// every job of the boot.
+fn role(names: &UnitNames) -> String {
+    format!(
+        "{}[Unit]\nDescription=Either role of group {}\nDocumentation=man:hotspare(7)\nDefaultDependencies=no\n\
+         {}=multi-user.target\nStopWhenUnneeded=yes\nIgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
+        header("The roles stop with multi-user.target, but do not wait for it"),
+        names.name(),
+        if allows_isolate(names) { "Requires" } else { "PartOf" },
+    )
 }
 
 fn standby(names: &UnitNames) -> String {
@@ -176,7 +190,7 @@ fn standby(names: &UnitNames) -> String {
         names.name(),
         names.primary(),
         names.gate(),
-        isolate(names),
+        role_dependencies(names),
     )
 }
 
@@ -308,16 +322,14 @@ fn path(names: &UnitNames, what: &str, condition: &str, target: &str) -> String 
     )
 }
 
-/// Renders the service that enters standby at boot. The condition protects an active primary, and `--job-mode=fail` protects
-/// one that is still starting. It uses no shell tools, because systemd's search path has none on NixOS.
+/// Renders the service that enters standby at boot.
 fn enter(names: &UnitNames) -> String {
     format!(
         "{}[Unit]\nDescription=Enter the standby role of group {name}\nAfter=hotspare-leased.service\n\
          ConditionPathExists=!/run/hotspare-gate/{name}.open\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\n\
-         ExecStart=-systemctl --no-block --job-mode=fail start {}\n",
+         [Service]\nType=notify\nRemainAfterExit=yes\nRestart=on-failure\nRestartSec=3\nSlice=hotspare.slice\n\
+         ExecStart={BINDIR}/hotspare-gate {name} --act enter\n",
         header("Enters standby at boot, unless the primary role is active or starting"),
-        names.standby(),
         name = names.name(),
     )
 }

@@ -74,9 +74,16 @@ pub struct MissingPrerequisites {
 }
 
 /// The result of one poll.
+#[derive(Default)]
 pub struct StartEvidence {
     pub problem: Option<String>,
     pub expires: Timestamp,
+    /// The boot has not finished the jobs that the group is ordered after.
+    pub is_booting: bool,
+    /// The unit whose job keeps this node from becoming a standby.
+    pub delays_standby: Option<String>,
+    /// The unit outside the group whose job the starting primary role waits for.
+    pub delays_primary: Option<String>,
 }
 
 /// Unit states confirmed by two consecutive scans.

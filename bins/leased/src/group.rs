@@ -551,6 +551,7 @@ impl GroupDriver {
 
     fn has_prerequisites(&self) -> bool {
         self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
+            && self.eligibility.start.as_ref().is_some_and(|start| !start.is_booting)
     }
 
     fn standby_input(&self) -> Input {

@@ -2,10 +2,11 @@
 //! fail or block the start.
 //!
 //! The findings are reported, but never restrict the node. A takeover needs no D-Bus, and an attempt can still succeed.
+//! The exception is a job of the boot that the group would wait for, because another node may be able to serve at once.
 
 use crate::events::{GroupEvent, StartEvidence, WatchedGroup};
 use futures_util::StreamExt;
-use hotspare_bus::systemd::{ManagerProxy, UnitProxy};
+use hotspare_bus::systemd::{self, ManagerProxy, UnitProxy};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::{GroupId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,8 @@ use zbus::proxy::CacheProperties;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A job that has been queued for this long blocks the units that are ordered after it.
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+const BOOT_TARGET: &str = "multi-user.target";
+const BOOT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const START_CHECK_TIMER: &str = "hotspare-doctor.timer";
 const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
@@ -55,6 +58,8 @@ struct UnitState {
 struct StartGraph {
     dependencies: BTreeMap<String, Dependencies>,
     states: BTreeMap<String, UnitState>,
+    /// For each unit with a job, the unit whose job that one ultimately waits for.
+    blockers: BTreeMap<String, String>,
 }
 
 impl StartGraph {
@@ -95,11 +100,13 @@ impl StartGraph {
     /// Updates all states. Once the dependencies are known, this takes one call.
     async fn refresh(&mut self, manager: &ManagerProxy<'_>, item: &WatchedGroup) -> zbus::Result<()> {
         let target = &item.target;
+        self.blockers.clear();
         let mut queried = BTreeSet::new();
         loop {
             let required = self.required(target);
             let all =
                 self.awaited(&required).into_iter().chain(required).chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
+            let all = all.chain(item.standby.first().map(String::as_str));
             let names: Vec<&str> = all.filter(|unit| queried.insert((*unit).to_owned())).collect();
             if !names.is_empty() {
                 for (name, _, load, mut active, sub, _, _, job, ..) in manager.list_units_by_names(&names).await? {
@@ -109,6 +116,9 @@ impl StartGraph {
                     }
                     let known = self.states.get(&name).and_then(|state| state.job).filter(|(id, _)| *id == job);
                     let job = known.or((job != 0).then(|| (job, Instant::now())));
+                    if let Some((id, _)) = job {
+                        self.blockers.insert(name.clone(), systemd::blocking_unit(manager, &name, id).await);
+                    }
                     self.states.insert(name, UnitState { load, active, job });
                 }
                 continue;
@@ -125,6 +135,11 @@ impl StartGraph {
                 self.dependencies.insert(unit, dependencies);
             }
         }
+    }
+
+    /// Returns a unit whose pending job a start of `target` would wait for.
+    fn awaited_job(&self, target: &str) -> Option<&String> {
+        self.awaited(&self.required(target)).into_iter().find_map(|unit| self.blockers.get(unit))
     }
 
     /// Describes the first obstacle. [`crate::standby`] reports the `listed` units.
@@ -151,6 +166,7 @@ impl StartGraph {
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
         let stuck = self.awaited(&required).into_iter().find(is_stuck);
+        let stuck = stuck.map(|unit| self.blockers.get(unit).map_or(unit, String::as_str));
         let stuck = stuck.map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
         let is_scheduled = self.is_active(START_CHECK_TIMER) || job(START_CHECK_TIMER).is_some();
         let completes =
@@ -235,9 +251,25 @@ pub async fn follow(
     }
     let mut problem = None; // systemd has just accepted the subscription
     let mut next_poll = tokio::time::Instant::now();
+    let mut is_booting = manager.list_units_by_names(&[BOOT_TARGET]).await?.iter().any(|(.., job, _, _)| *job != 0);
+    if is_booting {
+        graph.refresh(&manager, &item).await?;
+    }
     loop {
-        let expires = hotspare_daemon::clock::now().plus(interval + RESPONSE_TIMEOUT);
-        if changes.send((item.group, GroupEvent::Start(StartEvidence { problem, expires }))).await.is_err() {
+        let awaited = graph.awaited_job(&item.target);
+        is_booting &= awaited.is_some();
+        let of_standby = item.standby.first().and_then(|target| graph.blockers.get(target));
+        let evidence = StartEvidence {
+            problem,
+            expires: hotspare_daemon::clock::now().plus(interval + RESPONSE_TIMEOUT),
+            delays_standby: awaited.filter(|_| is_booting).or(of_standby).cloned(),
+            delays_primary: awaited.filter(|_| graph.blockers.contains_key(&item.target)).cloned(),
+            is_booting,
+        };
+        if is_booting {
+            next_poll = tokio::time::Instant::now() + BOOT_POLL_INTERVAL;
+        }
+        if changes.send((item.group, GroupEvent::Start(evidence))).await.is_err() {
             return Ok(());
         }
         while let Ok(reload) = tokio::time::timeout_at(next_poll, reloads.next()).await {
@@ -315,7 +347,7 @@ mod tests {
     #[test]
     fn expired_evidence_is_a_fault_that_does_not_restrict_the_node() {
         let start = Timestamp::default();
-        let evidence = StartEvidence { problem: None, expires: start.plus(RESPONSE_TIMEOUT) };
+        let evidence = StartEvidence { expires: start.plus(RESPONSE_TIMEOUT), ..StartEvidence::default() };
         assert_eq!(evidence.reason(start), None);
         let reason = evidence.reason(start.plus(RESPONSE_TIMEOUT * 2)).unwrap();
         assert!(!reason.is_advisory() && !reason.restricts());

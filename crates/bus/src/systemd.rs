@@ -7,6 +7,9 @@ use zbus::proxy;
 /// Name, description, load state, active state, sub-state, followed unit, path, job, its type, its path.
 type UnitLine = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
 
+/// ID, unit, type, state, path and the unit's path.
+type JobLine = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
+
 /// Path, arguments, whether failure is ignored, four timestamps, PID, exit code and exit status.
 type CommandLine = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
@@ -87,6 +90,20 @@ pub async fn inactive(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Res
     Ok(units.into_iter().filter(|unit| unit.2 != "active").map(|unit| unit.0).collect())
 }
 
+/// Returns the unit for whose job the `job` of `unit` ultimately waits, which is `unit` itself if nothing precedes it.
+pub async fn blocking_unit(manager: &ManagerProxy<'_>, unit: &str, mut job: u32) -> String {
+    let mut unit = unit.to_owned();
+    let mut visited = BTreeSet::new();
+    // The call fails for a job that has just finished.
+    while visited.insert(job)
+        && let Ok(earlier) = manager.get_job_before(job).await
+        && let Some(oldest) = earlier.into_iter().min_by_key(|line| line.0)
+    {
+        (job, unit, ..) = oldest;
+    }
+    unit
+}
+
 #[proxy(
     interface = "org.freedesktop.systemd1.Manager",
     default_service = "org.freedesktop.systemd1",
@@ -99,6 +116,8 @@ pub trait Manager {
     fn load_unit(&self, name: &str) -> zbus::Result<OwnedObjectPath>;
     /// The units of these names that are loaded, with their state.
     fn list_units_by_names(&self, names: &[&str]) -> zbus::Result<Vec<UnitLine>>;
+    /// The jobs that must finish before this one can run.
+    fn get_job_before(&self, id: u32) -> zbus::Result<Vec<JobLine>>;
     /// Emitted before and after a daemon reload.
     #[zbus(signal)]
     fn reloading(&self, active: bool) -> zbus::Result<()>;

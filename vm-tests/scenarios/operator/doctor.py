@@ -64,7 +64,7 @@ with subtest("what a unit brings along: members of a target end with the role, a
 with subtest("a socket in front of a unit that is not listed"):
     unit(alpha, "lazy.socket", "[Socket]\\nListenStream=/run/lazy.sock\\n[Install]\\nWantedBy=sockets.target\\n")
     alpha.succeed("systemctl daemon-reload; systemctl enable lazy.socket")
-    doctor(alpha, 'warn unit: lazy.service is triggered by lazy.socket, which is active on every node: add unit "lazy.socket" before it')
+    t.assertIn("cluster-primary", alpha.get_unit_property("lazy.socket", "PartOf"))
     alpha.succeed("systemctl disable lazy.socket; rm /etc/systemd/system/lazy.socket; systemctl daemon-reload")
 
 with subtest("a oneshot that is over when it is done, a masked unit, an endless stop"):

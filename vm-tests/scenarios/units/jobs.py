@@ -8,7 +8,7 @@ STUBS = {
     "hotspare-seal@default.service": "ExecStart=\\nExecStart=true",
     "hotspare-timers@default.service": "ExecStart=\\nExecStart=true",
     "cluster-address-1.service": "Type=exec\\nExecStart=\\nExecStart=sleep infinity\\nRestart=no\\nWatchdogSec=0",
-    "hotspare-enter.service": "ConditionPathExists=\\nExecStart=\\nExecStart=true",
+    "hotspare-enter.service": "Type=oneshot\\nExecStart=\\nExecStart=true",
 }
 OWN = {
     "web.service": "[Service]\\nExecStart=sleep infinity\\nExecStop=/bin/sh -c \\'test ! -e /run/slow || read go < /run/go\\'\\n[Install]\\nWantedBy=multi-user.target\\n",

@@ -141,3 +141,17 @@ fn a_unit_stays_in_its_own_group() {
     let web = Members::from([("web.service".into(), MemberKind::Essential)]);
     assert_eq!(resolve_files(&["db.service", "shop.target"], &files), [Members::new(), web]);
 }
+
+#[test]
+fn gates_and_starts_the_enabled_triggers_of_a_member() {
+    let files = [
+        ("basic.target", "Wants=print.path print.socket nightly.timer"),
+        ("print.service", ""),
+        ("print.path", ""),
+        ("print.socket", ""),
+        ("nightly.timer", "Unit=print.service"),
+        ("unused.socket", "Service=print.service"),
+    ];
+    let expected = ["nightly.timer", "print.path", "print.socket"].map(|it| (it.into(), MemberKind::EnabledDependent));
+    assert_eq!(resolve_files(&["print.service"], &files), [Members::from(expected)]);
+}

@@ -121,16 +121,6 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
     if get("Type") == "dbus" {
         report.warn("unit", format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"));
     }
-    for activator in &properties.list(&["TriggeredBy"]) {
-        if !group.units.iter().any(|listed| listed == activator) {
-            report.warn(
-                "unit",
-                format!(
-                    "{unit} is triggered by {activator}, which is active on every node: add unit \"{activator}\" before it"
-                ),
-            );
-        }
-    }
     let wanted: Vec<&str> = get("WantedBy").split_whitespace().filter(|by| !by.starts_with("cluster-")).collect();
     if !wanted.is_empty() {
         report.passed(
@@ -290,8 +280,7 @@ mod tests {
                 Grade::Passed,
                 "enabled in multi-user.target:",
             ),
-            (&[("TriggeredBy", "web.socket")], Grade::Warn, "add unit \"web.socket\""),
-            (&[("TriggeredBy", "nginx.service")], Grade::Passed, "suitable for a group"),
+            (&[("TriggeredBy", "web.socket")], Grade::Passed, "suitable for a group"),
             (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
             (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Passed, "suitable for a group"),
             (&[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")], Grade::Bad, "list the unit that does the work"),

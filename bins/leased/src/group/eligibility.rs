@@ -45,7 +45,7 @@ pub struct Eligibility {
     /// The loaded units come from a configuration other than the active one.
     pub has_outdated_units: bool,
     /// `None` until systemd has answered, which a standby also needs for its prerequisites.
-    start: Option<StartEvidence>,
+    pub(super) start: Option<StartEvidence>,
     pub margins: LeaseMargins,
     pub evidence: EvidenceCollector,
     pub voter_budgets: VoterBudgets,
@@ -158,6 +158,8 @@ impl GroupDriver {
             Cause::UnitStopped,
             self.maintenance().or_else(|| self.stopped_units().filter(|_| status.phase == PhaseName::Held)),
         );
+        let awaited = self.eligibility.start.as_ref().and_then(|start| start.delays_primary.as_deref());
+        add(Cause::StartBlocked, awaited.filter(|_| self.is_starting()).map(super::status::waits_for_job));
         add(Cause::Ungated, self.ungated());
         add(Cause::Strays, self.strays());
         reasons.extend(self.address_problems().into_iter().map(|text| Reason::new(Cause::Address, text)));
@@ -199,7 +201,7 @@ impl GroupDriver {
 
     pub fn set_start_evidence(&mut self, evidence: StartEvidence) -> Input {
         self.eligibility.start = Some(evidence);
-        Input::Tick
+        self.standby_input()
     }
 
     /// Re-evaluates the observations, and returns an input for the state machine if they changed.
@@ -219,7 +221,8 @@ impl GroupDriver {
         observed.extend(difference.map(|text| Reason::new(Cause::OtherMachine, text)));
         if is_standby(self.lease.phase()) {
             observed.extend(self.eligibility.incomplete_stops.reasons(self.lease_term.is_some()));
-            observed.extend(self.eligibility.start.as_ref().and_then(|start| start.reason(now)));
+            let start = self.eligibility.start.as_ref().filter(|start| !start.is_booting);
+            observed.extend(start.and_then(|start| start.reason(now)));
         }
         observed.extend(self.differences_from_primary(config, now));
         observed.extend(self.other_budgets(config, now));

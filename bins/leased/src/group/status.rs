@@ -167,6 +167,10 @@ impl GroupDriver {
         if let Some(interface) = self.missing.iter().flat_map(|lacks| &lacks.interfaces).next() {
             return no_interface(interface);
         }
+        let start = self.eligibility.start.as_ref().filter(|start| start.is_booting || inactive(".target").is_some());
+        if let Some(unit) = start.and_then(|start| start.delays_standby.as_ref()) {
+            return waits_for_job(unit);
+        }
         if let Some(problem) = self.inactive_replica().filter(|_| inactive(".target").is_none()) {
             return problem;
         }
@@ -222,6 +226,10 @@ impl GroupDriver {
             ),
         })
     }
+}
+
+pub(super) fn waits_for_job(unit: &str) -> String {
+    format!("it is waiting for the job of {unit} (systemctl status {unit})")
 }
 
 pub(super) fn no_interface(interface: &str) -> String {
