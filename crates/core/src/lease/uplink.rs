@@ -2,9 +2,10 @@
 //! neither causes nor prevents a failover (docs/internals/design.md).
 
 use super::handover::PendingStop;
-use super::{Event, Lease, StopReason};
-use crate::Timestamp;
+use super::{Event, Lease, Phase, StopReason};
 use crate::eligibility::EligibilityImpact;
+use crate::message::ToVoter;
+use crate::{NodeId, Timestamp};
 
 impl Lease {
     /// Returns whether this node is at best a last resort.
@@ -25,6 +26,9 @@ impl Lease {
     fn before_impairment_change(&mut self) {
         if !self.is_impaired() {
             self.impaired_since = self.now;
+            if matches!(self.phase, Phase::Held(_)) {
+                self.send_to_voters(ToVoter::Read); // a reply shows sooner than a hello that a peer is still reachable
+            }
         }
         self.next_hello = self.now;
     }
@@ -52,12 +56,21 @@ impl Lease {
             .filter(|at| self.is_impaired() && !self.now.any_past(*at))
     }
 
+    /// Returns whether `peer` has been heard since this node became impaired. The same fault may have cut it off.
+    fn is_heard_since_impairment(&self, peer: NodeId) -> bool {
+        let hello = self.peers.get(&peer).map(|view| view.last_seen);
+        let vote = self.voters.get(&peer).and_then(|view| view.last_seen);
+        hello.into_iter().chain(vote).any(|at| at.boot > self.impaired_since.boot)
+    }
+
     /// Hands over to a ready candidate. The hold-down time applies to both nodes, which prevents flapping.
     pub(super) fn consider_uplink(&mut self) {
         if !self.is_impaired() || self.peer_detection_deadline().is_some() || !self.may_move_automatically() {
             return;
         }
-        if let Some((to, incarnation_id)) = self.best_peer().filter(|(node, _)| self.is_steady(*node)) {
+        if let Some((to, incarnation_id)) =
+            self.best_peer().filter(|(node, _)| self.is_steady(*node) && self.is_heard_since_impairment(*node))
+        {
             let why = if self.uplink { StopReason::Restricted { to } } else { StopReason::UplinkLost { to } };
             self.begin_ending(PendingStop { why, successor: Some((to, incarnation_id)), asked_by: None });
         }

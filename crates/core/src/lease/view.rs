@@ -125,6 +125,9 @@ impl Lease {
             return false; // overtaken on the way
         }
         let known = self.peers.get(&from).filter(|peer| peer.ready.is_some() && ready.is_some());
+        // After a shared outage, the peer may merely be the first to notice that it is over.
+        let known =
+            known.filter(|peer| self.uplink || now.longest_since(peer.last_seen) <= self.config.timetable.lease / 2);
         let ready_since = known.map_or(now, |peer| peer.ready_since);
         self.peers.insert(from, PeerView { last_seen: now, ready, ready_since, holding, sent });
         // Two holders of one epoch use different registers; the node id breaks the tie.

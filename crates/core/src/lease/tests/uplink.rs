@@ -42,6 +42,22 @@ fn shared_uplink_loss_neither_causes_nor_prevents_failover() {
 }
 
 #[test]
+fn a_hello_from_before_the_fault_causes_no_handover() {
+    for offset in (0..700).step_by(100) {
+        let mut cluster = led_by_a();
+        cluster.run(4000 + offset);
+        cluster.partitioned.insert(B);
+        cluster.run(10);
+        cluster.input(A, Input::Uplink(false));
+        cluster.run(1500);
+        cluster.partitioned.remove(&B);
+        cluster.run(1000);
+        cluster.input(A, Input::Uplink(true));
+        assert_eq!((cluster.primary_node(), yielded(&cluster)), (Some(A), Vec::new()), "{offset}");
+    }
+}
+
+#[test]
 fn not_while_paused_and_not_before_both_have_settled() {
     let mut cluster = led_by_a();
     cluster.run(3000);
