@@ -1,8 +1,13 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
+use crate::args::WhatIf;
 use crate::change::switchover::wait_for_start;
 use crate::local::control::{call, into_result};
+use crate::state::assessment::assess;
 use crate::state::snapshot::Snapshot;
+use crate::state::{forecast, group};
+use hotspare_core::NodeId;
+use hotspare_core::takeover::Loss;
 use hotspare_daemon::{Exit, Failure, atomic_file};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
 use std::io::ErrorKind;
@@ -24,14 +29,14 @@ pub fn enter() -> Result<Exit, Failure> {
     })?;
     let noted = call(&ControlRequest::Out { on: true }).and_then(into_result);
     if let Err(failure) = noted.and_then(|_| evacuate(&status)) {
-        leave()?;
+        clear_maintenance()?;
         return Err(Failure::new(
             failure.exit,
             format!("cannot put {} into maintenance: {}", status.node, failure.message),
         ));
     }
     say!("{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`", status.node);
-    if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(quorum_warning) {
+    if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(shutdown_warning) {
         eprintln!("{warning}");
     }
     Ok(Exit::Done)
@@ -39,6 +44,11 @@ pub fn enter() -> Result<Exit, Failure> {
 
 /// Leaves maintenance mode.
 pub fn leave() -> Result<Exit, Failure> {
+    say!("{}", clear_maintenance()?);
+    Ok(Exit::Done)
+}
+
+fn clear_maintenance() -> Result<String, Failure> {
     match std::fs::remove_file(OUT_FILE) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
@@ -48,8 +58,7 @@ pub fn leave() -> Result<Exit, Failure> {
         }
         _ => {}
     }
-    say!("{}", into_result(call(&ControlRequest::Out { on: false })?)?);
-    Ok(Exit::Done)
+    into_result(call(&ControlRequest::Out { on: false })?)
 }
 
 fn node_status() -> Result<Box<NodeStatus>, Failure> {
@@ -102,9 +111,31 @@ fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
 
 /// Implements `hotspare out --check`, which also runs at shutdown.
 pub fn check_quorum() -> Result<Exit, Failure> {
-    let Some(warning) = quorum_warning(&Snapshot::collect()?) else { return Ok(Exit::Done) };
+    let snapshot = Snapshot::collect()?;
+    let Some(warning) = shutdown_warning(&snapshot) else {
+        return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| Err(Failure::new(Exit::Unavailable, &it.text)));
+    };
     say!("{warning}");
     Ok(Exit::No)
+}
+
+/// Returns a warning if shutting this node down would stop a service.
+fn shutdown_warning(snapshot: &Snapshot) -> Option<String> {
+    let Snapshot { config, me, .. } = snapshot;
+    let all = snapshot.groups();
+    // A manual pair continues only through the handover at shutdown.
+    let loss = Loss { is_switchover: config.is_manual_pair(), ..Loss::of(NodeId::from_name(me)) };
+    let outlooks = group::facts(config, &all).forecast(&loss);
+    let event = WhatIf::Lost { nodes: vec![me.clone()] };
+
+    let mut lines = Vec::new();
+    for state in all.iter().filter(|state| state.primary().is_some() && state.cut_off.is_none()) {
+        let is_moving = snapshot.local_group(&state.group.name).is_some_and(|here| here.stopping.is_some());
+        if !is_moving && outlooks[&state.group.id].primary.is_none() {
+            lines.push(format!("warning: shutting {me} down stops {}", forecast::predict(config, &all, state, &event)));
+        }
+    }
+    quorum_warning(snapshot).or((!lines.is_empty()).then(|| lines.join("\n")))
 }
 
 /// Returns a warning if another node has quorum only with this node's vote.
@@ -142,7 +173,7 @@ mod tests {
     #[test]
     fn a_quarantined_voter_is_no_spare_vote() {
         let mut snapshot = healthy();
-        assert_eq!(quorum_warning(&snapshot), None);
+        assert_eq!(shutdown_warning(&snapshot), None);
         witness_is_quarantined(&mut snapshot);
         assert!(quorum_warning(&snapshot).unwrap().contains("do not renew the lease in time: witness"));
     }
