@@ -300,7 +300,13 @@ impl ClusterVoter {
                 }
                 VoterState::Refused => {}
                 VoterState::Joining(joining) => {
-                    let commands = joining.tick(now);
+                    let group = &group_voter.group;
+                    let request = hotspare_local::resume_request(&self.config.cluster, &group.name);
+                    let commands = if self.config.is_manual_pair() && std::fs::remove_file(request).is_ok() {
+                        joining.resume_alone(self.me.id, group.has_data()).into_iter().collect()
+                    } else {
+                        joining.tick(now)
+                    };
                     execute_join_commands(group_voter, commands, &mut outbox)?;
                 }
             }

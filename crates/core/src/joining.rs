@@ -26,6 +26,9 @@ pub const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 /// Replaces the boot in the queries of a voter that cannot join yet, so that its peer keeps the double vote (F7).
 pub const STILL_WAITING: u64 = 0;
 
+/// Stands for the boot of a peer that has been off since this voter started (P10).
+pub const UNSEEN_BOOT: u64 = u64::MAX;
+
 /// A voter's progress in joining. Only a joined voter votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -136,6 +139,19 @@ impl VoterJoin {
     pub fn after_override(mut self, register: Register) -> VoterJoin {
         self.follows_override = true;
         self.waits_for_all(Some(register))
+    }
+
+    /// Joins without the peer of a manual pair, which an operator has confirmed to be off (P10). With replicated data,
+    /// only the last recorded holder may, because a holder can drop the other replica without the other voter (P1).
+    pub fn resume_alone(&mut self, me: NodeId, has_data: bool) -> Option<JoinCommand> {
+        let &[peer] = self.peers.as_slice() else { return None };
+        let own = self.own.filter(|_| self.stage == JoinStage::Returning && self.answers.is_empty())?;
+        if has_data && own.accepted.is_none_or(|(_, value)| value.holder != me) {
+            return None;
+        }
+
+        self.answers.insert(peer, (JoinStage::Returning, own, UNSEEN_BOOT));
+        Some(self.merged())
     }
 
     /// Returns the boot id that a peer last reported.

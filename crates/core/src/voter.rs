@@ -6,7 +6,7 @@
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::joining::STILL_WAITING;
+use crate::joining::{STILL_WAITING, UNSEEN_BOOT};
 use crate::machines::Standing;
 use crate::message::{FenceProof, FromVoter, LiveLease, Refusal, ToVoter};
 use crate::time::Timestamp;
@@ -119,6 +119,9 @@ impl Voter {
     ///
     /// A machine that resumes from hibernation or a saved state has kept its memory, so it votes without a query.
     pub fn note_sender(&mut self, from: NodeId, boot: u64) -> bool {
+        if Some(from) == self.peer_voter && self.memory.peer_boot == UNSEEN_BOOT {
+            self.memory.peer_boot = boot; // P10: this may be the boot that was confirmed off
+        }
         let has_resumed = self.memory.credit && Some(from) == self.peer_voter && boot == self.memory.peer_boot;
         self.memory.credit &= !has_resumed;
         has_resumed

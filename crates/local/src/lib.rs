@@ -95,6 +95,13 @@ impl Trigger {
     }
 }
 
+/// Returns the file with which root confirms to a waiting voter that the other node of its manual pair is off (P10).
+/// The voter removes it.
+#[must_use]
+pub fn resume_request(cluster: &str, group: &str) -> PathBuf {
+    Path::new(ARBITER).with_file_name(cluster).join(format!("{group}.resume"))
+}
+
 fn write_error(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()))
 }

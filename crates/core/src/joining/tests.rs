@@ -178,3 +178,19 @@ fn v12_a_survivor_adopts_the_newest_value_of_all_others() {
         assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, knows(9, Some(6)))));
     }
 }
+
+#[test]
+fn p10_only_an_intact_register_resumes_alone_and_with_data_only_that_of_the_holder() {
+    let register = knows(9, Some(4));
+    for (me, own, has_data, resumes) in [
+        (2, Some(register), true, true),
+        (1, Some(register), true, false),
+        (1, Some(register), false, true),
+        (2, None, false, false),
+    ] {
+        let mut join = VoterJoin::new(NodeId(me), &VOTERS[..2], JoinStage::Fresh, at(0), WAIT, 1, 7).waits_for_all(own);
+        let joined = resumes.then_some(JoinCommand::Persist(JoinStage::Joined, register));
+        assert_eq!(join.resume_alone(NodeId(me), has_data), joined);
+        assert_eq!(join.boot_of(NodeId(3 - me)), resumes.then_some(UNSEEN_BOOT));
+    }
+}

@@ -4,6 +4,7 @@ use super::view::LeaseView;
 use super::{Command, Lease, Request, Verdict};
 use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
+use crate::joining::UNSEEN_BOOT;
 use crate::message::Pin;
 use crate::time::Timestamp;
 
@@ -98,7 +99,9 @@ impl Lease {
         self.drop_bid();
         self.bid_not_before = self.now;
         if !is_disabled(Fault::TakeoverKeepsBallot) {
-            self.counter = self.counter.saturating_add(TAKEOVER_BALLOTS);
+            // P10: a peer that this boot has not seen may have used a takeover of its own.
+            let is_unseen = self.voters.get(&me).is_some_and(|view| view.peer_voter == Some(UNSEEN_BOOT));
+            self.counter = self.counter.saturating_add(TAKEOVER_BALLOTS * if is_unseen { 2 } else { 1 });
         }
         if self.pinning.is_manual {
             self.confirm_peer_is_off();

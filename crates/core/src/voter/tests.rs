@@ -463,3 +463,14 @@ fn v9_another_boot_waits_for_the_lease_unless_it_is_known_to_be_a_reboot() {
         assert!(accepts(&mut voter, 1200, 2, Standing::Unverified));
     }
 }
+
+#[test]
+fn p10_any_boot_of_an_unseen_peer_ends_the_double_vote() {
+    let memory = VolatileState { credit: true, ..VolatileState::default() };
+    let timetable = Timetable::new(std::time::Duration::from_secs(2));
+    let voter = Voter::new(Vec::new(), timetable, Register::default(), memory, None);
+    let mut voter = voter.with_fence_vote(NodeId(2), Some(UNSEEN_BOOT));
+    assert!(!voter.note_sender(NodeId(1), 7));
+    assert!(voter.note_sender(NodeId(2), 7));
+    assert_eq!((voter.memory().credit, voter.memory().peer_boot), (false, 7));
+}

@@ -3,14 +3,21 @@
 use crate::args::Confirmation;
 use crate::change::edit::refusal;
 use crate::change::observation::Observation;
-use crate::local::control::{follow, into_result, volume_status};
+use crate::local::active::voter_status;
+use crate::local::control::{follow, group_status, into_result, volume_status};
 use crate::state::assessment::span;
 use crate::state::snapshot::Snapshot;
 use crate::ui::prompt::is_interactive;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
+use hotspare_core::joining::JoinStage;
 use hotspare_daemon::{Exit, Failure, say};
+use hotspare_local::status::voter::VotingState;
 use hotspare_local::{ControlRequest, GroupStatus};
+use std::time::{Duration, Instant};
+
+/// How long a local daemon may take to react, in addition to one lease.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes this node the primary of all its groups that wait for the node `from`.
 pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
@@ -28,7 +35,7 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
     let waiting = seen.groups().iter().filter(|group| group.depends_on.as_deref() == Some(from));
     let (mut groups, mut refused) = (Vec::new(), Vec::new());
     for (group, here) in waiting.filter_map(|here| Some((config.group(&here.name)?, here))) {
-        match obstacle(config, me, from, group, here) {
+        match obstacle(config, me, from, group, here).filter(|_| !waits_for_peer(config, group)) {
             Some(problem) => refused.push(problem),
             None => groups.push((group, here)),
         }
@@ -50,9 +57,13 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Usage, "a takeover must be confirmed\nRepeat the command with --yes."));
     }
     let mut is_logged = false;
+    groups.sort_by_key(|(group, _)| group.is_lock());
     for (group, _) in groups {
+        if group.is_lock() && !is_logged && !refused.is_empty() {
+            break;
+        }
         let request = ControlRequest::Takeover { group: group.name.clone(), from: from.into() };
-        match follow(&request, Some).and_then(into_result) {
+        match resume_voter(config, me, from, group).and_then(|()| follow(&request, Some)).and_then(into_result) {
             Ok(text) => {
                 if !std::mem::replace(&mut is_logged, true) {
                     super::log(&format!("confirmed that {from} is off, and took over on {me}"), reason, "");
@@ -70,14 +81,68 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
+/// Returns whether the local voter of a manual pair has waited for its peer since the boot (F4).
+fn waits_for_peer(config: &Config, group: &Group) -> bool {
+    let status = voter_status().filter(|_| config.is_manual_pair());
+    let voter = status.as_ref().and_then(|status| status.group(&group.name));
+    voter.is_some_and(|voter| matches!(voter.state, VotingState::Joining { joining: JoinStage::Returning, .. }))
+}
+
+/// Lets a waiting voter continue without `from` (P10), and returns once the lease client can use it.
+fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result<(), Failure> {
+    if !waits_for_peer(config, group) {
+        return Ok(());
+    }
+    if !nix::unistd::geteuid().is_root() {
+        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
+    }
+
+    let request = hotspare_local::resume_request(&config.cluster, &group.name);
+    std::fs::File::create_new(&request)
+        .map_err(Exit::CantCreate.context(format!("cannot create {}", request.display())))?;
+
+    let began = Instant::now();
+    let lease = group.timetable.lease;
+    while began.elapsed() < lease + RESUME_TIMEOUT {
+        if !request.exists() && waits_for_peer(config, group) {
+            return Err(refusal(format!(
+                "{me} was not the last primary, so {from} may have newer data\nBring {from} back, which loses nothing. \
+                 If it is gone for good, see `hotspare force --lost {from}`."
+            )));
+        }
+        if group_status(&group.name).is_some_and(|here| is_voting(&here, me)) {
+            // A takeover needs a lease client that has listened for one lease, and this one may have just started.
+            let uptime = listening_time();
+            std::thread::sleep(lease.saturating_sub(uptime.max(began.elapsed())));
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+
+    let _ = std::fs::remove_file(request);
+    Err(refusal(format!(
+        "the voter on {me} does not respond\nRun `systemctl restart hotspare-arbiter`, and try again."
+    )))
+}
+
+/// Returns how long ago the lease client opened its socket, or zero if that is unknown.
+fn listening_time() -> Duration {
+    let opened = std::fs::metadata(hotspare_local::LEASED).and_then(|socket| socket.modified());
+    opened.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
+}
+
+fn is_voting(here: &GroupStatus, node: &str) -> bool {
+    here.voters.iter().any(|voter| voter.name == node && voter.answering)
+}
+
 /// Returns why this node cannot take over `group`.
 fn obstacle(config: &Config, me: &str, from: &str, group: &Group, here: &GroupStatus) -> Option<String> {
     let name = &group.name;
     let lost = format!("`hotspare force --lost {from}`");
-    if config.is_manual_pair() && !here.voters.iter().any(|voter| voter.name == me && voter.answering) {
+    if config.is_manual_pair() && !is_voting(here, me) {
         return Some(format!(
-            "cannot take over {name}: the voter on {me} does not vote, because it is stopped or has not heard from \
-             {from} since it booted\nStart hotspare-arbiter, or bring {from} back. If it is gone for good, see {lost}."
+            "cannot take over {name}: the voter on {me} does not vote, because it is stopped or has no usable \
+             register\nStart hotspare-arbiter, or bring {from} back. If it is gone for good, see {lost}."
         ));
     }
     let own = here.candidates.iter().filter(|node| node.name == me).flat_map(|node| &node.reasons).flatten();
@@ -98,6 +163,13 @@ fn obstacle(config: &Config, me: &str, from: &str, group: &Group, here: &GroupSt
 fn missing_writes(snapshot: &Snapshot, from: &str, group: &Group, here: &GroupStatus) -> Option<String> {
     if !group.has_data() {
         return None;
+    }
+    if waits_for_peer(&snapshot.config, group) {
+        return Some(format!(
+            "{}: this node resumes only if it was the last primary that it knows of. Do not continue if {from} has \
+             taken over since, because its writes would be lost.\n",
+            group.name
+        ));
     }
     let contact = here.candidates.iter().find(|node| node.name == from).and_then(|node| node.silent_ms);
     let mut volumes = group.volumes.iter().map(|volume| volume_status(&volume.name).ok()?.heard_seconds);
