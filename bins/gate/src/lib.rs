@@ -22,6 +22,7 @@ pub mod paths;
 mod premount;
 mod prove;
 mod replica;
+mod restart;
 mod seal;
 mod slice;
 mod strays;

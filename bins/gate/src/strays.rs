@@ -144,7 +144,7 @@ pub fn unit_name(group: &str, stem: &str, kind: &str) -> String {
     }
 }
 
-fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
+pub fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
     let properties = systemctl(&["show", "-p", properties, &unit_name(group, "cluster-primary", "target")])?;
     let names = [value(&properties, "Wants"), value(&properties, "ConsistsOf")];
     let mut names: Vec<String> = names.iter().flat_map(|names| split_list(names)).collect();
@@ -195,6 +195,12 @@ fn handle_group(group: &str) -> Result<(), Failure> {
 /// Restarts or kills a service of a running group, unless it has been restarted since the request.
 fn recover(request: &strays::Recovery) -> Result<(), Failure> {
     let unit = request.unit.as_str();
+    if let strays::RecoveryAction::Revive { failed_at } = request.action {
+        crate::restart::revive(&request.group, unit, failed_at)
+            .unwrap_or_else(|failure| eprintln!("{}", failure.message));
+        return Ok(());
+    }
+
     let shown = systemctl_on(&["show", "-p", PROPERTIES, "-p", "InvocationID"], &[unit])?;
     let is_replica = value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
     let is_member = is_replica || members(&request.group)?.contains(&request.unit);
@@ -205,7 +211,7 @@ fn recover(request: &strays::Recovery) -> Result<(), Failure> {
     match request.action {
         strays::RecoveryAction::Kill => Unit::read(&shown).iter().for_each(kill),
         // The job mode keeps this from replacing the stop job of a handover.
-        strays::RecoveryAction::Restart => {
+        strays::RecoveryAction::Restart | strays::RecoveryAction::Revive { .. } => {
             if let Err(failure) = systemctl_on(&["try-restart", "--no-block", "--job-mode=fail"], &[unit]) {
                 eprintln!("{}", failure.message);
             }

@@ -8,6 +8,7 @@ mod gate_files;
 mod guard;
 mod pin;
 mod reachability;
+mod recovery;
 mod replica_owner;
 mod replica_unit;
 mod report;
@@ -104,6 +105,7 @@ pub struct GroupDriver {
     pub(crate) eligibility: eligibility::Eligibility,
     strays: strays::StrayTracker,
     starts: start::StartTracker,
+    recovery: recovery::FailureTracker,
     addresses: addresses::AddressProblems,
     reported: report::ReportState,
     pub(crate) outages: reachability::OutageTracker,
@@ -197,6 +199,7 @@ impl GroupDriver {
             eligibility: eligibility::Eligibility::default(),
             strays: strays::StrayTracker::new(group, former.map(|lease_term| lease_term.value.epoch)),
             starts: start::StartTracker::default(),
+            recovery: recovery::FailureTracker::new(config),
             addresses: addresses::AddressProblems::default(),
             outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(former.map(|lease_term| lease_term.value.epoch)),
@@ -432,20 +435,9 @@ impl GroupDriver {
         id
     }
 
-    /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
-    pub fn give_up(&mut self, what: String) -> Option<Input> {
-        if !self.is_handing_over() {
-            self.supervisor.note_failure(std::time::Instant::now());
-            self.starts.has_failed(&what, clock::now());
-            self.failed = what; // keep the first failure, not its consequences
-            self.reported.failed = Some(clock::now());
-        }
-        self.gate_gone().is_none().then_some(Input::GiveUp)
-    }
-
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
-        self.reported.failed = None;
+        self.reported.failed.take_if(|_| self.recovery.failed_units().next().is_none());
         self.lease_term.map(|lease_term| Input::RoleUp(lease_term.value.incarnation))
     }
 

@@ -154,7 +154,7 @@ impl MessageContext<'_> {
                 message_id::NO_ELIGIBLE_CANDIDATE,
                 Priority::Critical,
                 format!(
-                    "{} in epoch {epoch} and no other candidate is ready: the group stays down",
+                    "{} in epoch {epoch} and no other candidate is ready: this node will try again",
                     self.why(StopReason::ServiceFailed)
                 ),
             ),

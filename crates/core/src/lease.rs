@@ -182,6 +182,8 @@ pub struct Lease {
     moves: VecDeque<Timestamp>,
     backoff: Option<Backoff>,
     failures: u32,
+    /// Another node serves the group, as far as the daemon knows.
+    is_served: bool,
     pending: Option<PendingRequest>,
     expected: Option<Prestart>,
     /// The holder that last announced a handover to this node, and when.
@@ -242,6 +244,7 @@ impl Lease {
             backoff: None,
             flush: flush::FlushState::default(),
             failures: 0,
+            is_served: true,
             pending: None,
             expected: None,
             called_by: None,
@@ -449,7 +452,7 @@ impl Lease {
     }
 
     fn is_backing_off(&self) -> bool {
-        self.backoff.is_some_and(|it| !self.now.any_past(it.until)) && !is_disabled(Fault::NoBackoff)
+        self.backoff_end().is_some_and(|end| !self.now.any_past(end)) && !is_disabled(Fault::NoBackoff)
     }
 
     /// Returns whether this node may bid: it can start the role, is in sync (D5), and was requested or may take over

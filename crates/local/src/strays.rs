@@ -80,6 +80,11 @@ pub fn named() -> io::Result<Vec<String>> {
 pub enum RecoveryAction {
     Restart,
     Kill,
+    /// Start a failed unit again, with what has stopped because of it. It may never have run, so the time of its
+    /// failure on the boot clock takes the place of the invocation.
+    Revive {
+        failed_at: u64,
+    },
 }
 
 /// A request that applies to one invocation of a service, so that it is harmless if it is late or repeated.

@@ -41,13 +41,12 @@ with subtest("the service hangs: the probe notices, the other node leads, and th
     alpha.wait_for_unit("cluster-standby.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
 
-with subtest("it never turns good elsewhere: the role stays down, loudly, until it is mended"):
+with subtest("a probe fails on the last candidate, which restarts the service in place"):
     beta.succeed("touch /run/sick")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
     beta.succeed("rm /run/sick")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: backing off for another'")
-    beta.succeed("hotspare switchover")
-    beta.wait_for_unit("cluster-primary.target")
+    beta.wait_until_succeeds("journalctl -o cat -u hotspare-strays | grep 'restarting cluster-probe.*nginx.service'")
+    beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0] | .role == \"primary\" and .stopped == []'")
 
 with subtest("what the client saw: one node at a time"):
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who")

@@ -1,5 +1,5 @@
 # A service that fails once is restarted by systemd and nothing moves. One that fails for good moves the group: the node gives
-# up with the reason and abstains. When it fails on every candidate the group stays down, with one loud record.
+# up with the reason and abstains. When it fails on every candidate the last one keeps restarting it, with one loud record.
 # lab-nixos: yes
 start_all()
 for node in (alpha, beta):
@@ -35,12 +35,16 @@ with subtest("it fails for good: the other node leads, and this one abstains, wi
     assert "nginx.service (exit-code) failed permanently" in record(alpha, "d6e9763a997aade6c241ccbb80547ed6")  # YIELDING
     assert "backing off: no automatic takeover for 60 s" in record(alpha, "722bdb91a804d5f455e69f55f374a536")  # ABSTAINS
 
-with subtest("and on the last candidate: the group stays down, loudly"):
+with subtest("and on the last candidate: it keeps the group, loudly"):
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
-    t.assertEqual(record(beta, "c5d31d8b7a6c4cf39eff514a7cc2b6ff").count("failed permanently in epoch 2 and no other candidate is ready: the group stays down"), 1)
-    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'primary     none'")
+    t.assertEqual(record(beta, "c5d31d8b7a6c4cf39eff514a7cc2b6ff").count("failed permanently in epoch 2 and no other candidate is ready: this node will try again"), 1)
+    beta.wait_until_succeeds("(! hotspare status -v) | grep 'so it is restarted here'")
     client.fail("curl -sf --max-time 1 http://vip/who")
+
+with subtest("an operator repairs the service and restarts it"):
+    beta.succeed("rm /run/broken; systemctl reset-failed nginx.service; systemctl restart nginx.service")
+    t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "beta")
 
 with subtest("mended, an operator brings it back at once"):
     alpha.succeed("rm /run/broken; systemctl reset-failed nginx.service")
@@ -48,8 +52,10 @@ with subtest("mended, an operator brings it back at once"):
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
 
 with subtest("the node that leads is gone: the other one does not wait for the end of its time, since there is nobody to leave the role to"):
-    beta.succeed("rm /run/broken; systemctl reset-failed nginx.service")
+    beta.wait_until_succeeds("hotspare status")
+    beta.succeed("systemctl reset-failed nginx.service; hotspare switchover; touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
+    beta.succeed("rm /run/broken; systemctl reset-failed nginx.service")
     alpha.wait_for_unit("cluster-up.service")
     alpha.crash()
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "beta")

@@ -38,6 +38,13 @@ with subtest("the pin ends when the primary is back"):
         wait_for_status(node, "^OK .*runs on alpha")
     t.assertEqual((alpha.get_unit_property("nginx.service", "MainPID"), epoch(alpha)), (pid, 1))
 
+with subtest("a pinned primary restarts a failed service, and warns of a reboot"):
+    alpha.succeed("hotspare pause --pin")
+    t.assertIn("because alpha is pinned", alpha.wait_until_fails("hotspare out --check"))
+    alpha.succeed("systemctl kill -s KILL nginx.service")
+    alpha.wait_until_succeeds(f"systemctl show -P MainPID nginx.service | grep -vx -e 0 -e {pid}")
+    t.assertEqual(epoch(alpha), 1)
+
 with subtest("an operator takes over from a pinned primary that has died"):
     alpha.succeed("hotspare pause --pin")
     alpha.crash()

@@ -48,8 +48,14 @@ impl Daemon {
             out.reports.extend(report.map(|report| Frame { group: *group, body: FrameBody::Report(report) }));
         }
         let overdue = self.groups.iter_mut();
-        let overdue =
-            overdue.filter_map(|(id, run)| Some((*id, run.overdue(stamp).or_else(|| run.fail_over_for_addresses())?)));
+        let overdue = overdue.filter_map(|(id, run)| {
+            Some((
+                *id,
+                run.overdue(stamp)
+                    .or_else(|| run.fail_over_for_addresses())
+                    .or_else(|| run.recover(&self.config, &self.me, stamp))?,
+            ))
+        });
         for (group, input) in overdue.collect::<Vec<_>>() {
             self.input(group, input, out);
         }
@@ -100,7 +106,11 @@ impl Daemon {
     fn request_stray_cleanup(&mut self, now: Timestamp) {
         let groups = self.groups.values_mut().filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
         let groups: Vec<String> = groups.collect();
-        let recoveries = self.groups.values().flat_map(|run| run.supervisor.recoveries()).cloned().collect();
+        let recoveries = self
+            .groups
+            .values()
+            .flat_map(|run| run.supervisor.recoveries().iter().cloned().chain(run.restart_requests()))
+            .collect();
         if (self.recoveries.publish(recoveries) || !groups.is_empty())
             && let Err(error) = hotspare_local::strays::name(&groups)
         {

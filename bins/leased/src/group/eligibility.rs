@@ -94,6 +94,10 @@ impl Eligibility {
         self.peers.get(&node).is_some_and(|(_, report)| report.has_config(config.digest, config.settings))
     }
 
+    pub fn has_reported_since(&self, node: NodeId, time: Timestamp) -> bool {
+        self.peers.get(&node).is_some_and(|(at, _)| at.boot > time.boot)
+    }
+
     pub fn hung_up(&mut self, caller: Caller) {
         self.checks.retain(|_, (reporter, _)| *reporter != caller);
         self.reported.remove(&caller);
@@ -104,6 +108,10 @@ impl Eligibility {
         let reports = self.peers.iter().map(|(node, (at, report))| (*node, *at, report));
         reports.filter(|(.., report)| report.primary).max_by_key(|(_, at, _)| at.boot)
     }
+}
+
+fn is_serving(report: &CandidateReport) -> bool {
+    report.serving && report.reasons.iter().all(|reason| reason.cause != Cause::UnitStopped)
 }
 
 fn is_standby(phase: PhaseName) -> bool {
@@ -187,6 +195,7 @@ impl GroupDriver {
             reasons.push(Reason { effect: EligibilityImpact::Warning, ..Reason::new(Cause::StaleUnits, text) });
         }
         reasons.extend(self.eligibility.health_monitor.clone());
+        reasons.extend(self.recovery.reason());
         reasons.extend(self.pin_reason(me));
         reasons.extend(self.eligibility.margins.warning());
         reasons.extend(self.eligibility.footprint.reasons());
@@ -209,6 +218,8 @@ impl GroupDriver {
         let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
         self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
         self.eligibility.margins.expire(now);
+        let primary = self.eligibility.primary().map(|(.., report)| report).filter(|report| is_serving(report));
+        self.lease.note_served(primary.is_some_and(|it| it.reasons.iter().all(|it| it.cause != Cause::NotServing)));
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
@@ -280,11 +291,8 @@ impl GroupDriver {
             return None;
         }
         let confirmed_at = state.standby_failed_since.get_or_insert(now).plus(STANDBY_FAILURE_GRACE);
-        let serving = |report: &CandidateReport| {
-            report.serving && report.reasons.iter().all(|reason| reason.cause != Cause::UnitStopped)
-        };
         state.standby_fell_behind |=
-            state.primary().is_some_and(|(_, at, report)| serving(report) && at.any_past(confirmed_at));
+            state.primary().is_some_and(|(_, at, report)| is_serving(report) && at.any_past(confirmed_at));
         let effect = match state.primary() {
             _ if state.standby_fell_behind => EligibilityImpact::Ineligible,
             Some((.., report)) if report.stopping.is_some() => EligibilityImpact::Warning,
@@ -405,6 +413,10 @@ impl GroupDriver {
         match verdict {
             Verdict::NotReady(node) => explain(node),
             Verdict::NotStandby => explain(me.id),
+            Verdict::HolderSilent(node) if status.live.is_none() => Some(format!(
+                "the lease needs the vote of {0}, which is unreachable\nIf it is off, run: hotspare force --takeover-from {0}",
+                config.node_name(node)
+            )),
             Verdict::NoSuccessor => {
                 let lines = status.peers.iter().filter_map(|peer| explain(peer.node));
                 Some(lines.fold("no other candidate is eligible".into(), |text: String, line| text + "\n" + &line))

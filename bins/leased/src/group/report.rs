@@ -71,11 +71,11 @@ impl GroupDriver {
             return None;
         }
         (self.reported.last, self.reported.next_repeat) = (Some(new), now.plus(REPEAT_INTERVAL).boot);
-        let failed = self.reported.failed.zip(status.backoff_left).map(|(at, retry)| FailureReport {
-            what: self.failed.clone(),
-            ago: now.longest_since(at),
-            retry,
-        });
+        let failed = self
+            .reported
+            .failed
+            .zip(status.backoff_left.or(self.recovery.retry_in(now)))
+            .map(|(at, retry)| FailureReport { what: self.failed.clone(), ago: now.longest_since(at), retry });
         let moved = self.reported.moved.map(|(from, at, out)| TakeoverReport { from, ago: now.longest_since(at), out });
         let moved = moved.or_else(|| recalled(history.recall(&self.config.name, status.epoch.0)?));
         Some(GroupReport {

@@ -108,6 +108,11 @@ impl GroupDriver {
         true
     }
 
+    /// Returns whether the last scans have found `unit` not to be active.
+    pub(super) fn is_inactive(&self, unit: &str) -> bool {
+        self.strays.found.stopped.contains(unit)
+    }
+
     /// Lists the units that are starting.
     pub(super) fn starting(&self) -> String {
         list(&self.strays.found.starting)
@@ -131,7 +136,8 @@ impl GroupDriver {
         let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
         let found = found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit)));
         let found = found.filter(|unit| !self.supervisor.is_between_runs(unit, !self.config.addresses.is_empty()));
-        found.cloned().chain(self.stopped_replica()).collect()
+        let found: BTreeSet<&String> = found.chain(self.recovery.failed_units()).collect();
+        found.into_iter().cloned().chain(self.stopped_replica()).collect()
     }
 
     /// Returns the first problem that hotspare-reconcile.service has reported.

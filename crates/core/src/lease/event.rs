@@ -88,7 +88,7 @@ pub enum Event {
     TooManyMoves {
         moves: usize,
     },
-    /// A service failed permanently and no other candidate is ready, so the group stays down.
+    /// A service failed permanently and no other candidate is ready.
     NoSuccessor {
         epoch: Epoch,
     },

@@ -18,7 +18,8 @@ use std::time::Duration;
 /// A period in which this node does not bid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backoff {
-    pub until: Timestamp,
+    since: Timestamp,
+    span: Duration,
     /// The cause was a permanent service failure.
     failed: bool,
     pub successor: Option<NodeId>,
@@ -271,7 +272,19 @@ impl Lease {
     }
 
     fn back_off(&mut self, span: Duration, failed: bool) {
-        self.backoff = Some(Backoff { until: self.now.plus(span), failed, successor: None });
+        self.backoff = Some(Backoff { since: self.now, span, failed, successor: None });
+    }
+
+    /// Records whether another node serves the group. While none does, no backoff exceeds [`BACKOFF_MIN`].
+    pub fn note_served(&mut self, is_served: bool) {
+        if !self.is_backing_off() {
+            self.backoff = None; // one that has ended must not resume
+        }
+        self.is_served = is_served;
+    }
+
+    pub(super) fn backoff_end(&self) -> Option<Timestamp> {
+        self.backoff.map(|it| it.since.plus(if self.is_served { it.span } else { it.span.min(BACKOFF_MIN) }))
     }
 
     /// Ends a failure backoff early if the successor is gone and no other node can take over.

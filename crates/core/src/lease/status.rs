@@ -149,7 +149,7 @@ impl Lease {
             uplink: self.uplink,
             paused: self.pause.on,
             too_many_moves: self.moved_too_often(),
-            backoff_left: self.backoff.filter(|_| self.is_backing_off()).map(|it| self.now.longest_until(it.until)),
+            backoff_left: self.backoff_end().filter(|_| self.is_backing_off()).map(|end| self.now.longest_until(end)),
             data: self.config.data.map(|data| {
                 let last_seen =
                     self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);

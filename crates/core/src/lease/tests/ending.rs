@@ -408,3 +408,19 @@ fn paused_switchover_to_dead_node_is_answered() {
     cluster.run(10_000);
     assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::NotReady(B))));
 }
+
+#[test]
+fn no_backoff_exceeds_a_minute_while_nobody_serves() {
+    let mut cluster = VirtualCluster::led_by_a();
+    let lease = cluster.leases.get_mut(&B).unwrap();
+    (0..4).for_each(|_| lease.back_off_after_failure());
+    for (is_served, seconds) in [(false, 60), (true, 480), (false, 60)] {
+        lease.note_served(is_served);
+        assert_eq!(lease.status().backoff_left, Some(Duration::from_secs(seconds)));
+    }
+
+    cluster.run(61_000);
+    assert!(cluster.status(A).peers[0].ready);
+    cluster.leases.get_mut(&B).unwrap().note_served(true);
+    assert_eq!(cluster.status(B).backoff_left, None);
+}

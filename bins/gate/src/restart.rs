@@ -1,0 +1,73 @@
+//! Restarts the failed services of a primary that has no successor.
+
+use crate::paths::open_file;
+use crate::strays::{systemctl_on, target_dependencies, unit_name};
+use hotspare_daemon::invocation::{LastInvocation, value};
+use hotspare_daemon::{Exit, Failure, clock};
+use nix::time::{ClockId, clock_gettime};
+use std::time::Duration;
+
+/// Restarts the member `failed` of a running group, unless it has been started or stopped since `failed_at`.
+pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> {
+    let is_probe = |unit: &str| unit.starts_with("cluster-probe-");
+    let is_service = |unit: &str| !unit.ends_with(".mount") && !hotspare_config::is_own_unit(unit);
+    let show = |unit: &str| systemctl_on(&["show", "-p", "Id", "-p", LastInvocation::PROPERTIES], &[unit]);
+    let failure = monotonic_time(failed_at)?;
+    let members = target_dependencies(group, "Wants,ConsistsOf")?;
+    let shown = show(failed)?;
+    let is_member = members.iter().any(|unit| unit == value(&shown, "Id"));
+    if !is_member || !open_file(group).exists() || !needs_restart(&shown, failure) {
+        return Ok(());
+    }
+
+    // A probe does not say which service is at fault.
+    let mut units = vec![failed];
+    for unit in members.iter().filter(|unit| is_probe(failed) && is_service(unit) && unit.ends_with(".service")) {
+        let shown = show(unit)?;
+        if value(&shown, "ActiveState") == "active" && needs_restart(&shown, failure) {
+            units.push(unit);
+        }
+    }
+
+    say!("{group}: restarting {}", units.join(", "));
+    // This lifts the start limit, also of the units that have failed as a consequence.
+    let mut wanted = target_dependencies(group, "Wants")?;
+    wanted.retain(|unit| is_service(unit) || is_probe(unit) || *unit == unit_name(group, "cluster-up", "service"));
+    let wanted: Vec<&str> = wanted.iter().map(String::as_str).collect();
+    systemctl_on(&["reset-failed"], &[units.as_slice(), &wanted].concat())?;
+    // The mode protects the stop jobs of a switchover that has begun meanwhile.
+    systemctl_on(&["restart", "--no-block", "--job-mode=fail"], &units)?;
+    systemctl_on(&["start", "--no-block", "--job-mode=fail"], &wanted).map(drop)
+}
+
+/// Converts a time on the boot clock to the clock of systemd's timestamps.
+fn monotonic_time(boot: u64) -> Result<Duration, Failure> {
+    let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map_err(Exit::OsErr.context("cannot read the clock"))?;
+    Ok(Duration::from(now).saturating_sub(Duration::from_nanos(clock::now().boot.saturating_sub(boot))))
+}
+
+/// Returns false if an operator or systemd has started or stopped the unit since its `failure`.
+fn needs_restart(shown: &str, failure: Duration) -> bool {
+    let last = LastInvocation::read(shown);
+    matches!(value(shown, "Job"), "" | "0")
+        && Duration::from_micros(last.began.max(last.entered).max(last.left)) <= failure
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unit_is_left_alone_once_it_has_been_started_or_stopped() {
+        for (state, event, at, expected) in [
+            ("active", "ActiveEnter", 4, true),
+            ("activating", "ActiveExit", 4, true),
+            ("failed", "InactiveExit", 6, false),
+            ("activating", "InactiveExit", 6, false),
+            ("inactive", "ActiveExit", 6, false),
+        ] {
+            let shown = format!("ActiveState={state}\n{event}TimestampMonotonic={at}\n");
+            assert_eq!(needs_restart(&shown, Duration::from_micros(5)), expected, "{shown}");
+        }
+    }
+}
