@@ -260,7 +260,9 @@ pub fn is_enabled(graph: &impl UnitGraph, unit: &str) -> bool {
 }
 
 fn is_early_boot(graph: &impl UnitGraph, unit: &str) -> bool {
-    boolean(&graph.values(unit, "DefaultDependencies")) == Some(false)
+    // The drop-in of a gated socket or path unit sets this too.
+    let is_gated = graph.values(unit, "PartOf").iter().any(|whole| whole.starts_with("cluster-primary"));
+    boolean(&graph.values(unit, "DefaultDependencies")) == Some(false) && !is_gated
 }
 
 /// A service without a readable file counts as long-running, since it is usually a generated container.

@@ -358,7 +358,7 @@ fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
         // With RestartMode=direct, OnFailure= is not triggered as long as Restart= recovers the service.
         text.push_str(&format!("\n[Service]\nSlice={}\nRestartMode=direct\n", names.slice()));
     }
-    text
+    text + late_trigger(unit)
 }
 
 /// Renders the drop-in for an implicit member. Its failure is left to the unit that pulled it in.
@@ -378,7 +378,16 @@ fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
         // By default a target is ordered after the units in its PartOf=, which would form a cycle here.
         text.push_str(&format!("Before={}\n", names.primary()));
     }
-    text
+    text + late_trigger(unit)
+}
+
+/// Takes a socket or path unit out of early boot. By default it precedes basic.target, which the gate follows, and
+/// systemd would break that cycle at shutdown by dropping an arbitrary stop job.
+fn late_trigger(unit: &str) -> &'static str {
+    match unit.ends_with(".socket") || unit.ends_with(".path") {
+        true => "DefaultDependencies=no\nAfter=sysinit.target\nConflicts=shutdown.target\nBefore=shutdown.target\n",
+        false => "",
+    }
 }
 
 fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {

@@ -30,7 +30,6 @@ for node in (alpha, beta, witness):
 
 with subtest("status names the job that the group needs"):
     wait_for_status(beta, "alpha.*waiting for the job of share.service")
-    log.info(beta.execute("hotspare status")[1])
 
 with subtest("the node that is ready serves, although its boot never ends"):
     beta.succeed("touch /etc/go")
@@ -55,11 +54,12 @@ with subtest("isolating a role keeps the machine's other units"):
 
 with subtest("a shutdown hands the group over"):
     beta.succeed("mkdir -p /var/log/journal; journalctl --flush")
-    beta.reboot()
-    wait_for_status(beta, "^OK .*runs on alpha")
-    journal = beta.succeed("journalctl -o cat")
-    t.assertIn("handed over to alpha, which is primary in epoch 4", journal)
+    beta.shutdown()
+    beta.start()
+    journal = beta.succeed("journalctl -o cat -D /var/log/journal")
     t.assertNotIn("ordering cycle", journal)
+    t.assertIn("handed over to alpha, which is primary in epoch 4", journal)
+    wait_for_status(alpha, "^OK .*runs on alpha")
 
 with subtest("the roles stop with multi-user.target"):
     alpha.succeed("systemctl stop multi-user.target")
