@@ -135,9 +135,13 @@ impl GroupDriver {
     }
 
     /// An ordinary pause leaves a failed service to the operator, whereas a pin is meant to keep it running.
+    pub(super) fn leaves_failures_to_operator(&self) -> bool {
+        self.paused() && !self.lease.pin_status().wanted
+    }
+
     fn may_restart(&self) -> bool {
         let is_open = self.lease.phase() == PhaseName::Held && self.lease.is_claimed() && self.gate_gone().is_none();
-        is_open && (!self.paused() || self.lease.pin_status().wanted)
+        is_open && !self.leaves_failures_to_operator()
     }
 
     /// Returns when every running standby must have announced itself, also to a daemon that has just started.

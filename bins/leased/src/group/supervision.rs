@@ -24,7 +24,7 @@ impl GroupDriver {
         Some(Holding {
             epoch: self.lease_term?.value.epoch,
             is_stopping: self.is_handing_over(),
-            is_paused: status.paused,
+            is_paused: self.leaves_failures_to_operator(),
             has_successor: status.peers.iter().any(|peer| is_peer_ready(&status, peer)),
             peer_hung_at: self.eligibility.peer_hung_at,
         })
