@@ -383,9 +383,9 @@ pub enum Command {
     /// Put this node into maintenance.
     ///
     /// Its groups are switched over first. The node still votes, but cannot become primary until `hotspare back`, even
-    /// after a reboot. The command warns if shutting the node down would cost quorum.
+    /// after a reboot. The command warns if shutting the node down would stop a service.
     Out {
-        /// Change nothing; print a warning and exit with status 1 if shutting this node down would cost quorum.
+        /// Change nothing; print a warning and exit with status 1 if shutting this node down would stop a service.
         #[arg(long)]
         check: bool,
     },
