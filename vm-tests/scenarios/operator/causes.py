@@ -1,7 +1,6 @@
 # Comments that differ between nodes raise no alarm, and status tells why a voter that is up does not vote.
 # lab-packages: openssh-server openssh-client
 # lab-config: outage-budget "5s"; hold-down "1s"
-# lab-slow: yes
 from manual_pair import wait_for_status
 from packages import logins
 
@@ -27,7 +26,7 @@ alpha.wait_until_succeeds("hotspare status", 60)
 
 with subtest("a firewall"):
     witness.succeed(f"nft '{RULES}'")
-    expect_cause("does not answer on UDP port")
+    expect_cause("its machine is up")
     witness.succeed("nft delete table inet site")
     alpha.wait_until_succeeds("hotspare status", 60)
 
@@ -41,7 +40,8 @@ with subtest("comments do not count, also after the ten seconds that a rollout m
 
 with subtest("a stopped arbiter"):
     witness.succeed("systemctl stop hotspare-arbiter")
-    expect_cause("hotspare-arbiter is not running there")
+    expect_cause("its machine is up")
+    t.assertIn("hotspare-arbiter is not running", witness.fail("hotspare status 2>&1"))
 
 with subtest("a joining voter"):
     witness.succeed("rm -r /var/lib/hotspare-arbiter/* /run/hotspare-arbiter/lab; systemctl start hotspare-arbiter")

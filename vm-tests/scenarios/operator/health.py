@@ -41,8 +41,10 @@ with subtest("a full file system that no service uses is only a warning"):
 
 with subtest("the other nodes show a critical finding of the witness"):
     check(witness, "fan", "echo it has stopped; exit 2")
-    status(alpha, "OK", "warning  witness: ", "it has stopped")
+    status(alpha, "DEGRADED", "reason: witness: ", "it has stopped", "on witness, run `hotspare health`")
+    witness.fail("hotspare status --check")
     witness.succeed("rm /etc/hotspare/health.d/fan")
+    alpha.wait_until_succeeds("hotspare status")
 
 with subtest("a file system that is full: the group leaves, and every node says why it doesn't come back"):
     alpha.succeed("mkdir /var/lib/nginx/shop; mount -t tmpfs -o size=4m tmpfs /var/lib/nginx/shop; head -c 4M /dev/zero > /var/lib/nginx/shop/log || true")

@@ -15,6 +15,7 @@ impl ClusterVoter {
     pub(super) fn announce(&mut self, now: Timestamp) -> Vec<Outgoing> {
         self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
         let problem = self.abstention(now).or_else(|| self.health_problem());
+        self.problems.record(self.me.id, now, problem.iter().cloned().collect());
 
         let config = &self.config;
         let report = Frame::voter_report(config.digest, config.settings, problem.iter().cloned().collect());

@@ -44,13 +44,17 @@ impl ConfigState {
     /// Returns whether a change that starts from this state takes the active configuration of `other` into account.
     pub fn includes(&self, other: &ConfigState) -> bool {
         let (Some(oldest), Some(theirs)) = (self.revisions.first(), other.revisions.last()) else { return true };
-        let settings = active_config::settings_of(&other.active);
+        if self.runs(&other.active) {
+            return true;
+        }
+
+        let settings = theirs.settings;
         let is_theirs = |it: &&Revision| it.digest == theirs.digest || (settings.is_some() && it.settings == settings);
         // A revision that only changes comments is not newer than its predecessor.
         let since = other.revisions.iter().rev().take_while(is_theirs).last().unwrap_or(theirs).number;
 
         let is_ancestor = theirs.number < oldest.number || self.revisions.iter().any(|it| is_theirs(&it));
-        self.runs(&other.active) || (Some(since) < self.number() && is_ancestor)
+        Some(since) < self.number() && is_ancestor
     }
 
     /// Returns whether the settings of `text` are active.

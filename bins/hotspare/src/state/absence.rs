@@ -1,22 +1,15 @@
 //! Finds out why a node does not answer, so that status blames power or network only if nothing else explains it.
 
+use super::assessment::{missing_arbiter, missing_lease_client};
 use super::snapshot::Snapshot;
 use crate::local::process::output;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::datagrams::Port;
-use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
-
-/// What is known about a daemon that does not answer, although its machine is up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PortState {
-    /// The machine reports that nothing listens there.
-    Closed,
-    Silent,
-}
 
 /// Why a node that is up takes no part in a group.
 #[derive(Clone, Debug)]
@@ -25,29 +18,11 @@ pub struct Absence {
     pub action: String,
 }
 
-/// Tests the port of a daemon. Returns `None` if the machine does not respond at all.
-pub fn probe(address: SocketAddr) -> Option<PortState> {
-    if is_refused(send_empty_datagram(address)) {
-        return Some(PortState::Closed);
-    }
-
+/// Returns whether the machine at `address` refuses a TCP connection or answers a ping.
+pub fn is_up(address: SocketAddr) -> bool {
     let timeout = PROBE_TIMEOUT.as_secs_f32().to_string();
-    let is_up = is_refused(TcpStream::connect_timeout(&address, PROBE_TIMEOUT))
-        || output("ping", &["-nqc1", "-W", &timeout, &address.ip().to_string()]).is_some();
-    is_up.then_some(PortState::Silent)
-}
-
-fn is_refused<T>(result: io::Result<T>) -> bool {
-    result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-}
-
-fn send_empty_datagram(address: SocketAddr) -> io::Result<usize> {
-    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
-    socket.connect(address)?;
-    socket.send(&[])?;
-    socket.recv(&mut [0])
+    TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        || output("ping", &["-nqc1", "-W", &timeout, &address.ip().to_string()]).is_some()
 }
 
 /// Explains why the daemon at `port` of node `name` does not answer, if its machine is known to be up.
@@ -59,30 +34,27 @@ pub fn explain(snapshot: &Snapshot, name: &str, port: Port) -> Option<Absence> {
     }
 
     let daemon = if is_voter { "hotspare-arbiter" } else { "hotspare-leased" };
-    let inspect = format!("on {name}, run `hotspare status`");
-    let port = port.number(&snapshot.config);
-    if name == snapshot.me && (is_voter || snapshot.leased.is_err()) {
-        let action = format!("on {name}, check `systemctl status {daemon}`");
-        return Some(Absence { reason: format!("{daemon} on {name} takes no part in the group"), action });
+    if name == snapshot.me {
+        let reason = match is_voter {
+            true => missing_arbiter(snapshot).unwrap_or_else(|| format!("{daemon} on {name} does not vote")),
+            false => missing_lease_client(snapshot)?,
+        };
+        return Some(Absence { reason, action: format!("on {name}, check `systemctl status {daemon}`") });
     }
-    Some(match snapshot.details.ports.get(&(name.to_owned(), port))? {
-        PortState::Closed => Absence {
-            reason: format!(
-                "{name} is unreachable, but up: {daemon} is not running there, or a firewall rejects UDP port {port}"
-            ),
-            action: inspect,
-        },
-        PortState::Silent => Absence {
-            reason: format!("{name} is unreachable, but up: {daemon} does not answer on UDP port {port}"),
-            action: format!("open UDP port {port} in the firewalls; if it is open: {inspect}"),
-        },
+
+    let port = port.number(&snapshot.config);
+    snapshot.details.responding.contains(name).then(|| Absence {
+        reason: format!("{name} is unreachable, although its machine is up"),
+        action: format!(
+            "on {name}, run `hotspare status`; if {daemon} runs there, open UDP port {port} in the firewalls"
+        ),
     })
 }
 
 fn from_report(name: &str, reason: &Reason) -> Absence {
     let action = match reason.cause {
         Cause::Backoff => format!("wait until {name} has joined"),
-        Cause::NoQuorum => format!("start the voters that {name} waits for"),
+        Cause::NoQuorum => format!("wait until {name} has joined, for which it must reach those voters"),
         Cause::ConfigDiffers => {
             format!("if {name} was reinstalled, run `hotspare replace-node {name}`; otherwise, `hotspare config sync`")
         }

@@ -14,6 +14,7 @@ use super::verdict::{Assessment, Finding, Grade, Problem, Verdict};
 use crate::checks::local_data::RECORD;
 use hotspare_config::PATH;
 use hotspare_core::NodeId;
+use hotspare_core::eligibility::Cause;
 use hotspare_core::takeover::{Loss, Outlook};
 use hotspare_daemon::Exit;
 use hotspare_local::{ControlError, health};
@@ -101,6 +102,11 @@ fn assess_group<'a>(
             Finding { reported: Some(reason.cause), ..Finding::new(Problem::Warning, text).on(&node.name) }
         }));
     }
+    for (name, reason) in snapshot.voter_problems().filter(|(_, reason)| reason.cause == Cause::Unhealthy) {
+        let finding = Finding::new(Problem::WitnessUnhealthy, format!("{}, but {name} is unhealthy", state.runs_on()));
+        let action = format!("on {name}, run `hotspare health`");
+        findings.push(finding.on(name).because([format!("{name}: {}", reason.text)]).advise([action]));
+    }
     findings.sort_by_key(|finding| finding.cause as u8);
     let assessment = Assessment { state, successors, findings, is_manual: config.is_manual_pair() };
     assert!(assessment.grade() > Grade::Protected || !assessment.successors.is_empty(), "OK needs a successor");
@@ -113,6 +119,18 @@ pub fn missing_lease_client(snapshot: &Snapshot) -> Option<String> {
     let fix = snapshot.startup_problem.as_deref().unwrap_or("systemctl enable --now hotspare.target");
     (snapshot.leased.is_err() && snapshot.config.groups_of(me).next().is_some())
         .then(|| format!("hotspare-leased is not running, so {me} cannot become primary: {fix}"))
+}
+
+/// Explains why this node has no vote, if it is a voter.
+pub fn missing_arbiter(snapshot: &Snapshot) -> Option<String> {
+    let Snapshot { config, me, .. } = snapshot;
+    (snapshot.voter().is_none() && config.voters.contains(me)).then(|| match &snapshot.arbiter {
+        Ok(_) => format!("hotspare-arbiter has not loaded this cluster, so {me} has no vote: hotspare events"),
+        Err(failure) if failure.exit == Exit::Unavailable => {
+            format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter")
+        }
+        Err(failure) => format!("cannot read the status of hotspare-arbiter: {}", failure.message),
+    })
 }
 
 /// Reports that the snapshot lacks the configuration on which a failover would depend.
@@ -148,14 +166,7 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
         let text = format!("the fence devices of {} failed their test: {errors} (hotspare-fence test)", fence.node);
         Finding::new(Problem::FenceDevice, text)
     });
-    let arbiter = (snapshot.voter().is_none() && config.voters.contains(me)).then(|| match &snapshot.arbiter {
-        Ok(_) => format!("hotspare-arbiter has not loaded this cluster, so {me} has no vote: hotspare events"),
-        Err(failure) if failure.exit == Exit::Unavailable => {
-            format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter")
-        }
-        Err(failure) => format!("cannot read the status of hotspare-arbiter: {}", failure.message),
-    });
-    let daemons = missing_lease_client(snapshot).into_iter().chain(arbiter);
+    let daemons = missing_lease_client(snapshot).into_iter().chain(missing_arbiter(snapshot));
     let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
     let duplicates = snapshot.voter().into_iter().flat_map(|status| &status.duplicates);
     let duplicates = duplicates.map(|it| {
@@ -192,15 +203,11 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
         notes.push(Finding::new(Problem::Override, text));
     }
     notes.extend(versions::assess(snapshot));
-    // A candidate reports its critical findings for each group instead.
-    let health =
-        details.health.iter().flatten().filter(|found| snapshot.leased.is_err() || found.grade < health::Grade::Bad);
+    // Critical findings are reported for each group instead.
+    let has_reported = snapshot.leased.is_ok()
+        || snapshot.voter_problems().any(|(name, it)| *name == snapshot.me && it.cause == Cause::Unhealthy);
+    let health = details.health.iter().flatten().filter(|found| !has_reported || found.grade < health::Grade::Bad);
     notes.extend(health.map(|found| Finding::new(Problem::Warning, format!("{} ({})", found.describe(), found.next))));
-    for (name, reason) in snapshot.voter_problems().filter(|(_, reason)| !reason.restricts()) {
-        notes.push(
-            Finding::new(Problem::Warning, format!("{name}: {} (run `hotspare health` there)", reason.text)).on(name),
-        );
-    }
     let links = details.links_error.as_ref().map(|error| match error {
         ControlError::Absent { .. } => {
             "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat".into()

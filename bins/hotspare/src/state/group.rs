@@ -70,6 +70,7 @@ impl<'a> GroupState<'a> {
         let record = voter.and_then(VoterGroup::record);
         let candidate = |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
             (Some(report), _) if is_current(report, reports) => from_report(report.clone(), me, here),
+            (Some(_), Some(here)) if name == me => from_lease_client(name, me, here),
             (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
             // This node is not a voter, or the candidate has not reported since the arbiter started.
             (None, Some(here)) => from_lease_client(name, me, here),

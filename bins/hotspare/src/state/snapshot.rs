@@ -1,6 +1,6 @@
 //! Collects the state of the cluster from this node's daemons and files. All I/O for a verdict happens here.
 
-use super::absence::{self, PortState};
+use super::absence;
 use super::group::{CandidateState, GroupState};
 use crate::checks::health::has_recovered;
 use crate::checks::local_data;
@@ -15,7 +15,7 @@ use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::volume::{self, VolumeStatus};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -49,8 +49,8 @@ pub struct Details {
     pub links: Vec<LinkStatus>,
     /// Why `links` is empty, although hotspare-heartbeat is installed.
     pub links_error: Option<ControlError>,
-    /// The ports that do not answer, on machines that are up.
-    pub ports: BTreeMap<(String, u16), PortState>,
+    /// The missing nodes whose machines are up.
+    pub responding: BTreeSet<String>,
     /// The local replicas that answered.
     pub volumes: Vec<VolumeStatus>,
     /// `None` if hotspare-health.service is not running.
@@ -148,7 +148,7 @@ impl Snapshot {
         details.local_versions = snapshot.local_versions();
         details.health = health::read(Path::new(health::FINDINGS_FILE)).ok();
         details.health.iter_mut().for_each(|findings| findings.retain(|it| !has_recovered(it)));
-        details.ports = snapshot.probe_missing_nodes();
+        details.responding = snapshot.probe_missing_nodes();
         details.pending = match &snapshot.leased {
             Ok(status) => active::pending(status, snapshot.voter(), &details.links),
             Err(_) => {
@@ -159,28 +159,30 @@ impl Snapshot {
         Ok(Snapshot { details, ..snapshot })
     }
 
-    /// Tests the ports of the daemons that do not answer, all at once.
-    fn probe_missing_nodes(&self) -> BTreeMap<(String, u16), PortState> {
+    /// Returns the nodes that do not answer, although their machines are up.
+    fn probe_missing_nodes(&self) -> BTreeSet<String> {
         let groups = self.groups();
+        let port = Port::Arbiter.number(&self.config);
         let mut probes = Vec::new();
-        for node in self.config.active_nodes().filter(|node| node.name != self.me) {
-            let lacks_vote =
-                self.config.voters.contains(&node.name) && groups.iter().any(|it| it.lacks_vote(&node.name));
-            let lacks_report = groups.iter().filter_map(|it| it.candidate(&node.name)).any(|it| it.condition.is_none());
-            for port in lacks_vote.then_some(Port::Arbiter).into_iter().chain(lacks_report.then_some(Port::Lease)) {
-                let port = port.number(&self.config);
-                for ip in node.link_addresses() {
-                    probes.push((
-                        (node.name.clone(), port),
-                        std::thread::spawn(move || absence::probe((ip, port).into())),
-                    ));
-                }
+        for node in
+            self.config.active_nodes().filter(|node| node.name != self.me && self.is_missing(&groups, &node.name))
+        {
+            for ip in node.link_addresses() {
+                probes.push((node.name.clone(), std::thread::spawn(move || absence::is_up((ip, port).into()))));
             }
         }
-        probes.into_iter().filter_map(|(key, probe)| Some((key, probe.join().ok()??))).collect()
+        probes.into_iter().filter_map(|(name, probe)| probe.join().ok()?.then_some(name)).collect()
     }
 
-    /// Returns the problems that the other voters have reported.
+    /// Returns whether one of `groups` lacks the report or the vote of `node`.
+    fn is_missing(&self, groups: &[GroupState], node: &String) -> bool {
+        groups.iter().any(|group| {
+            group.candidate(node).is_some_and(|candidate| candidate.condition.is_none())
+                || self.config.voters.contains(node) && group.lacks_vote(node)
+        })
+    }
+
+    /// Returns the problems that the voters have reported.
     pub fn voter_problems(&self) -> impl Iterator<Item = (&String, &Reason)> {
         let of_lease_client = self.leased.iter().flat_map(|status| &status.voter_problems);
         let all = of_lease_client.chain(self.voter().into_iter().flat_map(|status| &status.voter_problems));
@@ -268,10 +270,7 @@ impl Snapshot {
         let groups = self.groups();
         let summarise = |links: &[LinkStatus]| {
             let node = links[0].peer.clone();
-            let is_missing = groups.iter().any(|group| {
-                group.candidate(&node).is_some_and(|candidate| candidate.condition.is_none())
-                    || self.config.voters.contains(&node) && group.answering().is_some_and(|all| !all.contains(&node))
-            });
+            let is_missing = self.is_missing(&groups, &node);
             // A lease can expire long before the heartbeats are declared dead.
             let is_overdue = |ms| Duration::from_millis(ms) > self.config.heartbeat.interval * 3 / 2;
             let silent = links.iter().filter(|link| {

@@ -329,6 +329,7 @@ const CASES: &[Case] = &[
     (Problem::LocalData, 1, "fails a check: only beta has it", |s| {
         s.data_left_behind = Some("only beta has it".into())
     }),
+    (Problem::WitnessUnhealthy, 1, "reason: witness: full", |s| causes::witness_reports(s, Cause::Unhealthy, "full")),
     (Problem::Pending, 0, "pending  edited", |s| s.details.pending = vec!["edited".into()]),
     (Problem::WritesWaiting, 0, "on beta for 1.2 s", |s| {
         let waits = Some(WriteStall { node: "beta".into(), milliseconds: 1200 });

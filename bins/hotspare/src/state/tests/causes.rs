@@ -1,14 +1,13 @@
 //! Tests that the screen leads with the cause and one action, and is quiet if all is well.
 
 use super::*;
-use crate::state::absence::PortState;
 
 /// Returns the lines above the node table.
 fn summary(s: &Snapshot) -> Vec<String> {
     render(s).lines().take_while(|line| !line.starts_with("  node")).map(|line| line.trim().into()).collect()
 }
 
-fn witness_reports(s: &mut Snapshot, cause: Cause, text: &str) {
+pub fn witness_reports(s: &mut Snapshot, cause: Cause, text: &str) {
     s.arbiter.as_mut().unwrap()[0].voter_problems.insert("witness".into(), vec![Reason::new(cause, text)]);
 }
 
@@ -82,8 +81,8 @@ fn a_voter_that_is_up_is_not_suspected_of_being_off() {
     let mut s = healthy();
     report(&mut s, 0).voters.truncate(2);
     witness_vote(&mut s, VoteEvidence::Unreachable);
-    s.details.ports.insert(("witness".into(), s.config.port + 1), PortState::Silent);
-    assert!(summary(&s)[2].starts_with("action: open UDP port"), "{}", render(&s));
+    s.details.responding.insert("witness".into());
+    assert!(summary(&s)[2].contains("open UDP port 7401"), "{}", render(&s));
 
     witness_reports(&mut s, Cause::Backoff, "it is joining");
     assert_eq!(
