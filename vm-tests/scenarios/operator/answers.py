@@ -64,9 +64,9 @@ with subtest("it fails on both nodes: it runs nowhere, and the last line is what
     text = all_say(1, "no standby: default runs on beta", "nginx.service failed on alpha")
     assert "alpha -> beta, nginx.service failed, units started within" in beta.succeed("hotspare status || true")
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
-    text = all_say(2, "default is not running since", "DOWN", "nginx.service failed on alpha (", "nginx.service failed on beta (")
-    command = re.search("action: on beta, check `journalctl -u nginx.service` and fix the cause, then run `(.*)`", text)[1]
-    beta.succeed(f"rm /run/broken; systemctl reset-failed nginx; {command}")
+    text = all_say(2, "default has failed on beta", "DOWN", "nginx.service failed on alpha (", "nginx.service failed on beta (")
+    t.assertIn("action: on beta, check `journalctl -u nginx.service` and fix the cause", text)
+    beta.succeed("rm /run/broken")
     all_say(1, "no standby: default runs on beta")
 
 with subtest("a node without a majority says that it knows nothing of the others, and which daemon is gone"):

@@ -30,6 +30,7 @@ for node in (alpha, beta, witness):
 
 with subtest("status names the job that the group needs"):
     wait_for_status(beta, "alpha.*waiting for the job of share.service")
+    wait_for_status(beta, "action: .*systemctl status share.service", 5)
 
 with subtest("the node that is ready serves, although its boot never ends"):
     beta.succeed("touch /etc/go")

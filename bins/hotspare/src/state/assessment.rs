@@ -76,7 +76,7 @@ fn assess_group<'a>(
         }
         (None, Some((primary, outlook))) => {
             let (successors, findings) = takeover::assess(config, &state, primary, outlook);
-            (successors, [findings, running::assess(config, &state, primary), reachability::assess(&state)].concat())
+            (successors, [findings, running::assess(snapshot, &state, primary), reachability::assess(&state)].concat())
         }
     };
     if let Some(paused) = findings.iter_mut().find(|finding| finding.cause == Problem::Paused)

@@ -143,6 +143,12 @@ fn describe(
             )
         }
         None if outlook.keeps_lease => "would be displaced by a higher-priority group and stop".into(),
+        None if matches!(event, WhatIf::Fails { .. })
+            && facts.group.replica.is_none()
+            && (!current.paused || current.has(Cause::Pinned)) =>
+        {
+            format!("{primary} would restart the service, because no other node can take over{restrictions}")
+        }
         None if asked && current.paused => {
             "failover is paused, so eligibility is only checked during the switchover".into()
         }

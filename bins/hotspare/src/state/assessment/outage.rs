@@ -171,20 +171,8 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
     };
     let text = format!("{name} is not running{since}");
     let data_recovery = recover_data(snapshot, state);
-    let mut failed: Vec<_> =
-        state.candidates.iter().filter_map(|node| Some((&node.name, node.failed.as_ref()?))).collect();
-    failed.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.ms));
-    if let Some((node, failure)) = failed.last() {
-        let log = advice::log_command(&failure.what);
-        let reasons = failed.iter().map(|(node, failure)| {
-            format!("{} failed on {node} ({})", legacy::failed_subject(&failure.what), snapshot.clock_time(failure.ms))
-        });
-        let action = format!("on {node}, check `{log}` and fix the cause, then run `{switchover} --to {node}`");
-        return Finding::new(Problem::ServiceFailed, text)
-            .on(node)
-            .because(reasons)
-            .advise([action])
-            .advise(data_recovery);
+    if let Some(finding) = service_failure(snapshot, state, &text) {
+        return finding.advise(data_recovery);
     }
     if !data_recovery.is_empty() {
         let reason = match has_recorded_set(snapshot, state) {
@@ -203,6 +191,24 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
     };
     let reporting = state.candidates.iter().filter(|node| node.condition.is_some());
     Finding::new(Problem::NoPrimary, text).because(reporting.map(CandidateState::problem)).advise(action)
+}
+
+/// Lists the nodes on which the service has failed, and points to the latest failure.
+pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> Option<Finding> {
+    let mut failed: Vec<_> =
+        state.candidates.iter().filter_map(|node| Some((&node.name, node.failed.as_ref()?))).collect();
+    failed.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.ms));
+    let (node, failure) = failed.last()?;
+    let reasons = failed.iter().map(|(node, failure)| {
+        format!("{} failed on {node} ({})", legacy::failed_subject(&failure.what), snapshot.clock_time(failure.ms))
+    });
+
+    let then = match state.primary() {
+        Some(_) => "; it is restarted automatically".into(),
+        None => format!(", then run `{} --to {node}`", switchover_command(&state.group.name)),
+    };
+    let action = format!("on {node}, check `{}` and fix the cause{then}", advice::log_command(&failure.what));
+    Some(Finding::new(Problem::ServiceFailed, text.to_owned()).on(node).because(reasons).advise([action]))
 }
 
 fn missing_candidates(state: &GroupState) -> Vec<String> {

@@ -1,17 +1,20 @@
 //! Assesses the nodes and replicas of a group that has a primary.
 
-use super::{advice, span};
+use super::{advice, outage, span};
 use crate::state::group::{CandidateState, GroupState};
 use crate::state::legacy;
+use crate::state::snapshot::Snapshot;
 use crate::state::verdict::{Finding, Problem};
-use hotspare_config::Config;
 use hotspare_core::eligibility::{CandidateCondition, Cause};
 
-pub fn assess(config: &Config, state: &GroupState, primary: &CandidateState) -> Vec<Finding> {
+pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState) -> Vec<Finding> {
+    let config = &snapshot.config;
     let runs = state.runs_on();
     let on = &primary.name;
     let mut findings = Vec::new();
-    if primary.condition == Some(CandidateCondition::Incomplete) {
+    if primary.failed.is_some() {
+        findings.extend(outage::service_failure(snapshot, state, &format!("{} has failed on {on}", state.group.name)));
+    } else if primary.condition == Some(CandidateCondition::Incomplete) {
         let text = format!("{} is only partly running on {on}", state.group.name);
         findings.push(Finding::new(Problem::Incomplete, text).on(on).advise(advice::repair(
             config,
@@ -30,7 +33,7 @@ pub fn assess(config: &Config, state: &GroupState, primary: &CandidateState) -> 
     }
     for node in [primary].into_iter().chain(state.with(CandidateCondition::Ready)) {
         let name = &node.name;
-        for reason in node.faults() {
+        for reason in node.faults().into_iter().filter(|it| node.failed.is_none() || it.cause != Cause::UnitStopped) {
             let (cause, text) = match reason.cause {
                 _ if node.lacks_report && name == on => {
                     (Problem::PrimaryUnhealthy, format!("{runs}, but its health is unknown"))
