@@ -77,6 +77,7 @@ fn main() -> ExitCode {
                 strict,
                 witnesses: witness,
                 name,
+                probes: setup::probes::ProbeLine::parse_all(&group)?,
                 group: *group,
                 pair: *pair,
                 data,

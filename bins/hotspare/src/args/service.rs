@@ -17,6 +17,14 @@ pub struct GroupOptions {
     /// Add the addresses before the units start, for a service that looks for them only once.
     #[arg(long, requires = "address")]
     pub addresses_first: bool,
+    /// Fail over if this check of the service fails: a URL, ADDRESS:PORT, or a command with an absolute path. Repeatable.
+    ///
+    /// The settings interval, timeout, rise, fall and user can follow, as in '127.0.0.1:53 interval=1s fall=5'.
+    #[arg(long, value_name = "CHECK")]
+    pub probe: Vec<String>,
+    /// Prefer nodes on which this check of the network passes: an address to ping, or a check as for --probe. Repeatable.
+    #[arg(long, value_name = "CHECK")]
+    pub uplink: Vec<String>,
 }
 
 #[derive(Debug, Default, Args)]

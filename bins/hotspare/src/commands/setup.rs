@@ -5,6 +5,7 @@ mod cluster_name;
 mod database;
 mod group;
 pub mod pair;
+pub mod probes;
 pub mod rollout;
 mod unreplicated;
 
@@ -49,6 +50,7 @@ pub struct SetupOptions {
     pub name: Option<String>,
     pub outage_budget: Option<Duration>,
     pub group: GroupOptions,
+    pub probes: Vec<probes::ProbeLine>,
     pub pair: PairOptions,
     pub data: DataOptions,
     /// The ssh destination that was given for each node.
@@ -74,14 +76,15 @@ impl SetupOptions {
         config.groups.iter().filter(|it| self.group.group.as_ref().is_none_or(|name| *name == it.name))
     }
 
-    /// Returns the group's lines for `--outage-budget`, `--hostname` and `--addresses-first`.
+    /// Returns the group's lines for `--outage-budget`, `--hostname`, `--addresses-first`, `--probe` and `--uplink`.
     fn setting_lines(&self) -> impl Iterator<Item = String> {
         let lines = [
             self.outage_budget.map(|budget| format!("outage-budget \"{}s\"", budget.as_millis() as f64 / 1e3)),
             self.group.hostname.as_ref().map(|name| format!("hostname {}", quoted(name))),
             self.group.addresses_first.then(|| "address-order \"first\"".into()),
         ];
-        lines.into_iter().flatten().map(|line| format!("    {line}\n"))
+        let probes = self.probes.iter().map(|probe| probe.text.clone());
+        lines.into_iter().flatten().chain(probes).map(|line| format!("    {line}\n"))
     }
 
     /// Refuses an `--outage-budget` that an existing configuration would silently override.
@@ -109,6 +112,8 @@ impl SetupOptions {
         if self.group.addresses_first && !groups().any(|group| group.addresses_first) {
             missing.push("`address-order \"first\"`".into());
         }
+        let probes = self.probes.iter().filter(|probe| !groups().any(|group| probe.is_in(group)));
+        missing.extend(probes.map(|probe| format!("`{}`", probe.text)));
         if groups().next().is_none() {
             missing = vec![format!("the group {}", self.group_name())];
         }
@@ -524,6 +529,7 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
         let start = if runs(&first) { "restart once" } else { "start" };
         text.push_str(&format!("{unit} will {stop}{start} on {first}.\n"));
     }
+    text.extend(options.probes.iter().map(|probe| format!("Check: {}\n", probe.text)));
     text.push_str(&addresses::summary(options, &plan.candidates, all));
     if existing {
         text.push_str(&format!("{PATH} already exists and will be kept.\n"));
