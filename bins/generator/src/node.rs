@@ -11,6 +11,7 @@ pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -
         votes |= config.runs_voter(me);
         wants.push("hotspare-heartbeat.service");
         wants.extend(config.groups_of(me).next().map(|_| "hotspare-leased.service"));
+        wants.extend(config.groups_of(me).find(|it| it.enforces_footprint).map(|_| "hotspare-footprint.service"));
     }
     wants.extend(votes.then_some("hotspare-arbiter.service"));
     if wants.is_empty() {

@@ -24,6 +24,7 @@ use hotspare_generator::membership::{self, Members, MembersByGroup};
 use hotspare_generator::unit_files::UnitFiles;
 use hotspare_generator::{former, mounts};
 use properties::LoadedUnits;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The severity of a finding.
@@ -163,20 +164,36 @@ pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members)
     listed.filter(|(unit, _)| members.contains_key(*unit)).map(describe).collect()
 }
 
-/// Runs all checks except the start check.
-pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
+/// Returns the problems that `doctor` would report for a planned group, as far as they show without the daemons.
+pub fn preview(config: &Config, me: &Node, group: &Group) -> BTreeSet<String> {
+    let mut report = Report::default();
+    check_host(config, me, &mut report);
+    if group.candidates.contains(&me.name) {
+        let loaded = check_units(&[group], &mut report);
+        start::preview(config, me, group, &loaded, &mut report);
+    }
+    report.0.into_iter().filter(|it| it.grade > Grade::Passed).map(|it| format!("{}: {}", it.what, it.text)).collect()
+}
+
+/// Runs the checks of the host that need no installed configuration.
+fn check_host(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
     host::selinux(Path::new("/sys/fs/selinux/enforce"), report);
     host::tools(report);
-    host::key(config, me, report);
-    host::files(config, me, report);
     host::links(config, me, report);
     locations::problems(config).iter().for_each(|text| report.warn("storage", text.replace('\n', ". ")));
     host::clocks(report);
     host::pauses(config, report);
-    host::disk(config, me, report);
     host::run_directory(report);
     host::watchdog(report);
+}
+
+/// Runs all checks except the start check.
+pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
+    check_host(config, me, report);
+    host::key(config, me, report);
+    host::files(config, me, report);
+    host::disk(config, me, report);
     cluster::daemons(config, me, report);
     cluster::joining(report);
     registers::check(config, report);

@@ -5,19 +5,21 @@
 mod activity;
 mod copy;
 pub mod files;
+mod hints;
 pub mod learned;
 mod manifest;
 pub mod monitor;
 pub mod places;
+mod preview;
 mod watch;
 
-use crate::change::edit::refusal;
+use crate::change::edit::{parse, refusal};
 use crate::local::{node, units};
 use crate::remote::footprint::{Accepted, FootprintAction};
 use crate::storage::scope::LocalScope;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use learned::Learned;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,14 +34,17 @@ pub const UNIT: &str = "hotspare-footprint.service";
 const UNITS_ONLY: &str = "so files are found through the units only";
 
 /// Runs one step for the group `name`, and returns its result as JSON.
-pub fn handle(name: &str, action: FootprintAction) -> Result<String, Failure> {
-    let config = node::load(Path::new(hotspare_config::PATH))?;
+pub fn handle(name: &str, action: FootprintAction, draft: Option<&str>) -> Result<String, Failure> {
+    let config = draft.map_or_else(|| node::load(Path::new(hotspare_config::PATH)), parse)?;
     let group = config.group(name).ok_or_else(|| refusal(format!("there is no group \"{name}\"")))?;
-    let result = run(group, action, &LocalScope::read()?);
+    let mut scope = LocalScope::read()?;
+    scope.excluded.extend(group.mounts().map(|mount| PathBuf::from(&mount.mount_point)));
+
+    let result = run(&config, group, action, &scope);
     result.map(|value| value.to_string()).map_err(|error| Failure::new(Exit::IoErr, error))
 }
 
-fn run(group: &Group, action: FootprintAction, scope: &LocalScope) -> io::Result<Value> {
+fn run(config: &Config, group: &Group, action: FootprintAction, scope: &LocalScope) -> io::Result<Value> {
     Ok(match action {
         FootprintAction::Describe => {
             let mut learned: Learned = load(group, "learned")?;
@@ -67,9 +72,15 @@ fn run(group: &Group, action: FootprintAction, scope: &LocalScope) -> io::Result
             let mut all: Accepted = load(group, "accepted")?;
             all.files.extend(accepted.files);
             all.data.extend(accepted.data);
+            all.named_after_host = accepted.named_after_host.or(all.named_after_host);
             save(group, "accepted", &all).map(|()| Value::Null)?
         }
         FootprintAction::Observe => json!(activity::observe(group)?),
+        FootprintAction::Preview => {
+            let me = identity::this_node(config, None).map_err(|failure| io::Error::other(failure.message))?;
+            json!(preview::gather(config, me, group, scope)?)
+        }
+        FootprintAction::Rehearsed { failure } => save(group, "rehearsal", &failure).map(|()| Value::Null)?,
     })
 }
 
@@ -100,6 +111,15 @@ pub fn independent_mounts(config: &Config, group: &Group) -> Vec<String> {
 /// Adds the operation and its object to an error.
 fn context(verb: &str, path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("cannot {verb} {}: {error}", path.as_ref().display()))
+}
+
+/// Checks whether a finding about `directory` concerns its name, which is the only kind on the group's own storage.
+pub fn is_replicated(group: &Group, directory: &str) -> bool {
+    group.mounts().any(|mount| Path::new(directory).starts_with(&mount.mount_point))
+}
+
+pub fn state_files(group: &Group) -> [PathBuf; 3] {
+    ["learned", "accepted", "rehearsal"].map(|kind| state_file(group, kind))
 }
 
 fn state_file(group: &Group, kind: &str) -> PathBuf {

@@ -13,7 +13,7 @@ mod sandbox;
 pub mod scope;
 pub mod service;
 mod tree;
-mod writers;
+pub mod writers;
 
 pub use context::is_migrating;
 

@@ -224,6 +224,7 @@ pub fn example(node: &str) -> &'static str {
         "lost" | "back" | "votes" => "lost \"beta\" \"witness\"",
         "failback" => "failback \"manual\"",
         "on-hang" => "on-hang \"failover\"",
+        "footprint" => "footprint \"enforce\"",
         "health" => "health \"move\"",
         "asynchronous" => "asynchronous \"gamma\" lag=\"30s\" lag-bytes=\"64MiB\"",
         _ => "outage-budget \"2s\"",

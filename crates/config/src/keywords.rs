@@ -3,7 +3,7 @@
 use crate::characters::to_ascii;
 
 /// All KDL node and property names.
-const ALL: &[&str] = &[
+pub const ALL: &[&str] = &[
     "abandon",
     "adapter",
     "address",
@@ -27,6 +27,7 @@ const ALL: &[&str] = &[
     "fence",
     "first",
     "follows",
+    "footprint",
     "for",
     "forced",
     "frontend",

@@ -45,6 +45,7 @@ pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
 pub use hotspare_core::quorum_override::QuorumOverride;
 pub use keys::parse_key;
+pub use keywords::ALL as KEYWORDS;
 pub use links::Link;
 pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use locations::is_volatile;
@@ -201,6 +202,8 @@ pub struct Group {
     pub addresses: Vec<Address>,
     /// Whether the addresses are added before the units start, instead of afterwards.
     pub addresses_first: bool,
+    /// Whether the footprint monitor runs, and its serious findings degrade the group.
+    pub enforces_footprint: bool,
     /// The host name that the group's services see on every node.
     pub hostname: Option<String>,
     /// The user's units that run on the primary, started in this order and stopped in reverse.

@@ -334,6 +334,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         moves_per_hour: moves_per_hour(group, problems),
         hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
+        enforces_footprint: parse_choice("footprint", group.footprint.as_ref(), ["warn", "enforce"], problems),
         addresses_first: parse_choice("address-order", group.address_order.as_ref(), ["last", "first"], problems),
         hostname: group.hostname.as_ref().map(|hostname| hostname.value.clone()),
         volumes: Vec::new(),

@@ -84,6 +84,7 @@ pub struct RawGroup {
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
     pub addresses: Vec<RawAddress>,
+    pub footprint: Option<Spanned<String>>,
     pub address_order: Option<Spanned<String>>,
     pub hostname: Option<Spanned<String>>,
     pub units: Vec<Spanned<String>>,
@@ -206,6 +207,7 @@ const GROUP: &[&str] = &[
     "address-order",
     "hostname",
     "on-hang",
+    "footprint",
 ];
 
 /// Whether `name` is a top-level keyword.
@@ -423,6 +425,7 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         moves_per_hour: None,
         addresses: Vec::new(),
         address_order: None,
+        footprint: None,
         hostname: None,
         units: Vec::new(),
         probes: Vec::new(),
@@ -578,6 +581,7 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
                 "proof" => group.proofs = arguments(child, 1..=usize::MAX, "the accepted fencing proofs", problems),
                 "failback" => group.failback = arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop(),
                 "removed-data" => group.removed_data = arguments(child, 1..=1, "a data generation", problems).pop(),
+                "footprint" => group.footprint = arguments(child, 1..=1, "\"warn\" or \"enforce\"", problems).pop(),
                 "address-order" => {
                     group.address_order = arguments(child, 1..=1, "\"last\" or \"first\"", problems).pop()
                 }

@@ -154,6 +154,8 @@ causes! {
     Promised = 50 => Warning,
     /// The node is a primary that keeps its lease without a majority.
     Pinned = 51 => Warning,
+    /// The service would lack data or files after a failover. This degrades the group, but not the node.
+    Footprint = 60 => Warning,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,
@@ -198,7 +200,8 @@ impl Reason {
     /// Returns whether this is only advice, which leaves the node healthy.
     #[must_use]
     pub fn is_advisory(&self) -> bool {
-        !self.restricts() && matches!(self.cause, Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers)
+        !self.restricts()
+            && matches!(self.cause, Cause::Footprint | Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers)
     }
 
     /// Returns whether this is more than a warning.

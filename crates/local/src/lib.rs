@@ -185,6 +185,9 @@ pub enum ControlRequest {
     Footprint {
         group: String,
         notices: Vec<String>,
+        /// The findings that degrade the group.
+        #[serde(default)]
+        faults: Vec<String>,
         send: Vec<Vec<u8>>,
     },
     /// Addresses that cannot be added on this node, with causes. Valid while the connection is open.

@@ -366,6 +366,7 @@ pub fn facts(file: &Path) -> Result<Value, Failure> {
         "version": env!("CARGO_PKG_VERSION"),
         "clock": unix_time(),
         "systemd": 0,
+        "keywords": hotspare_config::KEYWORDS,
         "networks": networks(),
         "text": read_config(file)?,
         "clusters": clusters::texts(),

@@ -31,6 +31,8 @@ pub struct Migration {
     pub summary: String,
     /// The units that run on the source.
     pub running: Vec<String>,
+    /// A directory that the service may find only under the host name of the source.
+    pub named_after_host: Option<String>,
     size: u64,
     overwrite: bool,
     /// The ids that `--align-ids` sets on each node.
@@ -81,6 +83,7 @@ impl Migration {
             is_committed: is_configured && has_data,
             source: source.into(),
             running: Vec::new(),
+            named_after_host: None,
             size: disk.capacity.max(options.size.filter(|_| !volume.backing(source).starts_with("/dev/"))).unwrap_or(0),
             overwrite: options.overwrite,
             new_ids: BTreeMap::new(),
@@ -132,6 +135,7 @@ impl Migration {
         let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
         let keeps_name = |path: &str| self.volume.group.hostname.as_ref().is_some_and(|it| is_named_after(path, it));
         if let Some(path) = data.named_after_host.as_ref().filter(|path| !keeps_name(path)) {
+            self.named_after_host = Some(path.clone());
             summary += &format!(
                 "warning: {path} is named after the host, so the service may not find its data under another name. To keep \
                  the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"

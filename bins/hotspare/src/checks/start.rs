@@ -35,6 +35,13 @@ pub fn check(config: &Config, me: &Node, report: &mut Report) {
     check_groups(config, me, &groups, true, report);
 }
 
+/// Checks a planned group, and saves nothing.
+pub fn preview(config: &Config, me: &Node, group: &Group, loaded: &LoadedUnits, report: &mut Report) {
+    let members = &membership::resolve(loaded, &[group])[&group.name];
+    let (seen, found) = find_problems(config, group, members, &me.name, loaded, true, report);
+    seen.iter().chain(&found).for_each(|it| report.bad("start", format!("{}; {}", it.describe(), it.next)));
+}
+
 /// Checks the groups that have not passed since the boot or the last change of the configuration.
 ///
 /// The services may be about to start then, and a configuration test can bind their ports. So these tests run only if

@@ -2,8 +2,8 @@
 
 use crate::args::Drift;
 use crate::change::distribute::preflight_error;
-use crate::footprint::files::{add_root, fingerprint};
-use crate::footprint::{independent_mounts, monitor, places};
+use crate::footprint::files::{add_root, fingerprint, scan_nodes};
+use crate::footprint::{independent_mounts, is_replicated, monitor, places};
 use crate::local::node;
 use crate::remote::footprint::{Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots};
 use crate::remote::login;
@@ -56,6 +56,13 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
             None => is_clean &= comparison.show(&config)?,
         }
     }
+
+    // Status should show the result at once.
+    if (args.accept || args.copy_from.is_some()) && !args.confirmation.dry_run {
+        for group in groups.iter().filter(|group| group.enforces_footprint) {
+            group.candidates.iter().try_for_each(|node| FootprintAction::Refresh.call::<()>(node, &group.name))?;
+        }
+    }
     Ok(yes_or_no(is_clean))
 }
 
@@ -68,6 +75,8 @@ struct Comparison<'a> {
     differences: BTreeMap<String, BTreeSet<u64>>,
     /// The unreplicated directories, each with an example of its data.
     data: BTreeMap<String, String>,
+    /// The nodes on which the last rehearsal has failed, each with the cause.
+    failed_rehearsals: BTreeMap<&'a String, String>,
 }
 
 impl<'a> Comparison<'a> {
@@ -77,6 +86,7 @@ impl<'a> Comparison<'a> {
         let mut roots: Roots = args.paths.iter().map(|path| (path.display().to_string(), DEPTH_MAX)).collect();
         let mut accepted = Vec::new();
         let mut data = BTreeMap::new();
+        let mut failed_rehearsals = BTreeMap::new();
         for node in &group.candidates {
             let footprint: Footprint = FootprintAction::Describe.call(node, &group.name)?;
             if let Some(limitation) = footprint.limitation {
@@ -88,24 +98,11 @@ impl<'a> Comparison<'a> {
                 .filter(|_| args.paths.is_empty())
                 .for_each(|(path, depth)| add_root(&mut roots, path, depth));
             data.extend(footprint.data.into_iter().map(|(directory, file)| (directory, format!("{file} on {node}"))));
+            failed_rehearsals.extend(footprint.failed_rehearsal.filter(|_| args.paths.is_empty()).map(|it| (node, it)));
             accepted.push(footprint.accepted);
         }
         data.retain(|directory, _| is_chosen(directory));
-        let mut entries: BTreeMap<&str, Entries> = BTreeMap::new();
-        // Links can lead to different files on each node. A file counts as missing only if its node has looked for it.
-        loop {
-            for node in &group.candidates {
-                entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call(node, &group.name)?);
-            }
-            let known = roots.len();
-            let paths = entries.values().flat_map(Entries::keys);
-            paths
-                .filter(|path| !entries.values().all(|it| it.contains_key(*path)))
-                .for_each(|path| add_root(&mut roots, path.clone(), 0));
-            if roots.len() == known {
-                break;
-            }
-        }
+        let entries = scan_nodes(group, None, roots)?;
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
             let fingerprints: BTreeSet<u64> = entries.values().map(|it| fingerprint(it.get(path))).collect();
@@ -114,7 +111,7 @@ impl<'a> Comparison<'a> {
                 differences.insert(path.clone(), fingerprints);
             }
         }
-        Ok(Comparison { group, args, entries, differences, data })
+        Ok(Comparison { group, args, entries, differences, data, failed_rehearsals })
     }
 
     fn covers(&self, path: &Path) -> bool {
@@ -164,6 +161,12 @@ impl<'a> Comparison<'a> {
         let mut taken: BTreeSet<String> = config.volumes().map(|(_, volume)| volume.name.clone()).collect();
         for (directory, example) in &self.data {
             let quoted = shell_quote(directory);
+            if is_replicated(self.group, directory) {
+                say!("{name}: {directory} is named after one host, so the service may not use it on the others");
+                say!("  To keep that name on every node, set `hostname` in the group, and restart it.");
+                say!("  If the name does not matter, run: hotspare drift --group {name} --accept {quoted}");
+                continue;
+            }
             say!("{name}: the data in {directory} is not replicated, for example {example}");
             let has_mount = self.group.mounts().any(|mount| Path::new(&mount.mount_point).starts_with(directory));
             if independent.contains(directory) {
@@ -176,7 +179,13 @@ impl<'a> Comparison<'a> {
             }
             say!("  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}");
         }
-        Ok(self.differences.is_empty() && self.data.is_empty())
+        for (node, cause) in &self.failed_rehearsals {
+            say!("{name}: the last rehearsal on {node} failed: {cause}");
+            say!(
+                "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
+            );
+        }
+        Ok(self.differences.is_empty() && self.data.is_empty() && self.failed_rehearsals.is_empty())
     }
 
     fn show_content(&self, path: &str) -> Result<(), Failure> {
@@ -198,17 +207,24 @@ impl<'a> Comparison<'a> {
 
     fn accept(self) -> Result<(), Failure> {
         let data = self.data.into_keys().filter(|_| !self.args.paths.is_empty()).collect();
-        let accepted = Accepted { files: self.differences, data };
+        let accepted = Accepted { files: self.differences, data, named_after_host: None };
         let name = &self.group.name;
         let files = accepted.files.keys().map(|path| format!("{name}: {path} may differ until it changes again.\n"));
         let data =
             accepted.data.iter().map(|path| format!("{name}: the data in {path} will stay behind in a failover.\n"));
-        let plan: String = files.chain(data).collect();
+        let rehearsals = self
+            .failed_rehearsals
+            .keys()
+            .map(|node| format!("{name}: the failed rehearsal on {node} will be forgotten.\n"));
+        let plan: String = files.chain(data).chain(rehearsals).collect();
         if plan.is_empty() {
             say!("{name}: there is nothing to accept");
         } else if self.args.confirmation.approve(&plan)? {
             for node in &self.group.candidates {
                 FootprintAction::Accept { accepted: accepted.clone() }.call::<()>(node, name)?;
+                if self.failed_rehearsals.contains_key(node) {
+                    FootprintAction::Rehearsed { failure: None }.call::<()>(node, name)?;
+                }
             }
         }
         Ok(())
@@ -316,6 +332,7 @@ fn describe(entry: Option<&Entry>) -> String {
         Content::File(digest) => format!("{user}:{group} {mode:04o}{acl}, SHA-256 {:08x}...", digest >> 32),
         Content::Directory => format!("{user}:{group} {mode:04o}{acl}, directory"),
         Content::Link(target) => format!("{user}:{group}, link to {target}"),
+        Content::Present => "present".into(),
         Content::Store(path) => path.clone(),
         Content::Mounted => "on a volume or a network file system, not read".into(),
     }

@@ -160,8 +160,8 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Volume { text, name, action, disk } => {
             crate::storage::handle(&text, &name, action, disk).map(|text| NodeReply::Text { text })
         }
-        NodeRequest::Footprint { group, act } => {
-            crate::footprint::handle(&group, act).map(|text| NodeReply::Text { text })
+        NodeRequest::Footprint { group, act, draft } => {
+            crate::footprint::handle(&group, act, draft.as_deref()).map(|text| NodeReply::Text { text })
         }
         NodeRequest::Database { unit } => {
             let program = components::find_program("hotspare-database").ok_or_else(|| {

@@ -4,7 +4,7 @@ use crate::args::Rehearse;
 use crate::change::edit::refusal;
 use crate::change::procedure::cluster::{Cluster, SshCluster};
 use crate::change::procedure::wait::{group_status, service_failure};
-use crate::footprint::{can_rehearse_on, followers};
+use crate::footprint::{can_rehearse_on, followers, is_replicated};
 use crate::local::node;
 use crate::remote::footprint::{Activity, Footprint, FootprintAction};
 use crate::remote::{NodeRequest, login};
@@ -50,7 +50,7 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     for moved in std::iter::once(group).chain(followers(&config, group)) {
         let nodes = standbys.iter().copied().chain([primary.as_str()]);
         for node in nodes.filter(|node| moved.candidates.iter().any(|it| it.as_str() == *node)) {
-            ensure_data_follows(&moved.name, node)?;
+            ensure_data_follows(moved, node)?;
             if group_status(&rehearsal.cluster, node, Some(moved.name.as_str()))?.role == Role::Primary {
                 let activity: Activity = FootprintAction::Observe.call(node, &moved.name)?;
                 ensure_not_named_after(node, moved, &activity)?;
@@ -69,13 +69,21 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     if !args.confirmation.approve(&plan)? {
         return Ok(Exit::Done);
     }
-    let result = standbys
-        .iter()
-        .try_for_each(|node| rehearsal.switch_to(node).and_then(|()| rehearsal.compare(node, &expected)));
+    let mut outcomes = Vec::new();
+    let result = standbys.iter().try_for_each(|node| {
+        let result = rehearsal.switch_to(node).and_then(|()| rehearsal.compare(node, &expected));
+        outcomes.push((node, result.as_ref().err().map(|failure| failure.message.clone())));
+        result
+    });
     if let Err(failure) = &result {
         say!("The rehearsal failed: {}", failure.message);
     }
-    rehearsal.switch_to(primary).map_err(|failure| {
+
+    let returned = rehearsal.switch_to(primary);
+    for (node, failure) in outcomes {
+        record(group, node, failure);
+    }
+    returned.map_err(|failure| {
         refusal(format!(
             "cannot switch back: {}\nTo retry, run: hotspare switchover {name} --to {primary}",
             failure.message
@@ -83,8 +91,19 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     })?;
     if result.is_ok() {
         rehearsal.compare(primary, &expected)?;
+        record(group, primary, None);
     }
     Ok(yes_or_no(result.is_ok()))
+}
+
+/// Keeps the result on `node` for `hotspare status`.
+fn record(group: &Group, node: &str, failure: Option<String>) {
+    let steps = [FootprintAction::Rehearsed { failure }, FootprintAction::Refresh];
+    if group.enforces_footprint
+        && let Err(error) = steps.into_iter().try_for_each(|step| step.call::<()>(node, &group.name))
+    {
+        eprintln!("hotspare: cannot record the result of the rehearsal: {}", error.message);
+    }
 }
 
 /// Returns the footprint, including what the monitor has seen since its last round.
@@ -94,9 +113,9 @@ fn current_footprint(group: &str, node: &str) -> Result<Footprint, Failure> {
 }
 
 /// Refuses a rehearsal in which clients are known to reach other data, because their writes would stay behind.
-fn ensure_data_follows(group: &str, node: &str) -> Result<(), Failure> {
-    let footprint = current_footprint(group, node)?;
-    if let Some(directory) = footprint.data.keys().next() {
+fn ensure_data_follows(group: &Group, node: &str) -> Result<(), Failure> {
+    let footprint = current_footprint(&group.name, node)?;
+    if let Some(directory) = footprint.data.keys().find(|path| !is_replicated(group, path)) {
         return Err(refusal(format!(
             "cannot rehearse: the data in {directory} on {node} is not replicated\n\
              To replicate or accept it, run: hotspare drift"

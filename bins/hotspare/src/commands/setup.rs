@@ -3,11 +3,11 @@
 mod addresses;
 mod cluster_name;
 mod database;
+mod findings;
 mod group;
 pub mod pair;
 pub mod probes;
 pub mod rollout;
-mod unreplicated;
 
 use crate::args::{Confirmation, DataOptions, GroupOptions, PairOptions};
 use crate::change::distribute::preflight_error;
@@ -20,6 +20,7 @@ use crate::change::volume::ClusterVolume;
 use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, login};
+use findings::Findings;
 use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
 use hotspare_core::timetable::Timetable;
 use hotspare_daemon::active_config::is_equivalent;
@@ -85,6 +86,19 @@ impl SetupOptions {
         ];
         let probes = self.probes.iter().map(|probe| probe.text.clone());
         lines.into_iter().flatten().chain(probes).map(|line| format!("    {line}\n"))
+    }
+
+    /// Returns the lines that a new group with units gets, as far as all nodes can parse them.
+    fn default_lines(&self, all: &FactsByNode) -> String {
+        // The monitor would also report on the groups of a running cluster that does without it.
+        let running = all.values().filter(|facts| facts.runs).filter_map(|facts| facts.text.as_deref());
+        let mut groups =
+            running.filter(|text| has_same_nodes(text, &self.nodes)).flat_map(parse).flat_map(|config| config.groups);
+        let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
+
+        let settings = [("on-hang", "failover")].into_iter().chain(is_monitored.then_some(("footprint", "enforce")));
+        let known = settings.filter(|(keyword, _)| !self.units.is_empty() && all.values().all(|it| it.knows(keyword)));
+        known.map(|(keyword, value)| format!("    {keyword} {}\n", quoted(value))).collect()
     }
 
     /// Refuses an `--outage-budget` that an existing configuration would silently override.
@@ -217,13 +231,19 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let migration = (!options.data.data.is_empty())
         .then(|| plan_migration(&cluster, &options.data, &draft, &plan.candidates[0], &all));
     let migration = migration.transpose()?;
+    let groups = options.groups_in(&config).filter(|group| !group.is_lock());
+    let findings: Vec<_> = groups.map(|group| Findings::gather(&draft, group, &all, migration.as_ref())).collect();
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &pair::summary(&options.pair, disk.as_ref())
-        + &unreplicated::warnings(options, &plan.candidates, &all, &config)
         + &ports.plan()
-        + migration.as_ref().map_or("", |migration| &migration.summary);
+        + migration.as_ref().map_or("", |migration| &migration.summary)
+        + &findings.iter().map(Findings::summary).collect::<String>();
     if !(Confirmation { dry_run, yes }).approve(&summary)? {
         return Ok(Exit::Done);
+    }
+    // Repeating the command on a running cluster must not hide what has happened since.
+    if !all[&plan.candidates[0]].runs {
+        findings.iter().try_for_each(Findings::accept)?;
     }
     let disk_name = disk.as_ref().map(DiskPlan::prepare).transpose()?;
     ports.open(&config, &draft)?;
@@ -249,14 +269,16 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let database = options.database.clone();
     let rollout = rollout::Rollout { text, facts: all, candidates: plan.candidates, closed, database, migration };
     rollout.plan().carry_out(&cluster)?;
-    options.groups_in(&config).filter(|group| !group.is_lock()).take(1).for_each(|group| offer_checks(&group.name));
+    options.groups_in(&config).filter(|group| !group.is_lock()).take(1).for_each(offer_checks);
     Ok(Exit::Done)
 }
 
 /// Names the optional steps that show whether a standby can run the service.
-fn offer_checks(group: &str) {
-    say!("To monitor the service's files, run on each candidate: systemctl enable --now {}", crate::footprint::UNIT);
-    say!("To try the service on each standby and switch back, run: hotspare rehearse {group}");
+fn offer_checks(group: &Group) {
+    if !group.enforces_footprint && !group.units.is_empty() {
+        say!("To monitor the service's files, add `footprint \"enforce\"` to the group.");
+    }
+    say!("To try the service on each standby and switch back, run: hotspare rehearse {}", group.name);
 }
 
 /// Reconciles the options with a configuration that an interrupted `--data` run may have left on the other nodes.
@@ -491,6 +513,7 @@ fn render_group(options: &SetupOptions, plan: &Plan, all: &FactsByNode) -> Strin
     let name = quoted(options.group_name());
     let mut text = format!("group {name} {{\n    candidates {}    // in order of preference\n", candidates.join(" "));
     text.extend(options.setting_lines());
+    text.push_str(&options.default_lines(all));
     text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text + &addresses::render(options, &plan.candidates, all) + "}\n"
@@ -533,6 +556,10 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
     text.push_str(&addresses::summary(options, &plan.candidates, all));
     if existing {
         text.push_str(&format!("{PATH} already exists and will be kept.\n"));
+    } else if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("on-hang") && !options.units.is_empty()) {
+        text.push_str(&format!(
+            "warning: {node} has an older release, so `on-hang` and `footprint` will not be set.\n"
+        ));
     }
     text
 }
@@ -558,6 +585,7 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
     ));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text.extend(options.setting_lines());
+    text.push_str(&options.default_lines(&FactsByNode::new()));
     let interface = options.interface.as_deref().unwrap_or("eth0");
     text.extend(options.addresses.iter().map(|net| addresses::default_line(options, net, interface)));
     text.push_str(&format!(

@@ -6,7 +6,7 @@ use crate::storage::service::{is_named_after, subdirectories};
 use hotspare_config::Group;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// The kernel's default range for ports that it chooses at random.
@@ -16,19 +16,12 @@ pub fn observe(group: &Group) -> io::Result<Activity> {
     if !hotspare_local::health::runs_here(&group.name) {
         return Err(io::Error::other(format!("group {} does not run here", group.name)));
     }
-    let open: BTreeSet<PathBuf> = slice::descriptors(&group.name).into_iter().map(|it| it.target).collect();
     let mut activity = Activity::default();
-    for (table, protocol) in [("tcp", "TCP"), ("tcp6", "TCP"), ("udp", "UDP"), ("udp6", "UDP")] {
-        let text = match std::fs::read_to_string(format!("/proc/net/{table}")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            result => result?,
-        };
-        for (_, ip, port) in text.lines().filter_map(parse_listener).filter(|(socket, ..)| open.contains(socket)) {
-            let is_common =
-                ip.is_unspecified() || ip.is_loopback() || group.addresses.iter().any(|it| it.net.ip() == ip);
-            let address = if is_common { ip.to_string() } else { "the node's own address".into() };
-            activity.listeners.insert(format!("{protocol} port {port} of {address}"));
-        }
+    for Listener { protocol, address } in listeners(&slice::descriptors(&group.name))? {
+        let ip = address.ip();
+        let is_common = ip.is_unspecified() || ip.is_loopback() || group.addresses.iter().any(|it| it.net.ip() == ip);
+        let host = if is_common { ip.to_string() } else { "the node's own address".into() };
+        activity.listeners.insert(format!("{protocol} port {} of {host}", address.port()));
     }
     for top in group.mounts().map(|mount| &mount.mount_point) {
         let is_compared = |path: &String| {
@@ -39,6 +32,26 @@ pub fn observe(group: &Group) -> io::Result<Activity> {
         activity.directories.extend(all.into_iter().filter(is_compared));
     }
     Ok(activity)
+}
+
+pub struct Listener {
+    pub protocol: &'static str,
+    pub address: SocketAddr,
+}
+
+/// Returns the listening sockets among `descriptors`.
+pub fn listeners(descriptors: &[slice::Descriptor]) -> io::Result<Vec<Listener>> {
+    let open: BTreeSet<&PathBuf> = descriptors.iter().map(|it| &it.target).collect();
+    let mut found = Vec::new();
+    for (table, protocol) in [("tcp", "TCP"), ("tcp6", "TCP"), ("udp", "UDP"), ("udp6", "UDP")] {
+        let text = match std::fs::read_to_string(format!("/proc/net/{table}")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            result => result?,
+        };
+        let sockets = text.lines().filter_map(parse_listener).filter(|(socket, ..)| open.contains(socket));
+        found.extend(sockets.map(|(_, ip, port)| Listener { protocol, address: (ip, port).into() }));
+    }
+    Ok(found)
 }
 
 /// Returns the link target, address and port of a socket in /proc/net that has a fixed port and no peer.

@@ -95,6 +95,7 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
     }
     let file = match &entry.content {
         Content::Store(_) => return Err(Error::other("NixOS manages it")),
+        Content::Present => return Err(Error::other("it is not configuration")),
         Content::Mounted => return Err(Error::other("it is on a volume or a network file system")),
         Content::Link(target) => return symlink(target, path).and_then(|()| lchown(path, uid, gid)),
         Content::Directory => {

@@ -1,11 +1,12 @@
 //! Reads the properties by which configuration files are compared.
 
 use super::{context, places};
-use crate::remote::footprint::{Content, Entries, Entry, Roots};
+use crate::remote::footprint::{Content, Entries, Entry, FootprintAction, Roots};
 use crate::storage::ownership::ACLS;
 use crate::storage::scope::LocalScope;
+use hotspare_daemon::Failure;
 use nix::unistd::{Group, User};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -76,6 +77,29 @@ pub fn scan(roots: &Roots, scope: &LocalScope) -> io::Result<Entries> {
     scan_matching(roots, scope, &places::is_compared)
 }
 
+/// Scans `roots` on every candidate.
+pub fn scan_nodes<'a>(
+    group: &'a hotspare_config::Group,
+    draft: Option<&str>,
+    mut roots: Roots,
+) -> Result<BTreeMap<&'a str, Entries>, Failure> {
+    let mut entries: BTreeMap<&str, Entries> = BTreeMap::new();
+    // Links can lead to different files on each node. A file counts as missing only if its node has looked for it.
+    loop {
+        for node in &group.candidates {
+            entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call_with(draft, node, &group.name)?);
+        }
+        let known = roots.len();
+        let paths = entries.values().flat_map(Entries::keys);
+        paths
+            .filter(|path| !entries.values().all(|it| it.contains_key(*path)))
+            .for_each(|path| add_root(&mut roots, path.clone(), 0));
+        if roots.len() == known {
+            return Ok(entries);
+        }
+    }
+}
+
 fn scan_matching(roots: &Roots, scope: &LocalScope, is_compared: &dyn Fn(&Path) -> bool) -> io::Result<Entries> {
     let mut entries = Entries::new();
     let mut pending: Vec<(PathBuf, u8)> = roots.iter().map(|(path, depth)| (path.into(), *depth)).collect();
@@ -88,9 +112,11 @@ fn scan_matching(roots: &Roots, scope: &LocalScope, is_compared: &dyn Fn(&Path) 
             continue;
         }
         if real.is_none() && is_compared(&path) && !steps.contains(&path) {
-            let entry =
-                Entry { content: Content::Mounted, user: String::new(), group: String::new(), mode: 0, has_acl: false };
-            entries.insert(path.display().to_string(), entry);
+            entries.insert(path.display().to_string(), Entry::unread(Content::Mounted));
+        }
+        if depth == 0 && !is_compared(&path) && places::is_content(&path) && real.as_ref().is_none_or(|it| it.exists())
+        {
+            entries.insert(path.display().to_string(), Entry::unread(Content::Present));
         }
         steps.extend(real.clone());
         for step in steps.iter().flat_map(|step| step.ancestors()).filter(|step| is_compared(step)) {
@@ -106,7 +132,10 @@ fn scan_matching(roots: &Roots, scope: &LocalScope, is_compared: &dyn Fn(&Path) 
             && listed.insert((directory.clone(), depth))
         {
             for child in fs::read_dir(&directory).map_err(context("list", &directory))? {
-                pending.push((child?.path(), depth - 1));
+                let child = child?.path();
+                if !places::is_by_product(&child) {
+                    pending.push((child, depth - 1));
+                }
             }
         }
     }

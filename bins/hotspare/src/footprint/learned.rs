@@ -1,17 +1,18 @@
 //! Accumulates the footprint of a group from observed accesses, open files and unit files.
 
 use super::files::{FILES_MAX, Survey, add_root};
+use super::hints::Hints;
 use super::watch::Accesses;
 use super::{independent_mounts, load, places};
 use crate::checks::properties::{LoadedUnits, Properties};
 use crate::local::{node, slice};
 use crate::remote::footprint::{Accepted, Footprint, Roots};
 use crate::storage::scope::LocalScope;
-use crate::storage::service::{DEPTH_MAX, declared_files};
+use crate::storage::service::{DEPTH_MAX, declared_files, is_named_after};
 use hotspare_config::Group;
 use hotspare_generator::membership;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,8 @@ use std::time::Duration;
 
 /// A file in a directory that a service has written to is attributed to it if it was modified this recently.
 const RECENT: Duration = Duration::from_secs(120);
+/// The largest file that can be a mere pointer to runtime state, in bytes.
+const POINTER_MAX: u64 = 256;
 
 /// What this node has observed while it was primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,14 +101,14 @@ impl Learned {
         self.record(accesses, &binds, scope);
         let independent = node::config().map(|config| independent_mounts(&config, group)).unwrap_or_default();
         let mut data = BTreeMap::new();
-        for file in written_files(&slice::descriptors(&group.name), &binds, scope) {
+        let open = written_files(&slice::descriptors(&group.name), &binds, scope);
+        for file in &open {
             // Another group's volume is never accessed, so only an open file shows its use.
-            if let Some(mount) =
-                independent.iter().find(|mount| file.starts_with(mount) && !places::is_transient(&file))
+            if let Some(mount) = independent.iter().find(|mount| file.starts_with(mount) && !places::is_transient(file))
             {
                 data.insert(mount.clone(), file.display().to_string());
             }
-            self.record_data(file.parent().unwrap_or(&file), scope, || is_lasting(&file, scope).then(|| file.clone()));
+            self.record_data(file.parent().unwrap_or(file), scope, || is_lasting(file, scope).then(|| file.clone()));
         }
         let state = units.iter().flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
         for directory in state.filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new())) {
@@ -115,9 +118,38 @@ impl Learned {
         let mounts: Vec<&str> = group.mounts().map(|mount| mount.mount_point.as_str()).collect();
         declared_files(&loaded, &units, &mounts).into_iter().for_each(|path| add_root(&mut roots, path, DEPTH_MAX));
         let accepted: Accepted = load(group, "accepted")?;
+
+        let mut failed_rehearsal = None;
+        if group.enforces_footprint {
+            for unit in &units {
+                let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
+                let hints = Hints::gather(&loaded.get(unit), known, scope, survey)?;
+                self.record_hinted_data(&hints, &accepted, scope);
+                hints.roots.into_iter().for_each(|(path, depth)| add_root(&mut roots, path, depth));
+            }
+            // A standby need not have what the service writes itself.
+            roots.retain(|path, _| !self.data.keys().chain(&accepted.data).any(|it| Path::new(path).starts_with(it)));
+
+            if let Some((_, me)) = node::config_and_name().filter(|_| hotspare_local::health::runs_here(&group.name)) {
+                data.extend(named_after_host(group, &me, &open, &accepted).map(|path| (path.clone(), path)));
+            }
+            failed_rehearsal = load(group, "rehearsal")?;
+        }
+
         data.extend(self.data.clone());
         data.retain(|directory, _| !accepted.data.contains(directory));
-        Ok(Footprint { roots, data, accepted, limitation: self.limitation.clone() })
+        Ok(Footprint { roots, data, accepted, limitation: self.limitation.clone(), failed_rehearsal })
+    }
+
+    /// Attributes recent files to the service. Directories that are only probably its own replace missing observations.
+    fn record_hinted_data(&mut self, hints: &Hints, accepted: &Accepted, scope: &LocalScope) {
+        let is_limited = self.limitation.is_some();
+        let directories = hints.declared.iter().chain(hints.probable.iter().filter(|_| is_limited));
+        for directory in directories.filter(|it| !accepted.data.contains(&*it.to_string_lossy())) {
+            for file in search_data(directory, RECENT, scope) {
+                self.record_data(file.parent().unwrap_or(&file), scope, || Some(file.clone()));
+            }
+        }
     }
 
     /// The kernel reports the target of a link, so the links to an opened file or its directories are added.
@@ -128,12 +160,64 @@ impl Learned {
         let links = survey
             .links
             .iter()
+            .filter(|link| !places::is_by_product(link))
             .filter(|link| !self.opened.is_empty() && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened));
         links
             .map(|link| (link.display().to_string(), 0))
             .chain(self.opened.iter().map(|path| (path.clone(), 1)))
             .collect()
     }
+}
+
+/// Returns replicated data that the service finds only under one host name. The volume itself is not accessed.
+fn named_after_host(group: &Group, me: &str, open: &[PathBuf], accepted: &Accepted) -> Option<String> {
+    if group.hostname.is_some() {
+        return None;
+    }
+    if let Some(path) = &accepted.named_after_host {
+        return (!is_named_after(path, me) && super::is_replicated(group, path)).then(|| path.clone());
+    }
+
+    let is_near_top = |path: &&Path| {
+        path.ancestors().skip(1).take(2).any(|it| group.mounts().any(|mount| it == Path::new(&mount.mount_point)))
+    };
+    let directories = open.iter().filter(|it| !places::is_transient(it)).flat_map(|file| file.ancestors().skip(1));
+    directories.filter(is_near_top).map(|it| it.display().to_string()).find(|path| is_named_after(path, me))
+}
+
+/// Returns a lasting file that is younger than `age` for each data directory in or around `root`.
+pub fn search_data(root: &Path, age: Duration, scope: &LocalScope) -> Vec<PathBuf> {
+    let mut found = BTreeMap::new();
+    let mut pending = VecDeque::from([root.to_path_buf()]);
+    let mut budget = FILES_MAX;
+    while let Some(directory) = pending.pop_front() {
+        let Some(owner) = places::data_directory(&directory, &scope.excluded).filter(|it| !found.contains_key(it))
+        else {
+            continue;
+        };
+        for child in std::fs::read_dir(&directory).into_iter().flatten().flatten().take(budget) {
+            budget -= 1;
+            let path = child.path();
+            let name = child.file_name().to_string_lossy().into_owned();
+            // Volume commands keep old copies next to a mount point, and a shell leaves dot files in a home directory.
+            if !scope.contains(&path) || name.contains("hotspare") {
+                continue;
+            }
+            if child.file_type().is_ok_and(|kind| kind.is_dir()) {
+                pending.push_back(path);
+            } else if !(name.starts_with('.') && directory == root)
+                && is_younger(&path, age)
+                && is_lasting(&path, scope)
+            {
+                found.entry(owner.clone()).or_insert(path);
+            }
+        }
+    }
+    found.into_values().collect()
+}
+
+fn is_younger(file: &Path, age: Duration) -> bool {
+    file.symlink_metadata().and_then(|it| it.modified()).is_ok_and(|at| at.elapsed().unwrap_or_default() < age)
 }
 
 /// Returns the local directories in which `unit` has lasting files open for writing.
@@ -170,7 +254,16 @@ fn host_paths(file: &Path, binds: &[String], scope: &LocalScope) -> Vec<PathBuf>
 }
 
 fn is_lasting(file: &Path, scope: &LocalScope) -> bool {
-    !places::is_transient(file) && scope.is_direct(file) && file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+    !places::is_transient(file)
+        && scope.is_direct(file)
+        && file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+        && !is_runtime_pointer(file)
+}
+
+/// Recognises a list of running instances or their sockets: a tiny file in which every line refers to /run.
+fn is_runtime_pointer(file: &Path) -> bool {
+    file.metadata().is_ok_and(|it| it.len() <= POINTER_MAX)
+        && std::fs::read_to_string(file).is_ok_and(|text| text.lines().all(|line| line.contains("/run/")))
 }
 
 /// Returns `example`, or if that is gone, another file that was modified after `since`. It searches the directories
@@ -204,11 +297,12 @@ fn current_example(example: &Path, since: i64, scope: &LocalScope, is_part: impl
 }
 
 fn recent_file(directory: &Path, scope: &LocalScope) -> Option<PathBuf> {
-    let is_recent = |file: &Path| {
-        file.metadata().and_then(|it| it.modified()).is_ok_and(|at| at.elapsed().unwrap_or_default() < RECENT)
-    };
     let children = scope.is_direct(directory).then(|| std::fs::read_dir(directory))?.ok()?;
-    children.flatten().take(FILES_MAX).map(|child| child.path()).find(|file| is_lasting(file, scope) && is_recent(file))
+    children
+        .flatten()
+        .take(FILES_MAX)
+        .map(|child| child.path())
+        .find(|file| is_lasting(file, scope) && is_younger(file, RECENT))
 }
 
 #[cfg(test)]
@@ -219,7 +313,14 @@ mod tests {
     #[test]
     fn logs_empty_files_old_files_and_volumes_are_no_findings() {
         let root = tempfile::tempdir().unwrap();
-        for (name, text) in [("access.log", "1"), ("access.log.1", "1"), ("a.pid", "1"), ("empty", ""), ("old", "1")] {
+        for (name, text) in [
+            ("access.log", "1"),
+            ("access.log.1", "1"),
+            ("a.pid", "1"),
+            ("empty", ""),
+            ("instances", "1\t/run/a\n"),
+            ("old", "1"),
+        ] {
             fs::write(root.path().join(name), text).unwrap();
         }
         fs::File::open(root.path().join("old")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
@@ -229,6 +330,22 @@ mod tests {
         assert_eq!(recent_file(root.path(), &scope), Some(root.path().join("000003.log")));
         scope.excluded.push(root.path().into());
         assert_eq!(recent_file(root.path(), &scope), None);
+    }
+
+    #[test]
+    fn data_that_is_named_after_a_host_is_accepted_only_there() {
+        let mut group =
+            crate::change::edit::parse(include_str!("../../../../kdl-examples/volume.kdl")).unwrap().groups.remove(0);
+        let path = format!("{}/queue@alpha", group.mounts().next().unwrap().mount_point);
+        let open = [Path::new(&path).join("1")];
+        assert_eq!(named_after_host(&group, "alpha", &open, &Accepted::default()), Some(path.clone()));
+
+        let accepted = Accepted { named_after_host: Some(path.clone()), ..Accepted::default() };
+        assert_eq!(named_after_host(&group, "alpha", &open, &accepted), None);
+        assert_eq!(named_after_host(&group, "beta", &[], &accepted), Some(path));
+
+        group.hostname = Some("alpha".into());
+        assert_eq!(named_after_host(&group, "beta", &open, &accepted), None);
     }
 
     #[test]

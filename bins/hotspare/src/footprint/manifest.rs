@@ -17,19 +17,23 @@ pub struct Manifest {
     pub is_primary: bool,
     roots: Roots,
     files: BTreeMap<String, u64>,
+    /// What the primary has accepted, for a candidate that has joined since.
+    #[serde(default)]
+    pub accepted: Accepted,
 }
 
 impl Manifest {
     pub fn new(roots: Roots, entries: &Entries) -> Manifest {
         Manifest {
             is_primary: true,
+            accepted: Accepted::default(),
             roots,
             files: entries.iter().map(|(path, entry)| (path.clone(), fingerprint(Some(entry)))).collect(),
         }
     }
 
     pub fn of_standby(roots: Roots) -> Manifest {
-        Manifest { is_primary: false, roots, files: BTreeMap::new() }
+        Manifest { is_primary: false, roots, files: BTreeMap::new(), accepted: Accepted::default() }
     }
 
     /// Adds the paths of a standby to those that the primary scans.
@@ -59,6 +63,11 @@ impl Manifest {
             .filter(|path| !accepted.allows(path, &both(*path)))
             .cloned()
             .collect()
+    }
+
+    /// Checks whether the service has opened `path`, refers to it, or reads it by convention.
+    pub fn needs(&self, path: &str) -> bool {
+        self.roots.contains_key(path) || super::places::is_in_effect(Path::new(path))
     }
 
     pub fn pages(&self) -> Vec<Vec<u8>> {

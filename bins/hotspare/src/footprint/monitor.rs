@@ -4,8 +4,9 @@ use super::files::{self, Survey};
 use super::learned::Learned;
 use super::manifest::{Assembler, Manifest};
 use super::watch::{Accesses, Watcher};
-use super::{STATE_DIRECTORY, UNIT, UNITS_ONLY, can_rehearse_on, load, save};
+use super::{STATE_DIRECTORY, UNIT, UNITS_ONLY, can_rehearse_on, is_replicated, load, save, state_file};
 use crate::local::{control, node};
+use crate::remote::footprint::Footprint;
 use crate::storage::scope::{LocalScope, mount_points};
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure, strip_controls};
@@ -17,6 +18,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while a finding or a change is unsettled.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A standby sends one page at a time, so that many standbys cannot fill the queue of a lease client.
 const PAGES_PER_EXCHANGE: usize = 4;
 /// A candidate's monitor counts as stopped after this time without a message.
@@ -73,12 +76,16 @@ pub fn run(every: Duration) -> Result<Exit, Failure> {
         groups.iter().for_each(|group| monitors.entry(group.name.clone()).or_default().check(group, me, &round));
         let is_saved = monitors.values().all(|monitor| monitor.unsaved == Accesses::default());
         if is_requested && is_saved {
+            monitors.iter_mut().for_each(|(name, monitor)| monitor.exchange(name));
             std::fs::remove_file(&request).map_err(Exit::IoErr.context("cannot confirm the requested round"))?;
         }
         let started = Instant::now();
         while started.elapsed() < every && !(is_saved && request.exists()) {
             monitors.iter_mut().for_each(|(name, monitor)| monitor.exchange(name));
             std::thread::sleep(EXCHANGE_INTERVAL.min(every));
+            if started.elapsed() > RECHECK_INTERVAL && monitors.values().any(|monitor| monitor.is_unsettled) {
+                break;
+            }
         }
     }
 }
@@ -110,6 +117,15 @@ struct GroupMonitor {
     unsent: Vec<Vec<u8>>,
     /// The paths that the last round has found. Only those that the next one confirms are reported.
     suspects: BTreeSet<String>,
+    findings: Findings,
+    /// The next round is due early, because it may confirm or clear a finding.
+    is_unsettled: bool,
+}
+
+#[derive(Default)]
+struct Findings {
+    /// These degrade a group with `footprint "enforce"`.
+    faults: Vec<String>,
     notices: Vec<String>,
 }
 
@@ -125,11 +141,26 @@ impl GroupMonitor {
             self.unsent.clear();
         }
         self.pages = vec![Vec::new()];
-        let notices =
-            self.find(group, me, round).unwrap_or_else(|error| vec![format!("files are not compared: {error}")]);
-        let notices: Vec<String> = notices.iter().map(|text| strip_controls(text)).collect();
-        notices.iter().filter(|text| !self.notices.contains(text)).for_each(|text| eprintln!("{}: {text}", group.name));
-        self.notices = notices;
+
+        let earlier = self.suspects.clone();
+        let result = self.find(group, me, round);
+        self.is_unsettled = !self.suspects.is_subset(&earlier) || (result.is_err() && self.findings.notices.is_empty());
+        let mut findings = result.unwrap_or_else(|error| Findings {
+            faults: self.findings.faults.clone(),
+            notices: vec![format!("files are not compared: {error}")],
+        });
+        if !group.enforces_footprint {
+            findings.notices.splice(..0, findings.faults.drain(..).map(|text| format!("{text} (hotspare drift)")));
+        }
+        self.is_unsettled |= !findings.faults.is_empty();
+
+        for text in findings.faults.iter_mut().chain(&mut findings.notices) {
+            *text = strip_controls(text);
+            if !self.findings.faults.contains(text) && !self.findings.notices.contains(text) {
+                eprintln!("{}: {text}", group.name);
+            }
+        }
+        self.findings = findings;
     }
 
     /// Passes the `new` accesses to `store`, together with those that it failed to store before.
@@ -142,7 +173,7 @@ impl GroupMonitor {
         Ok(result)
     }
 
-    fn find(&mut self, group: &Group, me: &str, round: &Round) -> io::Result<Vec<String>> {
+    fn find(&mut self, group: &Group, me: &str, round: &Round) -> io::Result<Findings> {
         let footprint = self.learn(round.accesses.get(&group.name), |accesses| {
             let before: Learned = load(group, "learned")?;
             let mut learned = before.clone();
@@ -153,40 +184,72 @@ impl GroupMonitor {
             }
             Ok(footprint)
         })?;
+        let mut findings = self.compare(group, &footprint, &round.scope)?;
+
+        // A group that is monitored by default stays quiet while all is well. `hotspare drift` shows the limitation.
+        let gives_advice = !group.enforces_footprint;
+        let mut roots = footprint.roots;
+        if self.is_primary {
+            self.peers
+                .values()
+                .filter(|peer| peer.heard.elapsed() <= SILENCE_MAX)
+                .flat_map(|peer| &peer.manifest)
+                .for_each(|it| it.add_standby_roots(&mut roots));
+            let entries = files::scan(&roots, &round.scope)?;
+            let mut manifest = Manifest::new(roots, &entries);
+            manifest.accepted = footprint.accepted;
+            self.pages = manifest.pages();
+            findings.notices.extend(footprint.limitation.filter(|_| gives_advice));
+            return Ok(findings);
+        }
+
+        self.pages = Manifest::of_standby(roots).pages();
+        if gives_advice
+            && can_rehearse_on(group, me)
+            && !moves::read(Path::new(moves::FILE))?.iter().any(|record| record.group == group.name)
+        {
+            findings.notices.push(format!("has never run the group (hotspare rehearse {})", group.name));
+        }
+        Ok(findings)
+    }
+
+    /// Reports this node's data and its differences from the primary, if the previous round has found them too.
+    fn compare(&mut self, group: &Group, footprint: &Footprint, scope: &LocalScope) -> io::Result<Findings> {
         let earlier = std::mem::take(&mut self.suspects);
         let mut confirm = |paths: BTreeSet<String>| {
             self.suspects.extend(paths.iter().cloned());
             summarise(&(&paths & &earlier))
         };
+
+        let mut faults = Vec::new();
+        let (named, local) = footprint.data.keys().cloned().partition(|path| is_replicated(group, path));
+        faults.extend(confirm(local).map(|paths| format!("the data in {paths} is not replicated")));
+        faults.extend(confirm(named).map(|paths| format!("{paths} is named after one host, so others may not use it")));
+        faults.extend(footprint.failed_rehearsal.as_ref().map(|_| "the last rehearsal failed".to_owned()));
+
         let mut notices = Vec::new();
-        let data = confirm(footprint.data.into_keys().collect());
-        notices.extend(data.map(|paths| format!("the data in {paths} is not replicated (hotspare drift)")));
-        let is_primary = self.is_primary;
-        let mut roots = footprint.roots;
         for (name, peer) in &self.peers {
             if peer.heard.elapsed() > SILENCE_MAX {
-                notices.push(format!("files are not compared with {name}, whose {UNIT} does not answer"));
-            } else if let Some(manifest) = peer.manifest.as_ref().filter(|_| is_primary) {
-                manifest.add_standby_roots(&mut roots);
-            } else if let Some(manifest) = peer.manifest.as_ref().filter(|it| it.is_primary) {
-                let paths =
-                    confirm(manifest.differences(&files::scan(&manifest.roots(), &round.scope)?, &footprint.accepted));
-                notices.extend(paths.map(|paths| format!("differs from {name} in {paths} (hotspare drift)")));
+                // Status already reports a node that is down.
+                let is_down = group.enforces_footprint && unreachable(group).contains(name);
+                if !is_down && confirm([name.clone()].into()).is_some() {
+                    notices.push(format!("files are not compared with {name}, whose {UNIT} does not answer"));
+                }
+            } else if let Some(manifest) = peer.manifest.as_ref().filter(|it| it.is_primary && !self.is_primary) {
+                if group.enforces_footprint && !state_file(group, "accepted").exists() {
+                    save(group, "accepted", &manifest.accepted)?;
+                }
+
+                let entries = files::scan(&manifest.roots(), scope)?;
+                let is_lacking =
+                    |path: &String| group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path);
+                let (lacking, other) =
+                    manifest.differences(&entries, &footprint.accepted).into_iter().partition(is_lacking);
+                faults.extend(confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")));
+                notices.extend(confirm(other).map(|paths| format!("differs from {name} in {paths} (hotspare drift)")));
             }
         }
-        if is_primary {
-            let entries = files::scan(&roots, &round.scope)?;
-            self.pages = Manifest::new(roots, &entries).pages();
-            notices.extend(footprint.limitation);
-            return Ok(notices);
-        }
-        self.pages = Manifest::of_standby(roots).pages();
-        if can_rehearse_on(group, me)
-            && !moves::read(Path::new(moves::FILE))?.iter().any(|record| record.group == group.name)
-        {
-            notices.push(format!("has never run the group (hotspare rehearse {})", group.name));
-        }
-        Ok(notices)
+        Ok(Findings { faults, notices })
     }
 
     /// Passes findings and pages to the lease client, and takes the peers' pages from it.
@@ -196,18 +259,32 @@ impl GroupMonitor {
         }
         let count = if self.is_primary { PAGES_PER_EXCHANGE } else { 1 };
         let send = self.unsent.split_off(self.unsent.len().saturating_sub(count));
-        let request = ControlRequest::Footprint { group: group.into(), notices: self.notices.clone(), send };
+        let request = ControlRequest::Footprint {
+            group: group.into(),
+            notices: self.findings.notices.clone(),
+            faults: self.findings.faults.clone(),
+            send,
+        };
+        self.is_unsettled |= self.is_primary != runs_here(group);
         // If this keeps failing, the peers report that this monitor does not answer.
         let Ok(ControlReply::Footprint { received }) = control::call(&request) else { return };
         for (name, page) in received {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
+            self.is_unsettled |= peer.heard.elapsed() > SILENCE_MAX;
             peer.heard = Instant::now();
             let manifest = peer.assembler.add(&page);
             if manifest.is_some() || page.is_empty() {
+                self.is_unsettled |= peer.manifest != manifest;
                 peer.manifest = manifest;
             }
         }
     }
+}
+
+/// Lists the candidates that the lease client does not reach.
+fn unreachable(group: &Group) -> Vec<String> {
+    let candidates = control::group_status(&group.name).into_iter().flat_map(|status| status.candidates);
+    candidates.filter(|it| it.reasons.is_none()).map(|it| it.name).collect()
 }
 
 /// Names the first path and counts the others, because all findings of a node share one datagram.

@@ -3,6 +3,15 @@
 use std::path::{Path, PathBuf};
 
 pub const CONFIGURATION: [&str; 2] = ["/etc", "/usr/local/etc"];
+pub const CONFIGURATION_EXTENSIONS: [&str; 10] =
+    ["cf", "cfg", "cnf", "conf", "d", "ini", "json", "toml", "yaml", "yml"];
+/// Where administrators put programs and content that no package provides.
+const CONTENT: [&str; 4] = ["/opt", "/srv", "/usr/local", "/var/www"];
+const BACKUP_EXTENSIONS: [&str; 14] = [
+    "O", "backup", "bak", "dpkg", "old", "orig", "pacnew", "pacsave", "rpmnew", "rpmsave", "save", "swo", "swp", "ucf",
+];
+/// Container engines keep images and runtime state here. Only their volumes hold data.
+const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
 /// Only the login accounts in this file are compared.
 pub const PASSWD: &str = "/etc/passwd";
 /// Entries of /etc that describe the machine, and that many programs read.
@@ -38,6 +47,35 @@ pub fn is_compared(path: &Path) -> bool {
     is_configuration(path) || UNIT_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
 }
 
+/// Checks whether only the existence of `path` is compared, if a service refers to it.
+pub fn is_content(path: &Path) -> bool {
+    CONTENT.iter().any(|root| path.starts_with(root)) && data_directory(path, &[]).is_some()
+}
+
+/// Recognises the leftovers of editors and package managers, and the hash links that each machine makes for certificates.
+pub fn is_by_product(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let extensions = name.split('.').skip(1).filter_map(|it| it.split(['-', '_']).next());
+    let last = extensions.filter(|it| it.parse::<u64>().is_err()).last();
+    name.ends_with(['~', '#'])
+        || name.starts_with(".#")
+        || last.is_some_and(|it| BACKUP_EXTENSIONS.contains(&it))
+        || (path.starts_with("/etc/ssl/certs") && name.ends_with(".0"))
+}
+
+/// Recognises a directory of which a service conventionally reads every file.
+pub fn is_included_whole(directory: &Path) -> bool {
+    [".d", "-enabled"].iter().any(|suffix| directory.to_string_lossy().ends_with(suffix))
+}
+
+/// Checks whether a file in a service's configuration directory is conventionally in use, unlike a note or a spare site.
+pub fn is_in_effect(file: &Path) -> bool {
+    let directory = file.parent().unwrap_or(file);
+    let last_word = file.extension().or(file.file_name()).unwrap_or_default();
+    let is_setting = last_word == "config" || CONFIGURATION_EXTENSIONS.iter().any(|it| last_word == *it);
+    is_included_whole(directory) || (is_setting && !directory.to_string_lossy().ends_with("-available"))
+}
+
 pub fn can_copy(path: &Path) -> bool {
     is_configuration(path) && path != Path::new(PASSWD)
 }
@@ -45,6 +83,8 @@ pub fn can_copy(path: &Path) -> bool {
 /// Returns the directory to replicate for the files in `directory`, unless those are logs, caches or temporary.
 pub fn data_directory(directory: &Path, mounts: &[PathBuf]) -> Option<PathBuf> {
     if VOLATILE.iter().chain(&CONFIGURATION).any(|root| directory.starts_with(root))
+        || (CONTAINER_STORAGE.iter().any(|root| directory.starts_with(root))
+            && !directory.iter().any(|it| it == "volumes"))
         || directory.iter().any(|part| TRANSIENT_DIRECTORIES.iter().any(|name| part == *name))
     {
         return None;
@@ -96,6 +136,8 @@ mod tests {
             ("/var/log/nginx", None),
             ("/srv/shop/cache/pages", None),
             ("/run/shop", None),
+            ("/var/lib/containers/storage/overlay", None),
+            ("/var/lib/containers/storage/volumes/db", Some("/var/lib/containers")),
             ("/", None),
             ("", None),
         ] {
@@ -115,6 +157,16 @@ mod tests {
             ["/home/anna", "/var/lib", "/var/mail"].map(|it| can_replicate(Path::new(it))),
             [false, false, true]
         );
+    }
+
+    #[test]
+    fn backups_are_by_products() {
+        for name in ["a.conf~", ".a.conf.swp", "#a#", ".#a", "a.save.1", "a.dpkg-old", "a.conf.bak-2024-01-31"] {
+            assert!(is_by_product(Path::new(name)), "{name}");
+        }
+        for name in ["old", "a.old.conf", "db.0", ".htpasswd"] {
+            assert!(!is_by_product(Path::new(name)), "{name}");
+        }
     }
 
     #[test]

@@ -10,6 +10,13 @@ pub fn is_running(unit: &str) -> bool {
     !matches!(property(unit, "ActiveState").as_str(), "inactive" | "failed")
 }
 
+/// Lists the services that run, are enabled or have an active trigger.
+pub fn loaded_services() -> Option<Vec<String>> {
+    let list =
+        process::output("systemctl", &["list-units", "--type=service", "--state=loaded", "--plain", "--legend=no"])?;
+    Some(list.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect())
+}
+
 /// Counts the automatic restarts of `units` since they were started.
 pub fn restarts(units: &[String]) -> u64 {
     units.iter().filter_map(|unit| property(unit, "NRestarts").parse::<u64>().ok()).sum()

@@ -26,6 +26,9 @@ pub struct Facts {
     /// The public key, if the host has one.
     pub key: Option<String>,
     pub version: String,
+    /// The keywords that it can parse. Releases up to 0.4.0 list none.
+    #[serde(default)]
+    keywords: Vec<String>,
     /// Unix time in seconds.
     pub clock: u64,
     pub systemd: u32,
@@ -62,6 +65,10 @@ pub struct Facts {
 }
 
 impl Facts {
+    pub fn knows(&self, keyword: &str) -> bool {
+        self.keywords.iter().any(|known| known == keyword)
+    }
+
     pub fn networks(&self) -> Vec<(&str, IpNetwork)> {
         self.networks.iter().filter_map(|(interface, net)| Some((interface.as_str(), net.parse().ok()?))).collect()
     }
@@ -88,6 +95,7 @@ impl Facts {
             host: identity::host_name()?,
             key: crate::local::key::public(identity::KEY).ok(),
             version: env!("CARGO_PKG_VERSION").into(),
+            keywords: hotspare_config::KEYWORDS.iter().map(ToString::to_string).collect(),
             clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),
             standalone: false,

@@ -39,13 +39,23 @@ pub enum FootprintAction {
     },
     /// Returns the [`Activity`] of the running group. Read-only.
     Observe,
+    /// Returns the [`Preview`] of a planned group. Read-only.
+    Preview,
+    /// Records why the last rehearsal on this node has failed, or clears that.
+    Rehearsed {
+        failure: Option<String>,
+    },
 }
 
 impl FootprintAction {
     pub fn call<T: DeserializeOwned>(self, node: &str, group: &str) -> Result<T, Failure> {
-        match call(node, &NodeRequest::Footprint { group: group.into(), act: self })
-            .map_err(|it| it.into_failure(node))?
-        {
+        self.call_with(None, node, group)
+    }
+
+    /// Runs the step for a group of the configuration `draft`, or else of the installed one.
+    pub fn call_with<T: DeserializeOwned>(self, draft: Option<&str>, node: &str, group: &str) -> Result<T, Failure> {
+        let request = NodeRequest::Footprint { group: group.into(), act: self, draft: draft.map(String::from) };
+        match call(node, &request).map_err(|it| it.into_failure(node))? {
             NodeReply::Text { text } => {
                 serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
             }
@@ -63,6 +73,19 @@ pub struct Footprint {
     pub accepted: Accepted,
     /// Why the observations are incomplete, and what follows from that.
     pub limitation: Option<String>,
+    /// Why the last rehearsal on this node has failed.
+    pub failed_rehearsal: Option<String>,
+}
+
+/// What one node knows about a group that does not exist yet.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Preview {
+    pub roots: Roots,
+    /// The local directories with lasting data, each with its unit.
+    pub data: BTreeMap<String, String>,
+    /// The local directories that are declared writable, each with its unit.
+    pub writable: BTreeMap<String, String>,
+    pub warnings: BTreeSet<String>,
 }
 
 /// The findings that an operator has declared to be intended.
@@ -72,6 +95,8 @@ pub struct Accepted {
     /// The fingerprints that a path had on the candidates.
     pub files: BTreeMap<String, BTreeSet<u64>>,
     pub data: BTreeSet<String>,
+    /// A replicated directory that is named after a node. It is accepted only while the group runs there.
+    pub named_after_host: Option<String>,
 }
 
 impl Accepted {
@@ -92,6 +117,13 @@ pub struct Entry {
     pub has_acl: bool,
 }
 
+impl Entry {
+    /// Describes a path whose owner and mode are not compared.
+    pub fn unread(content: Content) -> Entry {
+        Entry { content, user: String::new(), group: String::new(), mode: 0, has_acl: false }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Content {
@@ -103,6 +135,8 @@ pub enum Content {
     Store(String),
     /// The path is on a volume or a network file system, which is never accessed.
     Mounted,
+    /// The path is outside the configuration directories, so only its existence is compared.
+    Present,
 }
 
 /// The visible effects of a running group.

@@ -114,6 +114,8 @@ pub enum NodeRequest {
     Footprint {
         group: String,
         act: super::footprint::FootprintAction,
+        /// A planned configuration, to use instead of the installed one.
+        draft: Option<String>,
     },
     /// Returns how often systemd has restarted these units. Read-only.
     Restarts {
@@ -253,7 +255,7 @@ mod tests {
             facts(hotspare_config::PATH.as_ref()).unwrap_or_else(|failure| panic!("{}", failure.message)),
         )
         .unwrap();
-        assert!(matches!(reply, NodeReply::Facts(facts) if facts.standalone));
+        assert!(matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang")));
     }
 
     #[test]

@@ -98,6 +98,9 @@ fn assess_group<'a>(
     }));
     for node in &state.candidates {
         findings.extend(node.reasons().iter().filter(|reason| reason.is_advisory()).map(|reason| {
+            if reason.cause == Cause::Footprint {
+                return footprint_fault(&state, &node.name, &reason.text);
+            }
             let text = format!("{} on {}: {}", state.group.name, node.name, reason.text);
             Finding { reported: Some(reason.cause), ..Finding::new(Problem::Warning, text).on(&node.name) }
         }));
@@ -111,6 +114,13 @@ fn assess_group<'a>(
     let assessment = Assessment { state, successors, findings, is_manual: config.is_manual_pair() };
     assert!(assessment.grade() > Grade::Protected || !assessment.successors.is_empty(), "OK needs a successor");
     assessment
+}
+
+/// Reports a finding of the footprint monitor, which leaves every standby able to take over.
+fn footprint_fault(state: &GroupState, node: &str, reason: &str) -> Finding {
+    let text = format!("{}, but may not work the same on every node", state.runs_on());
+    let finding = Finding { reported: Some(Cause::Footprint), ..Finding::new(Problem::Footprint, text) };
+    finding.on(node).because([format!("{node}: {reason}")]).advise(["run `hotspare drift` to fix or accept it".into()])
 }
 
 /// Explains the effect of a stopped hotspare-leased, if this node needs it.

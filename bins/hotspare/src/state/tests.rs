@@ -330,6 +330,7 @@ const CASES: &[Case] = &[
         s.data_left_behind = Some("only beta has it".into())
     }),
     (Problem::WitnessUnhealthy, 1, "reason: witness: full", |s| causes::witness_reports(s, Cause::Unhealthy, "full")),
+    (Problem::Footprint, 1, "reason: beta: lacks /etc/a", |s| reason(s, 1, Cause::Footprint, "lacks /etc/a")),
     (Problem::Pending, 0, "pending  edited", |s| s.details.pending = vec!["edited".into()]),
     (Problem::WritesWaiting, 0, "on beta for 1.2 s", |s| {
         let waits = Some(WriteStall { node: "beta".into(), milliseconds: 1200 });

@@ -52,7 +52,7 @@ problems! {
     Unprotected: PrimaryUnreachable,
         PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
         QuorumAtRisk, TooFewVoters, NoMajority, NoRoom, FenceDevice, SlowVoter, OneReplica, DaemonMissing, DuplicateNode,
-        ConfigUnknown, LocalData, WitnessUnhealthy, StateUnknown;
+        ConfigUnknown, LocalData, Footprint, WitnessUnhealthy, StateUnknown;
     Protected: Pending, WritesWaiting, LinksUnknown, Override, Warning;
 }
 

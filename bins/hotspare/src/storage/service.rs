@@ -70,6 +70,7 @@ fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
             .into_iter()
             .flatten()
             .flatten()
+            .filter(|entry| !crate::footprint::places::is_by_product(&entry.path()))
             .for_each(|entry| digest_tree(&entry.path(), depth - 1, digests));
     }
 }

@@ -8,8 +8,9 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
-/// Links into these directories lead to configuration and temporary files, which every node has itself.
-const NOT_DATA: [&str; 7] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var/cache"];
+/// Links into these directories lead to configuration, logs and temporary files, which every node has itself.
+const NOT_DATA: [&str; 9] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var/cache", "/var/log", "/var/tmp"];
+const JOURNALS: [&str; 6] = ["binlog", "commitlog", "journal", "redo", "wal", "xlog"];
 /// These hold installed software, unless the target belongs to a service.
 const SYSTEM: [&str; 6] = ["/nix/store", "/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin", "/usr/share"];
 
@@ -60,7 +61,11 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
             let is_device =
                 fs::metadata(&target).map_or(target.starts_with("/dev"), |it| it.file_type().is_block_device());
             let is_disk = is_device || target.starts_with("/run/media");
-            if is_disk || (!is_system && !allowed.any(|directory| target.starts_with(directory))) {
+            // A database cannot recover without its write-ahead log, wherever that is.
+            let name = relative.file_name().unwrap_or_default().to_string_lossy();
+            let is_journal =
+                target.starts_with("/var/log") && name.split(['_', '-', '.']).any(|it| JOURNALS.contains(&it));
+            if is_disk || is_journal || (!is_system && !allowed.any(|directory| target.starts_with(directory))) {
                 found.push(format!("{} is a link to {}", path.display(), target.display()));
             }
         } else if file.is_file() && file.nlink() > 1 {
@@ -103,7 +108,7 @@ mod tests {
             ("/srv/tablespace", 1),
             ("../../../../../../../../mnt/wal", 1),
             ("/proc/self/root/srv/tablespace", 1),
-            ("/var/log", 1),
+            ("/var/log", 0),
             ("/usr/bin/env", 0),
             ("/dev/vg0/raw", 1),
             ("/dev/null", 0),
@@ -116,6 +121,13 @@ mod tests {
             let found = outside_links(root.path().to_str().unwrap(), &["/srv/replicated"]).unwrap();
             assert_eq!(found.len(), reported, "{target}");
         }
+    }
+
+    #[test]
+    fn a_write_ahead_log_among_the_logs_is_data() {
+        let root = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/var/log/db", root.path().join("pg_wal")).unwrap();
+        assert_eq!(outside_links(root.path().to_str().unwrap(), &[]).unwrap().len(), 1);
     }
 
     #[test]

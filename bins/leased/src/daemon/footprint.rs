@@ -1,6 +1,7 @@
 //! Relays the messages and findings of hotspare-footprint.service. Neither reaches the lease state machine.
 
 use super::{Daemon, Outgoing};
+use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_local::ControlReply;
 use hotspare_wire::footprint::MESSAGE_MAX;
@@ -24,6 +25,7 @@ impl Daemon {
         &mut self,
         name: &str,
         notices: Vec<String>,
+        faults: Vec<String>,
         send: Vec<Vec<u8>>,
         out: &mut Outgoing,
     ) -> ControlReply {
@@ -36,7 +38,10 @@ impl Daemon {
         };
         let messages = send.into_iter().filter(|message| message.len() <= MESSAGE_MAX).take(QUEUE_MAX);
         out.candidates.extend(messages.map(|message| Frame { group, body: FrameBody::Footprint(message) }));
-        run.eligibility.footprint.notices = Some((Instant::now(), notices));
+
+        let faults = faults.into_iter().map(|text| Reason::new(Cause::Footprint, text));
+        let notices = notices.into_iter().map(|text| Reason::new(Cause::Notice, text));
+        run.eligibility.footprint.findings = Some((Instant::now(), faults.chain(notices).collect()));
         ControlReply::Footprint { received: run.eligibility.footprint.received.drain(..).collect() }
     }
 }

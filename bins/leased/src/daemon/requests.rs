@@ -89,8 +89,8 @@ impl Daemon {
                 let refused = self.on_fence_finished(caller, proof.as_deref().and_then(FenceProofKind::from_name), out);
                 return done(&answer, &if refused.is_empty() { "noted".into() } else { refused.join("; ") });
             }
-            ControlRequest::Footprint { group, notices, send } => {
-                let _ = answer.try_send(self.on_footprint_request(&group, notices, send, out));
+            ControlRequest::Footprint { group, notices, faults, send } => {
+                let _ = answer.try_send(self.on_footprint_request(&group, notices, faults, send, out));
                 return;
             }
             ControlRequest::Listen => {

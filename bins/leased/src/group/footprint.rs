@@ -1,6 +1,6 @@
 //! The messages and findings that a group keeps for hotspare-footprint.service.
 
-use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::eligibility::Reason;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -11,12 +11,12 @@ const NOTICE_LIFETIME: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub struct FootprintRelay {
     pub received: VecDeque<(String, Vec<u8>)>,
-    pub notices: Option<(Instant, Vec<String>)>,
+    pub findings: Option<(Instant, Vec<Reason>)>,
 }
 
 impl FootprintRelay {
     pub fn reasons(&self) -> impl Iterator<Item = Reason> {
-        let current = self.notices.iter().filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
-        current.flat_map(|(_, texts)| texts).map(|text| Reason::new(Cause::Notice, text))
+        let current = self.findings.iter().filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
+        current.flat_map(|(_, reasons)| reasons).cloned()
     }
 }

@@ -81,7 +81,7 @@ fn stop_daemons() -> Result<(), Failure> {
     for unit in units {
         systemctl(&["disable", "--now", unit])?;
     }
-    systemctl(&["stop", "hotspare-quorum-disk@*.service"])?;
+    systemctl(&["stop", "hotspare-quorum-disk@*.service", crate::footprint::UNIT])?;
     Ok(())
 }
 
@@ -92,6 +92,7 @@ fn forget(config: Option<&Config>) -> Result<(), Failure> {
     files.extend([PATH, local_data::RECORD, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
     let groups = config.iter().flat_map(|config| &config.groups);
     files.extend(groups.flat_map(|group| hotspare_local::health::start_check_files(&group.name)));
+    files.extend(config.iter().flat_map(|config| &config.groups).flat_map(crate::footprint::state_files));
     files.iter().for_each(|file| drop(std::fs::remove_file(file)));
     for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
         let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.

@@ -11,6 +11,7 @@ use crate::local::node::REGISTERS;
 use crate::local::revisions::ConfigState;
 use crate::local::{active, key};
 use crate::remote::firewall::Firewall;
+use crate::remote::footprint::FootprintAction;
 use crate::remote::session::HostAction;
 use crate::remote::{Facts, NodeReply, NodeRequest};
 use hotspare_arbiter::witness::revisions;
@@ -32,6 +33,7 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
         NodeRequest::Key
         | NodeRequest::SpareKey
         | NodeRequest::Lock
+        | NodeRequest::Footprint { act: FootprintAction::Preview, .. }
         | NodeRequest::Listen { .. }
         | NodeRequest::OpenPorts { .. } => return of_machine(request),
         NodeRequest::Facts { units, addresses, port } => {

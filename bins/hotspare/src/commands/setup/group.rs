@@ -3,7 +3,7 @@
 //! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
 //! source as its only candidate, and gains the others together with its volume.
 
-use super::{FactsByNode, Plan, SetupOptions, preflight_error, render_group, render_plan};
+use super::{FactsByNode, Findings, Plan, SetupOptions, preflight_error, render_group, render_plan};
 use crate::args::Confirmation;
 use crate::change::edit::{edited, parse};
 use crate::change::migration::Migration;
@@ -53,13 +53,14 @@ pub(super) fn add(
     let complete = with_group(base, name, &render_group(options, plan, all))?;
     let source = &plan.candidates[0];
     let mut summary = render_plan(options, plan, all, false);
-    summary += &super::unreplicated::warnings(options, &plan.candidates, all, &parse(&complete)?);
+    let mut draft = complete.clone();
+    let mut migration = None;
     let mut first = complete.clone();
     let mut preview = complete.clone();
     let mut stops = Vec::new();
     if has_data {
         super::ensure_source_runs_all(source, all)?;
-        let draft = volume_config::add(&complete, name, name, &options.data)?;
+        draft = volume_config::add(&complete, name, name, &options.data)?;
         first = restrict_to_source(&complete, name, source, existing)?;
         // With `removed-data`, the other candidates are accepted only together with the volume.
         if existing.is_some_and(|group| group.removed_data.is_some()) {
@@ -67,7 +68,7 @@ pub(super) fn add(
         }
         let volume = ClusterVolume::read(cluster, &draft, name)?;
         stops.extend(plan.candidates[1..].iter().map(|node| (node, volume.request(node, VolumeAction::StopUnits))));
-        summary += &Migration::check(cluster, volume, source, &options.data)?.summary;
+        summary += &migration.insert(Migration::check(cluster, volume, source, &options.data)?).summary;
         summary += "The service restarts a second time when its data moves to the volume.\n";
     } else if existing.is_some() {
         first.clone_from(base);
@@ -75,9 +76,17 @@ pub(super) fn add(
         summary = format!("Group {name} already exists and will be kept.\n");
     }
     cluster.preview(&preview)?;
+
+    let planned = parse(&draft)?;
+    let group = planned.group(name).expect("it was added");
+    let is_new = has_data || existing.is_none();
+    let findings = is_new.then(|| Findings::gather(&draft, group, all, migration.as_ref()));
+    summary.extend(findings.iter().map(Findings::summary));
     if !confirmation.approve(&summary)? {
         return Ok(Exit::Done);
     }
+    findings.iter().try_for_each(Findings::accept)?;
+
     let roll_out = || -> Result<(), Failure> {
         // No gate stops the service on the nodes that are not candidates yet.
         stops.iter().try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
@@ -104,7 +113,7 @@ pub(super) fn add(
     let stopped: Vec<&str> = stops.iter().map(|(node, _)| node.as_str()).collect();
     roll_out().map_err(|failure| mention_ungated(failure, name, &stopped))?;
     say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
-    super::offer_checks(name);
+    super::offer_checks(group);
     Ok(Exit::Done)
 }
 

@@ -175,7 +175,7 @@ fn doctor_fails_for_a_missing_majority_behind_another_fault() {
 #[test]
 fn a_standby_that_reports_a_fault_is_not_promised() {
     let mut snapshot = healthy();
-    for (cause, is_successor) in [(Cause::Notice, true), (Cause::Unhealthy, false)] {
+    for (cause, is_successor) in [(Cause::Notice, true), (Cause::Footprint, true), (Cause::Unhealthy, false)] {
         reason(&mut snapshot, 1, cause, "cannot start on this node");
         assert_eq!(assess(&snapshot).groups[0].successors == ["beta"], is_successor);
         let text = what_if(&snapshot, 0, &lost(&["alpha"]));
