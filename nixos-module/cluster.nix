@@ -163,6 +163,7 @@ let
       ++ setting "apart" options.apart
       ++ setting "priority" options.priority
       ++ setting "hostname" options.hostName
+      ++ setting "footprint" options.footprint
       ++ setting "address-order" options.addressOrder
       ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica

@@ -88,10 +88,16 @@ in
     })
 
     (mkIf cfg.enable {
-      systemd.services.hotspare-footprint = {
-        inherit (cfg.footprint) enable;
-        wantedBy = lib.optional cfg.footprint.enable "multi-user.target";
-      };
+      systemd.services.hotspare-footprint =
+        let
+          isEnforced = lib.any (group: group.footprint == "enforce") (lib.attrValues cfg.groups);
+          isWanted = cfg.footprint.enable || isEnforced;
+        in
+        {
+          # With configFile, only the generator knows whether a group needs it.
+          enable = isWanted || cfg.configFile != null;
+          wantedBy = lib.optional isWanted "multi-user.target";
+        };
     })
 
     (mkIf (cfg.enable && drill.enable) {

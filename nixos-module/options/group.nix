@@ -134,6 +134,13 @@ in
           "failover"
         ])
         "Reaction to a server that no longer accepts clients. `warn`, the default, only reports it; `failover` treats it as a failure.";
+    footprint =
+      optional
+        (types.enum [
+          "warn"
+          "enforce"
+        ])
+        "`enforce` runs the footprint monitor, and degrades the group for unreplicated data, a file that a standby lacks or a failed rehearsal. With `warn`, the default, the monitor is optional and only warns.";
     bootGrace = optional duration "Time to wait for the preferred node during a cold start.";
     holdDown = optional duration "Time for which a node backs off after it has released the group.";
     movesPerHour = optional types.ints.unsigned "Number of automatic moves per node and hour after which a working primary keeps the group. 0 means unlimited.";

@@ -257,6 +257,13 @@ in
   "the footprint monitor starts at boot" = contains "multi-user.target" (
     toString (withOptions { footprint.enable = true; }).systemd.services.hotspare-footprint.wantedBy
   );
+  "a group can enforce its footprint" =
+    let
+      node = withOptions { groups.default.footprint = "enforce"; };
+    in
+    contains "footprint \"enforce\"" (
+      if node.systemd.services.hotspare-footprint.enable then node.services.hotspare.configText else ""
+    );
   "metrics can listen on IPv6" = contains "ListenStream=\nListenStream=[::1]:7390" (
     unit "hotspare-metrics.socket" (withOptions {
       metrics = {

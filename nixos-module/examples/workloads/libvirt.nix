@@ -33,6 +33,7 @@ in
   services.hotspare.cluster = "libvirt";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "guest.service" ];
     exclude = [
       "libvirtd.service"

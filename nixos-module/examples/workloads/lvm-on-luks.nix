@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "lvm-on-luks";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "nginx.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -6,6 +6,7 @@
   services.hotspare.cluster = "lvs";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "lvs.service" ];
     uplinks =
       map

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "mail";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     modules = [
       "dovecot2"
       "postfix"

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "mariadb";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "mysql.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "mongodb";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "mongodb.service" ];
     volumes.data = {
       backing = "/dev/vdb";

@@ -20,6 +20,7 @@ in
   services.hotspare.cluster = "ocf-files";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "ocf-files.service" ];
     probes = [
       {

@@ -14,6 +14,7 @@ in
   services.hotspare.cluster = "nginx";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [ "nginx.service" ];
     addresses = [
       {

@@ -22,6 +22,7 @@
       ];
       outageBudget = "10s";
       onHang = "failover";
+      footprint = "enforce";
       services = [ "nginx.service" ];
       shared = [
         {

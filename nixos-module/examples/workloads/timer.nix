@@ -6,6 +6,7 @@
   services.hotspare.cluster = "timer";
   services.hotspare.groups.default = {
     onHang = "failover";
+    footprint = "enforce";
     services = [
       "poll.timer"
       "report.timer"
