@@ -173,7 +173,7 @@ class Testbed:
 
     def _preconfigure(self) -> None:
         """Leaves a configuration for `hotspare setup` to adopt, because its default outage budget is too short for user-mode Linux."""
-        example = re.sub(r" *probe .*\n", "", self.guide.example.read_text())  # the guide adds probes later
+        example = self.guide.example.read_text()
         example = re.sub(r"(?ms)^    volume .*?^    }\n", "", example)  # `setup --data` takes a configured volume to exist already
         self["alpha"].succeed("mkdir -p /etc/hotspare")
         self._write_config(re.sub(r'link "192\.0\.2\.(\d+)";', rf'\g<0> link "{NETWORKS[2][0]}.\1";', example))
