@@ -55,6 +55,8 @@ pub struct ClusterVoter {
     problems: VoterProblems,
     /// When the configuration's digest is next announced, on the boot clock.
     next_announcement: u64,
+    /// The last announcement was made before this voter had joined.
+    was_joining: bool,
     /// Datagrams for the voters of quorum disks, each with its socket.
     to_disks: Vec<(PathBuf, DiskDatagram)>,
 }
@@ -104,6 +106,7 @@ impl ClusterVoter {
             differences: ConfigDifferences::default(),
             problems: VoterProblems::default(),
             next_announcement: 0,
+            was_joining: false,
             to_disks: Vec::new(),
         })
     }
@@ -312,7 +315,7 @@ impl ClusterVoter {
             }
         }
         let mut out = self.encrypt(now, outbox);
-        if now.boot >= self.next_announcement {
+        if self.is_announcement_due(now) {
             out.extend(self.announce(now));
         }
         let now = Duration::from_nanos(now.boot);

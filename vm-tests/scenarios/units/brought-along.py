@@ -53,7 +53,7 @@ with subtest("the primary is cut off: a helper outside the slice, which takes a 
 
 with subtest("a member dies in a pause: that is told, and the group moves when it may"):
     beta.succeed("hotspare pause; touch /run/broken; systemctl kill -s KILL worker.service")
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'worker.service is not running'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'worker.service is not running'")
     beta.succeed("hotspare resume")
     alpha.wait_for_unit("cluster-up.service")
     wait_equal(alpha, beta, ready=False)

@@ -12,6 +12,10 @@ use std::net::IpAddr;
 use std::path::Path;
 
 impl ClusterVoter {
+    pub(super) fn is_announcement_due(&self, now: Timestamp) -> bool {
+        now.boot >= self.next_announcement || (self.was_joining && self.joining().next().is_none())
+    }
+
     pub(super) fn announce(&mut self, now: Timestamp) -> Vec<Outgoing> {
         self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
         let problem = self.abstention(now).or_else(|| self.health_problem());
@@ -24,10 +28,13 @@ impl ClusterVoter {
         for node in config.nodes.iter().filter(|node| node.id != self.me.id) {
             if config.runs_voter(&node.name) {
                 outbox.peers.entry((node.id, list)).or_default().push(report.clone());
-            } else if problem.is_some() {
+            } else if problem.is_some() || self.was_joining {
                 outbox.clients.entry(node.id).or_default().push(report.clone());
             }
         }
+
+        let is_joining = self.joining().next().is_some();
+        self.was_joining = is_joining;
         self.encrypt(now, outbox)
     }
 

@@ -39,7 +39,9 @@ pub fn explain(snapshot: &Snapshot, name: &str, port: Port) -> Option<Absence> {
             true => missing_arbiter(snapshot).unwrap_or_else(|| format!("{daemon} on {name} does not vote")),
             false => missing_lease_client(snapshot)?,
         };
-        return Some(Absence { reason, action: format!("on {name}, check `systemctl status {daemon}`") });
+        let fix = reason.rsplit(": ").next().filter(|fix| fix.starts_with("systemctl "));
+        let action = format!("on {name}, run `{}`", fix.unwrap_or(&format!("systemctl status {daemon}")));
+        return Some(Absence { reason, action });
     }
 
     let port = port.number(&snapshot.config);

@@ -2,6 +2,7 @@
 
 use crate::state::assessment::are;
 use crate::state::verdict::{Assessment, Finding, Problem, is_intended, unique};
+use hotspare_core::eligibility::Cause;
 
 pub fn causes(assessment: &Assessment) -> Vec<String> {
     let mut reasons = assessment.reasons();
@@ -9,8 +10,9 @@ pub fn causes(assessment: &Assessment) -> Vec<String> {
 
     // The action has taken over the command at the end of its reason.
     let command = assessment.actions().first().and_then(|action| action.split('`').nth(1));
-    let repeated = format!(" ({})", command.unwrap_or_default());
-    merge_nodes(reasons.into_iter().map(|reason| reason.replace(&repeated, "")), &assessment.state.group.candidates)
+    let command = command.unwrap_or_default();
+    let shorten = |reason: &str| reason.trim_end_matches(&format!(": {command}")).replace(&format!(" ({command})"), "");
+    merge_nodes(reasons.into_iter().map(shorten), &assessment.state.group.candidates)
 }
 
 /// Returns whether `fault` has `reason` only as a consequence of another one, or of an operator's choice.
@@ -20,8 +22,16 @@ fn is_secondary(assessment: &Assessment, fault: &Finding, reason: &str) -> bool 
     match fault.cause {
         Problem::Paused => fault.text == reason,
         _ if is_paused && fault.reported.is_some_and(is_intended) => is_among(&fault.reasons),
+        _ if fault.reported == Some(Cause::UnitStopped) => is_among(&fault.reasons) && has_crashed(assessment, reason),
         _ => is_among(&fault.details),
     }
+}
+
+/// Returns whether another reason tells why the unit in `stopped` is not running.
+fn has_crashed(assessment: &Assessment, stopped: &str) -> bool {
+    let mut crashes =
+        assessment.faults().filter(|it| it.reported == Some(Cause::ServiceFault)).flat_map(|it| &it.reasons);
+    stopped.split_once(" is not running").is_some_and(|(unit, _)| crashes.any(|crash| crash.starts_with(unit)))
 }
 
 /// Splits a reason into the nodes that it is about, and what it says of them. That is `None` for unreachable nodes.

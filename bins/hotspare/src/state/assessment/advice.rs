@@ -27,8 +27,11 @@ fn check_voters(config: &Config, voters: &[String]) -> String {
 
 /// Returns the reasons and actions for voters that do not answer, starting with those that may be off.
 pub fn missing_voters(config: &Config, state: &GroupState, voters: &[String]) -> Vec<(String, String)> {
-    let absence =
-        |name: &String| state.candidate(name).and_then(|it| it.absence.as_ref()).or(state.absent_voters.get(name));
+    // A candidate that does not report either gets one explanation for both.
+    let absence = |name: &String| match state.candidate(name).filter(|it| it.condition.is_none()) {
+        Some(candidate) => candidate.absence.as_ref(),
+        None => state.absent_voters.get(name),
+    };
     let silent: Vec<String> = voters.iter().filter(|name| absence(name).is_none()).cloned().collect();
     let unreachable =
         (!silent.is_empty()).then(|| (format!("{} unreachable", are(&silent)), check_voters(config, &silent)));

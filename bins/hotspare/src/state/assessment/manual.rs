@@ -4,17 +4,23 @@ use super::advice;
 use crate::state::group::{CandidateState, GroupState};
 use crate::state::snapshot::Snapshot;
 use crate::state::verdict::{Finding, Problem, is_intended};
+use hotspare_config::Config;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
 use hotspare_local::status::voter::VotingState;
 
 /// Reports a pause, and whether it pins the primary.
-pub fn paused(state: &GroupState, primary: &CandidateState) -> Finding {
+pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
     let text = match primary.has(Cause::Pinned) {
         true => format!("{}, pinned: it needs no quorum, and automatic failover is paused", state.runs_on()),
         false => format!("{}, but automatic failover is paused", state.runs_on()),
     };
-    Finding::new(Problem::Paused, text).advise(["hotspare resume".into()])
+
+    // A pinned primary needs its voters again after a resume.
+    let mut missing = config.voters.clone();
+    missing.retain(|voter| primary.has(Cause::Pinned) && state.lacks_vote(voter));
+    let (reasons, actions): (Vec<_>, Vec<_>) = advice::missing_voters(config, state, &missing).into_iter().unzip();
+    Finding::new(Problem::Paused, text).because(reasons).advise(actions).advise(["hotspare resume".into()])
 }
 
 /// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.

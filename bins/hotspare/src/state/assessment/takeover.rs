@@ -18,7 +18,7 @@ pub fn assess(
     outlook: &Outlook,
 ) -> (Vec<String>, Vec<Finding>) {
     if primary.paused {
-        return (Vec::new(), vec![super::manual::paused(state, primary)]);
+        return (Vec::new(), vec![super::manual::paused(config, state, primary)]);
     }
     let successors: Vec<String> = outlook.successors.iter().map(|node| config.node_name(*node).to_owned()).collect();
     let obstacles = state.with(CandidateCondition::Ready).filter_map(|standby| {

@@ -23,6 +23,18 @@ fn a_crash_on_a_pinned_primary_is_not_blamed_on_the_pin() {
         ["reason: a.service is not running", "action: on alpha, run `systemctl start a.service`"]
     );
     assert_eq!(assess(&s).groups[0].reasons().len(), 3, "JSON keeps all of them");
+
+    report(&mut s, 0).reasons.as_mut().unwrap().push(Reason::new(Cause::ServiceFault, "a.service has crashed"));
+    assert_eq!(summary(&s)[1], "reason: a.service has crashed");
+}
+
+#[test]
+fn a_pinned_primary_gets_its_voters_back_before_a_resume() {
+    let mut s = healthy();
+    report(&mut s, 0).paused = true;
+    report(&mut s, 0).voters.truncate(2);
+    reason(&mut s, 0, Cause::Pinned, "pinned");
+    assert_eq!(summary(&s)[1..], ["reason: witness is unreachable", "action: check the power and network of witness"]);
 }
 
 #[test]
@@ -66,6 +78,8 @@ fn a_common_cause_is_stated_once() {
 fn the_voter_of_a_failed_primary_is_unreachable() {
     let mut s = healthy();
     report(&mut s, 0).heard_ms = 1900;
+    let outdated = vec![Reason::new(Cause::Backoff, "it is joining")];
+    s.arbiter.as_mut().unwrap()[0].voter_problems.insert("alpha".into(), outdated);
     report(&mut s, 1).condition = Condition::Primary;
     report(&mut s, 1)
         .evidence
