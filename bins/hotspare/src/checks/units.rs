@@ -249,7 +249,7 @@ mod tests {
         let route = "{ path=/sbin/ip ; argv[]=/sbin/ip route replace default via 192.0.2.254 src 192.0.2.10 ; }";
         let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
         let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
-        let cases: [Case<'_>; 23] = [
+        let cases: [Case<'_>; 22] = [
             (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Passed, "suitable for a group"),
             (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Passed, "suitable for a group"),
             (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variables expand"),
