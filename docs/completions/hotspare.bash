@@ -2105,7 +2105,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --group --hostname --addresses-first --quorum-disk --manual-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --group --hostname --addresses-first --probe --uplink --quorum-disk --manual-failover --data --disk --size --format --overwrite --ignore-differences --ignore-links --align-ids --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2148,6 +2148,14 @@ _hotspare() {
                     return 0
                     ;;
                 --hostname)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --probe)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --uplink)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

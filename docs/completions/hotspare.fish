@@ -76,6 +76,8 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l outage-budge
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the name of the first unit]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l group -d 'Name of the service\'s group [default: default]. A new name adds the service to an existing cluster' -r -f -a "(hotspare names groups 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l hostname -d 'Host name that the units see on every node, for a service that ties its data to that name' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l probe -d 'Fail over if this check of the service fails: a URL, ADDRESS:PORT, or a command with an absolute path. Repeatable' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l uplink -d 'Prefer nodes on which this check of the network passes: an address to ping, or a check as for --probe. Repeatable' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l quorum-disk -d 'With two nodes: format this empty shared SCSI disk and use it as the third voter' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l data -d 'Data directory to replicate, for example /var/lib/postgresql. Repeat it to put several on one volume' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l disk -d 'Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes]' -r
@@ -222,7 +224,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand volume; and __fish_see
 complete -c hotspare -n "__fish_hotspare_using_subcommand pause" -l pin -d 'Also keep the primaries running without quorum, for work on the network or the witness'
 complete -c hotspare -n "__fish_hotspare_using_subcommand pause" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand resume" -s h -l help -d 'Print help'
-complete -c hotspare -n "__fish_hotspare_using_subcommand out" -l check -d 'Change nothing; print a warning and exit with status 1 if shutting this node down would cost quorum'
+complete -c hotspare -n "__fish_hotspare_using_subcommand out" -l check -d 'Change nothing; print a warning and exit with status 1 if shutting this node down would stop a service'
 complete -c hotspare -n "__fish_hotspare_using_subcommand out" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand back" -s h -l help -d 'Print help'
 complete -c hotspare -n "__fish_hotspare_using_subcommand maintenance" -s h -l help -d 'Print help'
