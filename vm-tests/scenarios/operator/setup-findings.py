@@ -19,7 +19,7 @@ ExecStart=/usr/local/bin/storefront
 }
 COMMAND = (
     f"{SETUP} --unit shop.socket --unit shop.service --unit nginx.service --address 192.0.2.100/24 --outage-budget 8s"
-    f" --data {DATA} --size 40M --probe 'http://127.0.0.1/who timeout=5s' --uplink '192.0.2.3 timeout=5s'"
+    f" --data {DATA} --size 40M --probe 'http://127.0.0.1/who timeout=5s' --uplink '192.0.2.4 timeout=5s'"
 )
 SITE = "/etc/nginx/conf.d/shop.conf"
 REQUEST = "/var/lib/hotspare-footprint/request"
@@ -41,7 +41,7 @@ def assert_degraded(text):
 
 def assert_quiet():
     run_monitors()
-    witness.wait_until_succeeds("hotspare status | tee /run/status && ! grep -E 'drift|rehearse|files' /run/status", timeout=60)
+    alpha.wait_until_succeeds("hotspare status | tee /run/status && ! grep -E 'drift|rehearse|files' /run/status", timeout=60)
 
 
 DataSite(alpha, beta, witness)
@@ -94,7 +94,7 @@ with subtest("a file that the standby lacks degrades the group, and a changed on
     alpha.succeed("systemctl reload nginx")
     assert_degraded(f"beta: lacks {SITE}")
     beta.succeed(f"touch {SITE}")
-    witness.wait_until_succeeds("hotspare status > /run/status && grep 'differs from alpha' /run/status", timeout=60)
+    alpha.wait_until_succeeds("hotspare status > /run/status && grep 'differs from alpha' /run/status", timeout=60)
 
 with subtest("a failed rehearsal degrades the group until one passes, and prevents no switchover"):
     refuse(witness, "hotspare rehearse", "does not listen on TCP port 8080")
