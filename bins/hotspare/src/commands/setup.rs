@@ -96,8 +96,9 @@ impl SetupOptions {
             running.filter(|text| has_same_nodes(text, &self.nodes)).flat_map(parse).flat_map(|config| config.groups);
         let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
 
-        let settings = [("on-hang", "failover")].into_iter().chain(is_monitored.then_some(("footprint", "enforce")));
-        let known = settings.filter(|(keyword, _)| !self.units.is_empty() && all.values().all(|it| it.knows(keyword)));
+        let hang = (!self.required_units().is_empty()).then_some(("on-hang", "failover"));
+        let footprint = (is_monitored && !self.units.is_empty()).then_some(("footprint", "enforce"));
+        let known = hang.into_iter().chain(footprint).filter(|(keyword, _)| all.values().all(|it| it.knows(keyword)));
         known.map(|(keyword, value)| format!("    {keyword} {}\n", quoted(value))).collect()
     }
 
@@ -556,7 +557,7 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
     text.push_str(&addresses::summary(options, &plan.candidates, all));
     if existing {
         text.push_str(&format!("{PATH} already exists and will be kept.\n"));
-    } else if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("on-hang") && !options.units.is_empty()) {
+    } else if let Some((node, _)) = all.iter().find(|(_, it)| !it.knows("on-hang")) {
         text.push_str(&format!(
             "warning: {node} has an older release, so `on-hang` and `footprint` will not be set.\n"
         ));
