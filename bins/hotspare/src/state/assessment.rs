@@ -75,7 +75,13 @@ fn assess_group<'a>(
             (Vec::new(), vec![manual::advise_takeover(snapshot, &state, outage::no_primary(snapshot, &state))])
         }
         (None, Some((primary, outlook))) => {
-            let (successors, findings) = takeover::assess(config, &state, primary, outlook);
+            let (successors, mut findings) = takeover::assess(config, &state, primary, outlook);
+            if primary.failed.is_some() {
+                // The finding for the failure already lists every node on which it has occurred.
+                let listed: Vec<_> =
+                    state.candidates.iter().filter(|it| it.failed.is_some()).map(|it| it.problem()).collect();
+                findings.retain(|finding| finding.reasons.iter().any(|reason| !listed.contains(reason)));
+            }
             (successors, [findings, running::assess(snapshot, &state, primary), reachability::assess(&state)].concat())
         }
     };
