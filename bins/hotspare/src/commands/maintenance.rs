@@ -7,7 +7,7 @@ use crate::state::assessment::assess;
 use crate::state::snapshot::Snapshot;
 use crate::state::{forecast, group};
 use hotspare_core::NodeId;
-use hotspare_core::takeover::Loss;
+use hotspare_core::takeover::{Loss, VoteEvidence};
 use hotspare_daemon::{Exit, Failure, atomic_file};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
 use std::io::ErrorKind;
@@ -149,7 +149,9 @@ fn quorum_warning(snapshot: &Snapshot) -> Option<String> {
     snapshot.groups().iter().find_map(|group| {
         let others = group.primary().into_iter().chain(&group.candidates);
         let other = others.filter(|node| node.name != *me).find(|node| node.voters.is_some())?;
-        let reachable = other.voters.as_ref().filter(|_| !other.has(hotspare_core::eligibility::Cause::Pinned))?;
+        let mut reachable = other.voters.clone().filter(|_| !other.has(hotspare_core::eligibility::Cause::Pinned))?;
+        // The evidence, on which the forecast relies, can be newer than that list.
+        reachable.retain(|voter| other.evidence().vote(voter) != VoteEvidence::Unreachable);
         let waiting = other.voters_not_renewing();
         let usable: Vec<&String> = reachable.iter().filter(|voter| !waiting.contains(voter)).collect();
         let missing: Vec<_> = config.voters.iter().filter(|voter| !reachable.contains(voter)).cloned().collect();
