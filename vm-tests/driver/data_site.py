@@ -17,17 +17,7 @@ DATA = "/srv/data"
 BACKING = "/var/lib/hotspare-volumes/data.img"
 SETUP = "hotspare setup alpha beta witness --witness witness --unit app.service"
 
-FILES = {
-    "etc/systemd/system/app.service": """[Service]
-ExecStartPre=/bin/sh /root/precondition
-ExecStart=/bin/bash -e /usr/local/lib/app
-""",
-    "root/precondition": "",
-    "root/acknowledged": "",
-    "usr/local/lib/app": f"""while n=$EPOCHREALTIME; do
-    echo $n >> {DATA}/log; sync {DATA}/log; echo $n >> /root/acknowledged; sleep 0.3
-done
-""",
+DEVICE_FILES = {
     "etc/tmpfiles.d/devices.conf": "c /dev/fuse 0600 - - - 10:229\nc /dev/loop-control 0600 - - - 10:237\nd /dev/hotspare\n"
     + "".join(f"b /dev/loop{number} 0600 - - - 7:{number}\n" for number in range(64)),
     "etc/systemd/system/hotspare-volume@.service.d/socket.conf": """[Service]
@@ -39,7 +29,10 @@ ExecStop=/usr/bin/systemctl stop lab-device@%i
 """,
     "etc/systemd/system/lab-device@.service": """[Unit]
 StartLimitIntervalSec=0
+# Like a kernel device, it outlasts the file system during a shutdown.
+DefaultDependencies=no
 [Service]
+Slice=system.slice
 Type=notify
 NotifyAccess=all
 RuntimeDirectory=lab-device-%i
@@ -49,7 +42,7 @@ KillSignal=SIGKILL
 SuccessExitStatus=SIGKILL
 """,
     # In its own mount namespace, nbdfuse never has to unmount the file system that it serves.
-    "usr/local/lib/device": """umount --quiet --lazy /srv/* || true
+    "usr/local/lib/device": """umount --quiet --lazy /srv/* $(awk '/^.dev.loop/ { print $2 }' /proc/mounts) || true
 cd "$RUNTIME_DIRECTORY"; touch disk; mkfifo ready
 nbdfuse -C 1 -P ready "$PWD/disk" --unix /run/hotspare-replicate/$1.nbd &
 cat ready
@@ -59,6 +52,18 @@ losetup --detach $device  # takes effect when the device is closed
 ln -sf $device /dev/hotspare/$1
 systemd-notify --ready
 wait
+""",
+}
+FILES = DEVICE_FILES | {
+    "etc/systemd/system/app.service": """[Service]
+ExecStartPre=/bin/sh /root/precondition
+ExecStart=/bin/bash -e /usr/local/lib/app
+""",
+    "root/precondition": "",
+    "root/acknowledged": "",
+    "usr/local/lib/app": f"""while n=$EPOCHREALTIME; do
+    echo $n >> {DATA}/log; sync {DATA}/log; echo $n >> /root/acknowledged; sleep 0.3
+done
 """,
 }
 
