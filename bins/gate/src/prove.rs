@@ -90,19 +90,25 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let was = hotspare_config::read(&held).ok();
-    let now = hotspare_config::read(&args.config).ok();
-    let active_digest = digest();
     let _ = std::fs::remove_file(held);
-    let digest = now.as_ref().map(|text| active_config::digest_of(text));
-    if was.is_some()
-        && now != was
-        && digest.is_some()
-        && digest == active_digest
+    if was.is_some_and(|was| has_applied_change(&args.config, &was))
         && let Err(error) =
             std::fs::create_dir_all(STALE).and_then(|()| std::fs::write(Path::new(STALE).join(&args.group), ""))
     {
         eprintln!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
     }
+}
+
+/// Returns whether the active configuration is no longer the text `previous`, and `file` has its settings.
+fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
+    let Some(digest) = digest() else { return false };
+    let Ok(active) = active_config::text(file, Some(&digest)) else { return false };
+    if active == previous || active_config::digest_of(&active) != digest {
+        return false;
+    }
+
+    let active = String::from_utf8_lossy(&active);
+    hotspare_config::read(file).is_ok_and(|text| active_config::is_equivalent(&String::from_utf8_lossy(&text), &active))
 }
 
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime

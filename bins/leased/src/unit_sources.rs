@@ -1,7 +1,7 @@
 //! Finds the groups whose loaded units were not generated from the active configuration.
 //!
 //! The generator reads the file, so a daemon-reload can load an edit that is never applied. For the same reason, the
-//! units can only be regenerated while the file has the active content.
+//! units can only be regenerated while the file has the active settings.
 
 use crate::events::GroupEvent;
 use hotspare_core::GroupId;
@@ -74,7 +74,7 @@ pub async fn follow(
     let _ = refresh_request().prepare(); // errors are logged on first use
     let mut outdated = OutdatedUnits::default();
     // The digests of the texts that are known to have the active settings.
-    let mut equivalent = BTreeSet::from([active.clone()]);
+    let mut equivalent = BTreeSet::from([active]);
     loop {
         let is_outdated = |name: &str| {
             equivalent.iter().all(|digest| has_other_source(Path::new(SOURCES), name, digest)) && !is_left_to_gate(name)
@@ -88,7 +88,7 @@ pub async fn follow(
         }
 
         let of_file = if outdated.seen.is_empty() { None } else { equivalent_digest(file.clone(), settings).await };
-        let is_file_active = of_file.as_ref() == Some(&active);
+        let is_file_active = of_file.is_some();
         equivalent.extend(of_file);
         if outdated.needs_reload(is_file_active)
             && let Err(error) = refresh_request().set()

@@ -16,12 +16,13 @@ with subtest("a former primary whose file was edited again before the handover")
     for node in (witness, beta, alpha):
         node.copy_text(FILE, new)
         node.succeed("hotspare apply")
-    alpha.copy_text(FILE, new + "// an edit\n")
+    alpha.copy_text(FILE, new.replace('hold-down "1s"', 'hold-down "2s"'))
     beta.wait_until_succeeds("hotspare switchover --to beta", 60)
     beta.wait_until_succeeds(IS_REPORTED, 30)
     alpha.fail(HAS_SECOND_ADDRESS)
-    alpha.copy_text(FILE, new)
+    alpha.copy_text(FILE, new + "// A comment is no edit.\n")
     alpha.wait_until_succeeds(HAS_SECOND_ADDRESS, 30)
+    t.assertNotIn("has changed", alpha.execute("hotspare status -v")[1])
     beta.wait_until_succeeds("hotspare status", 30)
 
 with subtest("a standby that has reloaded systemd during an edit"):

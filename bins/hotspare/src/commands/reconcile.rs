@@ -7,6 +7,7 @@
 use crate::change::retire;
 use crate::checks::properties::LoadedUnits;
 use crate::checks::{Grade, Report, containers};
+use crate::local::active;
 use crate::local::node;
 use crate::local::process::systemctl;
 use hotspare_config::{Config, Group, Node};
@@ -61,8 +62,7 @@ fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit, Fail
 
 /// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.
 fn is_active(config: &Config) -> bool {
-    let digest = std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest"));
-    digest.is_ok_and(|digest| digest == format!("{:016x}", config.digest))
+    active::digest().is_some_and(|digest| active::is_applied(config, &digest))
 }
 
 /// Starts the checks of a standby's shared disks. A primary that was given a disk loads its check only after it has

@@ -30,6 +30,11 @@ pub fn applied_config(file: &Path, current: &Config, digest: &str) -> Option<Con
     copies.filter_map(|copy| hotspare_config::load(&copy).ok()).find(is_applied)
 }
 
+/// Returns whether `config` has the same settings as the configuration with the `digest` of a running daemon.
+pub fn is_applied(config: &Config, digest: &str) -> bool {
+    applied_config(Path::new(PATH), config, digest).is_some_and(|applied| applied.settings == config.settings)
+}
+
 /// Returns the configuration that a changed file would replace, also on a node where hotspare-leased does not run.
 pub fn last_applied() -> Option<Config> {
     let copies = active_config::last_good_paths(Path::new(PATH));
@@ -98,7 +103,7 @@ pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>, links: &[Link
         Err(why) => return vec![why],
     };
     let mut lines = Vec::new();
-    if format!("{:016x}", config.digest) != status.config {
+    if !is_applied(&config, &status.config) {
         lines.push(format!("{PATH} has changed; run `hotspare apply` to activate it"));
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
