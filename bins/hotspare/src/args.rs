@@ -1,6 +1,8 @@
 // The explicit path also resolves when xtask includes this file.
 #[path = "args/config.rs"]
 mod config;
+#[path = "args/help.rs"]
+mod help;
 #[path = "args/service.rs"]
 mod service;
 #[path = "args/volume.rs"]
@@ -16,38 +18,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The headings under which `--help` lists the commands.
-const GROUPS: [(&str, &[&str]); 7] = [
-    ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
-    ("Operation", &["switchover", "pause", "resume", "out", "back"]),
-    ("Configuration", &["check", "push", "apply", "config", "explain"]),
-    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "voters", "rotate-key", "dissolve"]),
-    ("Volumes", &["volume", "replace-peer"]),
-    ("Testing and recovery", &["doctor", "drift", "rehearse", "what-if", "drill", "force"]),
-    ("Installation", &["install", "keygen"]),
-];
-
-/// Builds the top-level help, because clap cannot group subcommands. A command without a group is listed last.
-fn help_template() -> String {
-    let all = Command::augment_subcommands(clap::Command::new("hotspare"));
-    let visible = || all.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name);
-    let other: Vec<&str> = visible().filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
-    let width = visible().map(str::len).max().unwrap_or_default();
-    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
-    let mut text = format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}");
-    for (heading, names) in GROUPS.into_iter().chain((!other.is_empty()).then_some(("Other", &other[..]))) {
-        text += &format!("\n {heading}\n");
-        for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            text += &format!("  {literal}{:width$}{literal:#}  {about}\n", command.get_name());
-        }
-    }
-    text + &format!("\n{header}Options:{header:#}\n{{options}}\n\nRun `hotspare help COMMAND` for details.")
-}
-
 /// Inspect and control a hotspare cluster.
 #[derive(Debug, Parser)]
-#[command(name = "hotspare", version, help_template = help_template())]
+#[command(name = "hotspare", version, help_template = help::template(), mut_subcommands = help::add_examples)]
+#[command(before_help = help::everyday_commands(), before_long_help = help::all_commands())]
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
@@ -59,6 +33,7 @@ pub enum Command {
     ///
     /// Run it on one of the nodes. It checks every node, shows its plan and asks for confirmation. It is safe to run
     /// again.
+    #[command(mut_args = help::group_setup_option)]
     Setup {
         /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
         /// after its host name. Nodes that have the units become candidates, and the others become witnesses.

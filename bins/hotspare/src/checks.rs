@@ -4,6 +4,7 @@ mod cluster;
 pub mod components;
 pub mod containers;
 mod dependencies;
+pub mod devices;
 pub mod health;
 pub mod host;
 mod hostname;
@@ -182,6 +183,7 @@ fn check_host(config: &Config, me: &Node, report: &mut Report) {
     host::tools(report);
     host::links(config, me, report);
     locations::problems(config).iter().for_each(|text| report.warn("storage", text.replace('\n', ". ")));
+    devices::problems(config).iter().for_each(|text| report.warn("configuration", text.replace('\n', ". ")));
     host::clocks(report);
     host::pauses(config, report);
     host::run_directory(report);

@@ -47,6 +47,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
+    volume::forward_help();
     let status = run(|args: Args| match args.command {
         Command::Setup {
             nodes,

@@ -5,7 +5,7 @@ use crate::checks::components;
 use crate::local::active;
 use crate::ui::format;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, block, identity, permissions, print};
+use hotspare_daemon::{Exit, Failure, permissions, print};
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -13,14 +13,9 @@ use std::path::Path;
 pub fn check(file: &Path) -> Result<Exit, Failure> {
     match hotspare_config::load(file) {
         Ok(config) => {
-            // Run the host-specific checks if this host is one of the nodes.
-            if let Ok(me) = identity::this_node(&config, None) {
-                block::check_distinct_storage(&config, &me.name)
-                    .map_err(|why| Failure::new(Exit::Config, format!("{}: {why}", file.display())))?;
-            }
-            let isolating_agents: Vec<String> = isolating_agents(&config).collect();
-            if !isolating_agents.is_empty() {
-                return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), isolating_agents.join("\n"))));
+            let errors = checks::devices::problems(&config);
+            if !errors.is_empty() {
+                return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), errors.join("\n"))));
             }
             checks::locations::ensure_safe(&config)?;
             checks::ensure_gateable(&config, active::running_config().as_ref())?;
@@ -49,22 +44,6 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
         }
         Err(error) => Err(Failure::new(Exit::Config, error)),
     }
-}
-
-/// Reports fence agents that only isolate a node. The daemons accept them but never treat them as proof.
-fn isolating_agents(config: &hotspare_config::Config) -> impl Iterator<Item = String> {
-    let describe = |node: &hotspare_config::Node| {
-        let only = node.fences.iter().filter(|fence| fence.is_fabric_fencing()).count();
-        (only > 0).then(|| {
-            format!(
-                "the fence agent of {} only blocks a port or a storage path, which does not prove that the node is \
-             off\nUse the agent of its power supply or management controller. To reserve a disk, use `shared` in \
-             the group.",
-                node.name
-            )
-        })
-    };
-    config.nodes.iter().filter_map(describe)
 }
 
 /// Reports who else can write the file and whether the daemons can read it. This is an error only for the active file.

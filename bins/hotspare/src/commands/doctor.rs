@@ -29,7 +29,12 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         if !only_start {
             check_ports(&config, &mut report);
             match Snapshot::collect() {
-                Ok(snapshot) => report_verdict(&assess(&snapshot), &me.name, &mut report),
+                Ok(snapshot) => {
+                    let verdict = assess(&snapshot);
+                    report_verdict(&verdict, &me.name, &mut report);
+                    // These include what the health and footprint monitors have found.
+                    verdict.warnings().into_iter().for_each(|text| report.warn("status", text));
+                }
                 Err(_) => report.warn("status", "the state of the cluster is unknown (see `hotspare status`)"),
             }
         }

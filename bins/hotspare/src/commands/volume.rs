@@ -60,6 +60,18 @@ pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand
     }
 }
 
+/// Runs `hotspare help volume COMMAND` as `hotspare volume COMMAND --help`, because clap knows no forwarded command.
+pub fn forward_help() {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    if let [program, help, volume, command] = arguments.as_slice()
+        && help == "help"
+        && volume == "volume"
+    {
+        let error = std::process::Command::new(program).args([volume, command]).arg("--help").exec();
+        eprintln!("hotspare: cannot run {}: {error}", program.display());
+    }
+}
+
 /// Executes the program that implements a single-node volume command. Returns only if that fails.
 pub fn forward(arguments: &[OsString]) -> Failure {
     let (program, first, rest): (_, &[&str], _) = match arguments.split_first() {

@@ -95,6 +95,11 @@ fn volume_forwards_replica_commands() {
     assert!(help.contains("\n  replace-disk ") && help.contains("\n  verify "), "{help}");
     assert_eq!(runs(&["force", "data", "--reason", "gone"]), "hotspare force --volume data --reason gone");
     assert_eq!(runs(&["force", "--help"]), "hotspare force --help");
+    program()
+        .args(["help", "volume", "status"])
+        .env("PATH", dir.path())
+        .assert()
+        .stdout("hotspare-replicate status --help\n");
     assert_eq!(runs(&["force", "-h"]), "hotspare force -h");
     assert_eq!(runs(&["replace-peer", "data", "beta", "gamma"]), "hotspare replace-peer data beta gamma");
     let nothing = program().args(["volume", "status", "data"]).env("PATH", "/nonexistent").assert().code(69);
@@ -192,6 +197,16 @@ fn the_postgresql_umbrella_unit_is_refused_only_on_debian() {
 fn help_lists_every_command_in_a_group_on_one_short_line() {
     let help = utf8(&program().arg("--help").assert().success().get_output().stdout);
     assert!(help.contains("\n Monitoring\n  status "), "{help}");
-    assert!(!help.contains("\n Other\n"), "add the new command to GROUPS: {help}");
+    assert!(!help.contains("\n Other\n"), "add the new command to ALL_COMMANDS: {help}");
     assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+}
+
+#[test]
+fn short_help_lists_the_everyday_commands_with_setup_first() {
+    let help = utf8(&program().arg("-h").assert().success().get_output().stdout);
+    let commands: Vec<&str> = help.lines().filter(|line| line.starts_with("  ") && !line.starts_with("  -")).collect();
+    assert!(commands.len() == 15 && commands[0].starts_with("  setup "), "{help}");
+
+    let setup = utf8(&program().args(["setup", "-h"]).assert().success().get_output().stdout);
+    assert!(setup.contains("\nVolume:\n      --data ") && setup.contains("\nExamples:\n  hotspare setup "), "{setup}");
 }
