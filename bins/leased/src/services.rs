@@ -11,6 +11,7 @@
 
 mod crashes;
 pub mod follower;
+mod progress;
 mod queue;
 pub mod requests;
 pub mod scanner;

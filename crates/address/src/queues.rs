@@ -3,12 +3,16 @@
 use crate::sock_diag::{Entry, SockDiag};
 use std::io;
 use std::net::SocketAddr;
-use std::ops::RangeInclusive;
+use std::time::Duration;
 
 const ESTABLISHED: u32 = 1 << 1;
+const TIME_WAIT: u32 = 1 << 6;
 const UNCONNECTED: u32 = 1 << 7;
 const CLOSE_WAIT: u32 = 1 << 8;
 const LISTEN: u32 = 1 << 10;
+const TIME_WAIT_LENGTH: Duration = Duration::from_secs(60);
+/// Lower ports count as those of servers even if the range of ephemeral ports has been widened.
+const EPHEMERAL_PORTS_START: u16 = 32768;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Port {
@@ -63,8 +67,7 @@ pub fn listeners() -> io::Result<Vec<Listener>> {
     let diag = SockDiag::open()?;
     let tcp = diag.tcp(LISTEN, false, |_| true)?;
 
-    let ephemeral = ephemeral_ports().unwrap_or(32768..=u16::MAX);
-    let udp = match diag.udp(UNCONNECTED, |entry| !ephemeral.contains(&entry.local().port())) {
+    let udp = match diag.udp(UNCONNECTED, |entry| entry.local().port() < EPHEMERAL_PORTS_START) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(), // The kernel lacks udp_diag.
         other => other?,
     };
@@ -73,14 +76,17 @@ pub fn listeners() -> io::Result<Vec<Listener>> {
     Ok(tcp.chain(udp.iter().map(|entry| Listener::new(entry, Port::Udp))).collect())
 }
 
-/// Lists the connections of those TCP listeners that have a queue.
-pub fn clients(listeners: &[Listener]) -> io::Result<Vec<Client>> {
-    let ports: Vec<Port> = listeners.iter().filter(|it| it.queued > 0).map(|it| it.port).collect();
-    if !ports.iter().any(|port| matches!(port, Port::Tcp(_))) {
-        return Ok(Vec::new());
-    }
+/// Returns the time since a server last closed a connection of one of the `listeners`, if that is under a minute.
+pub fn last_close(listeners: &[&Listener]) -> io::Result<Option<Duration>> {
+    let closed =
+        SockDiag::open()?.tcp(TIME_WAIT, false, |entry| listeners.iter().any(|it| it.receives(entry.local())))?;
+    let left = closed.iter().map(Entry::expires_ms).max();
+    Ok(left.map(|ms| TIME_WAIT_LENGTH.saturating_sub(Duration::from_millis(ms.into()))))
+}
 
-    let is_wanted = |entry: &Entry| ports.contains(&Port::Tcp(entry.local().port()));
+/// Lists the TCP connections of the `listeners`.
+pub fn clients(listeners: &[&Listener]) -> io::Result<Vec<Client>> {
+    let is_wanted = |entry: &Entry| listeners.iter().any(|it| it.receives(entry.local()));
     let entries = SockDiag::open()?.tcp(ESTABLISHED | CLOSE_WAIT, true, is_wanted)?;
     let clients = entries.iter().map(|entry| Client {
         local: entry.local(),
@@ -88,12 +94,6 @@ pub fn clients(listeners: &[Listener]) -> io::Result<Vec<Client>> {
         transferred: entry.has_inode().then(|| entry.transferred().unwrap_or(0)),
     });
     Ok(clients.collect())
-}
-
-fn ephemeral_ports() -> Option<RangeInclusive<u16>> {
-    let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
-    let (first, last) = text.trim().split_once('\t')?;
-    Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
         let server = TcpListener::bind("127.77.0.9:0").unwrap();
         let local = server.local_addr().unwrap();
         let transferred = || {
-            let all = clients(&listeners().unwrap()).unwrap();
+            let all = clients(&listeners().unwrap().iter().collect::<Vec<_>>()).unwrap();
             let mut found: Vec<_> = all.iter().filter(|it| it.local == local).map(|it| it.transferred).collect();
             found.sort_unstable();
             found

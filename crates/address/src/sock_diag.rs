@@ -58,6 +58,11 @@ impl Entry {
         self.word(56)
     }
 
+    /// Returns the milliseconds until the socket's timer expires.
+    pub fn expires_ms(&self) -> u32 {
+        self.word(52)
+    }
+
     fn send_queue(&self) -> u32 {
         self.word(60)
     }

@@ -160,7 +160,7 @@ impl GroupDriver {
         has_majority && !status.paused && status.peers.iter().filter(is_alive).any(|peer| self.would_bid(&status, peer))
     }
 
-    fn would_bid(&self, status: &Status, peer: &PeerStatus) -> bool {
+    pub(super) fn would_bid(&self, status: &Status, peer: &PeerStatus) -> bool {
         let effect = self.eligibility.peer_report(peer.node).and_then(|report| restriction(&report.reasons));
         let is_last_resort = effect == Some(EligibilityImpact::LastResort) && self.lease.has_current_data(peer.node);
         let is_heard = peer.silent_for.is_some_and(|age| age <= self.config.timetable.lease / 2);

@@ -1,7 +1,6 @@
 //! Connects the supervisor of the group's services to the lease.
 
 use super::GroupDriver;
-use super::status::is_peer_ready;
 use crate::services::supervisor::Holding;
 use hotspare_core::lease::{Input, PhaseName};
 use std::time::Instant;
@@ -25,7 +24,7 @@ impl GroupDriver {
             epoch: self.lease_term?.value.epoch,
             is_stopping: self.is_handing_over(),
             is_paused: self.leaves_failures_to_operator(),
-            has_successor: status.peers.iter().any(|peer| is_peer_ready(&status, peer)),
+            has_successor: !status.paused && status.peers.iter().any(|peer| self.would_bid(&status, peer)),
             peer_hung_at: self.eligibility.peer_hung_at,
         })
     }

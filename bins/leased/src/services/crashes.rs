@@ -37,9 +37,19 @@ impl Crashes {
         self.count > 1 || now - self.last < REPEAT_TIME
     }
 
-    /// Returns whether another crash would be unrelated. A start can take long to fail.
-    pub fn have_ended(&self, service: &Service, now: Instant) -> bool {
-        service.came_up && now - self.last >= REPEAT_TIME * 2
+    /// Counts a burst that the service has got over as one crash. Returns whether another crash would be unrelated,
+    /// which also holds after a burst at the start of the lease term.
+    pub fn settle(&mut self, service: &Service, term_began: Instant, now: Instant) -> bool {
+        if !service.came_up {
+            return false; // A start can take long to fail.
+        }
+        if self.count > 1 && self.last - self.first < BURST_TIME && now - self.last >= BURST_TIME {
+            let is_initial = self.first - term_began < BURST_TIME;
+            self.first = self.last;
+            self.count = 1;
+            return is_initial;
+        }
+        now - self.last >= REPEAT_TIME * 2
     }
 
     pub fn describe(&self, unit: &str) -> String {

@@ -53,6 +53,17 @@ impl Properties {
         }
     }
 
+    fn is_intended_exit(&self, last: &LastInvocation, came_up: bool) -> bool {
+        match last.result.as_str() {
+            // Without a main process, systemd cannot know how a daemon has ended.
+            "success" => self.get::<String>("Type") != "forking" || self.get::<u32>("ExecMainPID") != 0,
+            "exec-condition" => true,
+            "timeout" => came_up && last.longest.is_some(),
+            "exit-code" => self.get::<(Vec<i32>, Vec<i32>)>("RestartForceExitStatus").0.contains(&last.status),
+            _ => false,
+        }
+    }
+
     fn service(&self, sockets: &[SocketAddr]) -> Service {
         let unit: String = self.get("Id");
         let state: String = self.get("SubState");
@@ -65,20 +76,23 @@ impl Properties {
         };
 
         let last = self.last_invocation();
-        let came_up = last.entered >= self.get::<u64>("ExecMainStartTimestampMonotonic").max(1);
-        let has_ended = phase == Phase::AwaitingRestart || state == "failed" && !last.was_stopped();
-        let is_recycled = came_up && last.result == "timeout" && last.longest.is_some();
-        let is_clean = matches!(last.result.as_str(), "success" | "exec-condition") || is_recycled;
+        let came_up = last.entered > last.left
+            || last.left >= self.get::<u64>("ExecMainStartTimestampMonotonic").max(1) && !state.starts_with("start");
+        // A socket or path unit starts a failed service again. Any other failure has `OnFailure=`.
+        let is_triggered = !self.get::<Vec<String>>("TriggeredBy").is_empty();
+        let has_ended = phase == Phase::AwaitingRestart || state == "failed" && is_triggered && !last.was_stopped();
+        let is_clean = self.is_intended_exit(&last, came_up);
 
         Service {
             invocation: self.get::<Vec<u8>>("InvocationID").iter().map(|byte| format!("{byte:02x}")).collect(),
             phase,
-            crash: (has_ended && !is_clean).then_some(last.result),
+            crash: (has_ended && !is_clean).then(|| last.result.replace("success", "unknown")),
             came_up,
             remains_active: self.get("RemainAfterExit"),
             main_pid: self.get("MainPID"),
             cgroup: cgroup::slice_directory(&self.get::<String>("Slice")).join(&unit),
             sockets: sockets.to_vec(),
+            active_since: Duration::from_micros(last.entered),
             start_timeout: Duration::from_micros(self.get("TimeoutStartUSec")),
             unit,
         }

@@ -35,6 +35,8 @@ pub struct Service {
     /// The addresses on which socket units listen for it.
     pub sockets: Vec<SocketAddr>,
     pub start_timeout: Duration,
+    /// When it became active, on the monotonic clock.
+    pub active_since: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Decides what a primary reports and does about the crashes and stalls of its services.
 
 use super::crashes::Crashes;
-use super::scanner::SCAN_INTERVAL;
+use super::progress::SCAN_INTERVAL;
 use super::state::{Phase, Service, Stall, Symptom};
 use hotspare_address::queues::Port;
 use hotspare_core::Epoch;
@@ -23,6 +23,10 @@ const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
 /// A group that has moved for a hang stays until it has not hung for `CALM_TIME`, but at most for `STAY_MAX`.
 const CALM_TIME: Duration = Duration::from_secs(600);
 const STAY_MAX: Duration = Duration::from_secs(3600);
+/// A service may crash until another one has recovered its data. A second move waits this long for that.
+const RECOVERY_TIME: Duration = Duration::from_secs(300);
+/// The standbys need this long to announce themselves after a pause.
+const RESUME_TIME: Duration = Duration::from_secs(3);
 
 /// The state of the lease, while this node holds it.
 #[derive(Clone, Copy)]
@@ -45,6 +49,10 @@ struct Stopping {
 #[derive(Default)]
 struct Term {
     epoch: Option<Epoch>,
+    began: Option<Instant>,
+    paused_at: Option<Instant>,
+    /// A crash loop found no successor, as when it has followed the group.
+    loop_has_stayed: bool,
     crashes: BTreeMap<String, Crashes>,
     stopping: Vec<Stopping>,
     /// When the group came here because it had hung elsewhere.
@@ -132,8 +140,9 @@ impl Supervisor {
         self.forget_old_faults(holding, now);
 
         let mut failure = None;
-        if !holding.is_paused && !holding.is_stopping {
-            failure = self.handle_hang(holding, now).or_else(|| self.crash_loop(now).filter(|_| holding.has_successor));
+        self.term.paused_at = holding.is_paused.then_some(now).or(self.term.paused_at);
+        if self.term.paused_at.is_none_or(|at| now - at >= RESUME_TIME) && !holding.is_stopping {
+            failure = self.handle_hang(holding, now).or_else(|| self.crash_loop(holding, now));
             holding.is_stopping = failure.is_some();
         }
 
@@ -144,7 +153,9 @@ impl Supervisor {
 
     fn forget_old_faults(&mut self, holding: Holding, now: Instant) {
         let Supervisor { term, services, .. } = self;
-        term.crashes.retain(|unit, crashes| services.iter().any(|it| it.unit == *unit && !crashes.have_ended(it, now)));
+        let began = *term.began.get_or_insert(now);
+        term.crashes
+            .retain(|unit, crashes| services.iter().any(|it| it.unit == *unit && !crashes.settle(it, began, now)));
         if !holding.is_stopping {
             let is_pending = |stall: &Stall| {
                 services.iter().any(|it| it.invocation == stall.invocation && it.phase != Phase::Stopped)
@@ -176,10 +187,14 @@ impl Supervisor {
     }
 
     /// Finds a loop that is still going on. A service that has been repaired while it could not move stays.
-    fn crash_loop(&self, now: Instant) -> Option<String> {
+    fn crash_loop(&mut self, holding: Holding, now: Instant) -> Option<String> {
         let mut crashes = self.term.crashes.iter();
         let (unit, _) = crashes.find(|(_, crashes)| crashes.is_loop() && now - crashes.last < SCAN_INTERVAL)?;
-        Some(format!("{unit} (crash loop)"))
+        self.term.loop_has_stayed |= !holding.has_successor;
+
+        let is_early = self.term.began.is_some_and(|at| now - at < RECOVERY_TIME);
+        let awaits_recovery = self.term.loop_has_stayed && is_early && self.services.len() > 1;
+        (holding.has_successor && !awaits_recovery).then(|| format!("{unit} (crash loop)"))
     }
 
     fn find_reasons(&self, now: Instant) -> Vec<Reason> {
@@ -193,11 +208,10 @@ impl Supervisor {
         for stall in stalls {
             let cause = match stall.symptom {
                 Symptom::Died { was_server: true } => Cause::NotServing,
-                Symptom::Died { .. } => Cause::ServiceFault,
                 _ if !self.fails_over_on_hang => Cause::Notice,
                 Symptom::Hung(_) => Cause::NotServing,
                 Symptom::Busy(Port::Udp(_)) => Cause::Notice,
-                Symptom::Busy(_) | Symptom::Starting(_) => Cause::ServiceFault,
+                Symptom::Busy(_) | Symptom::Starting(_) | Symptom::Died { .. } => Cause::ServiceFault,
             };
             reasons.push(Reason::new(cause, stall.describe()));
         }

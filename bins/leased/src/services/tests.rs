@@ -1,5 +1,5 @@
+use super::progress::{Progress, Sample};
 use super::queue::Queue;
-use super::scanner::{Progress, Sample};
 use super::state::{Phase, Service};
 use super::supervisor::{Holding, Supervisor};
 use hotspare_address::queues::Port;
@@ -16,6 +16,7 @@ struct Primary {
     service: Service,
     holding: Holding,
     now: Instant,
+    age: Duration,
 }
 
 impl Primary {
@@ -36,6 +37,7 @@ impl Primary {
                 peer_hung_at: None,
             },
             now: Instant::now(),
+            age: Duration::ZERO,
         };
         primary.restart();
         primary.step(tcp(0, 0..0));
@@ -44,6 +46,7 @@ impl Primary {
 
     fn restart(&mut self) {
         self.service.invocation.push('1');
+        self.age = Duration::ZERO;
         self.service.phase = Phase::Running;
         self.service.crash = None;
         self.service.came_up = true;
@@ -57,6 +60,8 @@ impl Primary {
     /// Returns whether the group fails over.
     fn step(&mut self, sample: Sample) -> bool {
         self.now += Duration::from_secs(1);
+        let sample = Sample { age: self.age, ..sample };
+        self.age += Duration::from_secs(1);
         self.supervisor.set_services(vec![self.service.clone()], self.now);
         self.supervisor.set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
         let fails_over = self.supervisor.poll(Some(self.holding), self.now).is_some();
@@ -222,4 +227,48 @@ fn only_long_running_processes_of_a_oneshot_are_missed() {
     let mut server = Primary::new(true);
     server.service.phase = Phase::Exited;
     assert_eq!(server.run(90, |_| Sample::default()), Some(20));
+}
+
+#[test]
+fn a_server_that_has_closed_a_connection_is_not_starting() {
+    let mut primary = Primary::new(true);
+    primary.run(10, idle);
+    let spins = |second| Sample {
+        cpu_time: second * 500_000,
+        last_close: Some(Duration::from_secs(second + 3)),
+        ..hung(second)
+    };
+    assert_eq!(primary.run(300, spins), Some(20));
+}
+
+#[test]
+fn reloading_a_hung_server_does_not_hide_the_hang() {
+    let mut primary = Primary::new(true);
+    primary.run(12, hung);
+    primary.service.phase = Phase::InTransition;
+    assert_eq!(primary.run(300, hung), Some(8));
+}
+
+#[test]
+fn a_secondary_port_does_not_fail_a_working_server() {
+    let console = |second| Sample { last_close: Some(Duration::ZERO), ..hung(second) };
+    assert_eq!(Primary::new(true).run(300, console), None);
+
+    let mut stray = idle(0);
+    stray.ports.insert(Port::Udp(1900), Queue { length: 832, ..Queue::default() });
+    let mut primary = Primary::new(true);
+    assert_eq!(primary.run(300, |_| stray.clone()), None);
+    assert_eq!(primary.causes(), []);
+}
+
+#[test]
+fn a_burst_at_the_start_is_forgotten() {
+    let mut primary = Primary::new(true);
+    for lifetime in [0, 20, 40] {
+        primary.exit(Some("exit-code"));
+        assert_eq!(primary.run(1, idle), None);
+        primary.restart();
+        assert_eq!(primary.run(lifetime, idle), None);
+    }
+    assert_eq!(primary.causes(), []);
 }
