@@ -142,6 +142,7 @@ mod tests {
         let (_server, client) = tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
         let (changes, mut updates) = tokio::sync::mpsc::channel(1);
         let item = WatchedGroup {
+            replica: None,
             group: GroupId(1),
             name: "one".into(),
             target: "cluster-primary.target".into(),
