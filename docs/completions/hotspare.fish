@@ -24,7 +24,7 @@ function __fish_hotspare_using_subcommand
     contains -- $cmd[1] $argv
 end
 
-complete -c hotspare -n "__fish_hotspare_needs_command" -s h -l help -d 'Print help'
+complete -c hotspare -n "__fish_hotspare_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "setup" -d 'Create a cluster over ssh, or add a service to one'
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "push" -d 'Apply this node\'s configuration on all nodes'
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "config" -d 'List, compare and restore configuration revisions'
