@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import shlex
+import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+import service_faults
 from impairments import lossy_ports, separated, slow_voter_disk
 from layers import ARCHIVES
 from nspawn import sh
 
 from . import quorum_disk
 from .oracle import DETECTION_TIME, Rule, Sample
-from .testbed import HOTSPARE_DEBS, Node
+from .testbed import CONFIG, HOTSPARE_DEBS, Node
 from .trial import Trial
 from .workload import CANDIDATES, VOTERS
 
@@ -78,7 +79,7 @@ def freeze(trial: Trial) -> None:
 def service_crash(trial: Trial) -> None:
     """Depending on its unit's `Restart=`, the service either restarts in place or fails over."""
     node, since = trial.primary(), time.monotonic()
-    node.succeed(trial.workload.crash or f"kill -KILL $(pgrep -f {shlex.quote(f'^({trial.workload.processes})')})")
+    node.succeed(trial.workload.crash_command)
     primary = trial.wait_protected()
     outage = trial.record_outage(since)
     if primary is node:
@@ -86,6 +87,45 @@ def service_crash(trial: Trial) -> None:
     else:
         trial.check_reported(primary, outage)
     trial.isolate_primary()
+
+
+@contextmanager
+def fresh_primary(trial: Trial) -> Iterator[None]:
+    """Provides a primary without the optional probe. It has rebooted, because each failure in an earlier trial doubles its backoff."""
+    config = trial.testbed["alpha"].succeed(f"cat {CONFIG}")
+    if trial.workload.optional_probe:
+        trial.testbed.push(re.sub(r"(?m)^ *probe .*\n", "", config))
+    trial.other(trial.wait_protected()).reboot()
+    trial.wait_protected()
+    trial.switch_over()
+    trial.outages.clear()
+
+    if trial.workload.optional_probe:
+        trial.primary().fail("pgrep -x hotspare-probe")
+    yield
+
+    if trial.workload.optional_probe:
+        trial.testbed.push(config)
+        trial.wait_protected()
+    trial.isolate_primary()
+
+
+def crash_loop(trial: Trial) -> None:
+    """Some requests succeed between the crashes, so there is no single outage to report."""
+    with fresh_primary(trial):
+        old, since = trial.primary(), time.monotonic()
+        service_faults.start_crash_loop(old, trial.workload.crash_command)
+        trial.wait_serving(trial.other(old), since, service_faults.CRASH_LOOP_FAILOVER_TIME)
+        trial.record_outage(since)
+        service_faults.stop_crash_loops(old)
+        trial.expect_primary(trial.other(old))
+
+
+def hang(trial: Trial) -> None:
+    trial.detection_time = service_faults.HANG_DETECTION_TIME
+    trial.takeover_timeout = service_faults.HANG_RECOVERY_TIME
+    with fresh_primary(trial):
+        trial.fail_over(lambda node: node.succeed(trial.workload.crash_command.replace("KILL", "STOP")))
 
 
 def reboot(trial: Trial) -> None:
@@ -172,5 +212,5 @@ def slow_disk(trial: Trial) -> None:
 LATENT_FAULTS = (partial_partition, read_only_witness, lossy_port, slow_disk)
 FAULTS: dict[str, Callable[[Trial], None]] = {
     fault.__name__.replace("_", "-"): fault
-    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, reboot, cold_start, upgrade, *LATENT_FAULTS)
+    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, crash_loop, hang, reboot, cold_start, upgrade, *LATENT_FAULTS)
 }

@@ -115,14 +115,14 @@ class History:
         if lost := sorted(acknowledged - stored):
             raise Violation(Rule.DURABLE, f"{len(lost)} of {len(acknowledged)} are missing, starting with {lost[:10]}")
 
-    def check_truthful(self, since: float, client_delay: float) -> None:
+    def check_truthful(self, since: float, client_delay: float, detection_time: float = DETECTION_TIME) -> None:
         """Fails if a node reported OK when every request had failed for longer than the detection time."""
         failing_since = math.inf
         for request in (it for it in self.requests if it.end >= since):
             failing_since = math.inf if request.value.ok else min(failing_since, request.end)
             for node, samples in self.statuses.items():
                 for status in samples:
-                    if status.value.ok and failing_since + DETECTION_TIME < status.start and status.end < request.start - client_delay:
+                    if status.value.ok and failing_since + detection_time < status.start and status.end < request.start - client_delay:
                         raise Violation(Rule.TRUTHFUL, f"{node} reported OK when the client had failed for {status.start - failing_since:.1f} s")
 
     def longest_outage(self, since: float) -> Outage:

@@ -12,6 +12,7 @@ from typing import BinaryIO
 import cluster
 import layers
 import packages
+import untidy
 from machine import Log, MachineError
 from nspawn import NETWORKS, Nspawn, sh
 from uml import StockUml
@@ -39,6 +40,9 @@ Environment=HOME=/root
 
 class Container(Nspawn):
     ENDPOINTS = ("/var/lib/oracle-0", "/var/lib/oracle-1")
+
+    def wait_booted(self) -> None:
+        untidy.wait_booted(self)
 
     def connect_agent(self, channel: int) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX)
@@ -115,6 +119,7 @@ class Testbed:
             key.unlink()
         sh("chroot", str(machine.root), "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "/etc/ssh/ssh_host_ed25519_key")
         sh("systemctl", f"--root={machine.root}", "add-wants", "sysinit.target", "oracle-agent.service")
+        untidy.add_boot_jobs(machine)
         return machine
 
     def set_up(self, debs: Path) -> None:
@@ -133,7 +138,7 @@ class Testbed:
         for machine in self.machines.values():
             machine.start()
         for machine in self.machines.values():
-            machine.execute("systemctl is-system-running --wait", timeout=180)
+            untidy.wait_booted(machine)
         self.log.info("booted")
         packages.logins(*(self[name] for name in self.workload.nodes))
         if self.workload.before_guide:
@@ -149,10 +154,20 @@ class Testbed:
             self._write_config(config)  # the guide needs no edit of the configuration
             self["alpha"].succeed("hotspare push --yes", timeout=120)
         self._compare_with_example()
+        self._add_comments()
         if self.workload.after_guide:
             self.workload.after_guide(self)
         for name in self.workload.kernels:
             self[name].succeed("sync")
+
+    def push(self, config: str) -> None:
+        self["alpha"].copy_text(CONFIG, config)
+        self["alpha"].succeed("hotspare push --yes", timeout=120)
+        self._add_comments()
+
+    def _add_comments(self) -> None:
+        for name in self.workload.nodes:
+            untidy.add_comment(self[name])
 
     def _follow(self, step: Step, machine: Node) -> None:
         if step.file:

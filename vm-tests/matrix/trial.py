@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager
 
 from machine import until
 
-from .oracle import History, Outage, Rule, Violation, check_outage
+from .oracle import DETECTION_TIME, History, Outage, Rule, Violation, check_outage
 from .testbed import Node, Testbed
 from .workload import CANDIDATES
 
@@ -23,6 +23,7 @@ class Trial:
         self.testbed, self.history, self.workload = testbed, history, testbed.workload
         self.started = time.monotonic()
         self.takeover_timeout = TAKEOVER_TIMEOUT
+        self.detection_time = DETECTION_TIME
         self.violations: list[Violation] = []
         self.outages: list[Outage] = []
 
@@ -37,7 +38,7 @@ class Trial:
         with self.collect():
             self.history.check_exclusive(self.started, self.workload.kernel_state)
         with self.collect():
-            self.history.check_truthful(self.started, self.workload.client_delay)
+            self.history.check_truthful(self.started, self.workload.client_delay, self.detection_time)
         return completed
 
     @contextmanager
@@ -94,8 +95,8 @@ class Trial:
         if self.wait_protected() is not node:
             raise Violation(Rule.STABLE, f"{node.name} is no longer primary")
 
-    def wait_serving(self, node: Node, since: float) -> None:
-        self.wait(lambda: self._serves(node.name, since), Rule.TAKEOVER, f"{node.name} to serve", self.takeover_timeout)
+    def wait_serving(self, node: Node, since: float, timeout: float | None = None) -> None:
+        self.wait(lambda: self._serves(node.name, since), Rule.TAKEOVER, f"{node.name} to serve", timeout or self.takeover_timeout)
 
     def wait_not_ok(self) -> None:
         """Waits until no node reports OK, and both candidates give a reason."""

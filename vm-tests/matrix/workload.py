@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -34,7 +35,11 @@ class Workload:
     kernel_state: str = ""
     """A regular expression for the signs of activity that only the service's stop command can remove."""
     crash: str = ""
-    """A command that crashes the service. By default, `processes` receive SIGKILL."""
+    """A command that crashes the service. By default, `processes` receive SIGKILL. With STOP for KILL, it makes the service hang."""
+    omitted_faults: tuple[str, ...] = ()
+    """The faults that do not apply, such as a hang where the kernel serves the clients."""
+    optional_probe: bool = False
+    """Whether a hang and a crash loop must be detected without the guide's probe."""
     names_node: bool = False
     """Whether the output of `request` is the name of the node that served it."""
     stored: str = ""
@@ -70,7 +75,11 @@ class Workload:
     """Checks a promise that only this guide makes. Runs after the common faults."""
 
     def has_trial(self, name: str) -> bool:
-        return name != EXTRA or bool(self.extra_check)
+        return bool(self.extra_check) if name == EXTRA else name not in self.omitted_faults
+
+    @property
+    def crash_command(self) -> str:
+        return self.crash or f"kill -KILL $(pgrep -f {shlex.quote(f'^({self.processes})')})"
 
     @property
     def nodes(self) -> tuple[str, ...]:

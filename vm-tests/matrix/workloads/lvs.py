@@ -31,4 +31,5 @@ WORKLOAD = Workload(
     processes="/usr/bin/perl .*ldirectord.* start",
     kernels=CANDIDATES,
     extra_check=table_follows_backends,
+    omitted_faults=("hang",),
 )

@@ -26,4 +26,5 @@ WORKLOAD = Workload(
     kernels=(*CANDIDATES, "client"),
     after_guide=lambda testbed: _lock_holder.start(testbed, "/mnt/orders"),
     extra_check=server_enforces_lock,
+    omitted_faults=("hang",),
 )

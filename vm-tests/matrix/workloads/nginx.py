@@ -7,4 +7,5 @@ WORKLOAD = Workload(
     request=f"curl -fsS -m 1 http://{ADDRESS}/?$N",
     names_node=True,
     processes="nginx: (master|worker)",
+    optional_probe=True,
 )

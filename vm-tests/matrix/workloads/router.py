@@ -49,4 +49,5 @@ WORKLOAD = Workload(
     test_packages={"web1": "nginx"},
     before_guide=connect_provider,
     extra_check=routes_live_with_their_addresses,
+    omitted_faults=("hang",),
 )

@@ -46,4 +46,5 @@ WORKLOAD = Workload(
     },
     before_guide=start_server,
     extra_check=persistent_timer_fires_once,
+    omitted_faults=("crash-loop", "hang"),
 )

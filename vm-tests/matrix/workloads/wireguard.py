@@ -35,4 +35,5 @@ WORKLOAD = Workload(
     kernels=CANDIDATES,
     after_guide=connect_client,
     extra_check=client_keeps_the_service_address,
+    omitted_faults=("hang",),
 )
