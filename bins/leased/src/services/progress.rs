@@ -113,7 +113,8 @@ impl Progress {
 
         // A helper process can outlive the server.
         let is_gone = self.is_long_running && !sample.has_processes || self.has_listened && sample.ports.is_empty();
-        self.dead_since = (service.phase == Phase::Exited && is_gone).then(|| self.dead_since.unwrap_or(now));
+        let is_unwatched = service.main_pid == 0 && service.phase != Phase::InTransition;
+        self.dead_since = (is_unwatched && is_gone).then(|| self.dead_since.unwrap_or(now));
     }
 
     /// Returns whether the server has done something for a client of any of its ports since the previous sample.

@@ -227,6 +227,9 @@ fn only_long_running_processes_of_a_oneshot_are_missed() {
     let mut server = Primary::new(true);
     server.service.phase = Phase::Exited;
     assert_eq!(server.run(90, |_| Sample::default()), Some(20));
+
+    let only_a_helper = |_| Sample { has_processes: true, ..Sample::default() };
+    assert_eq!(Primary::new(true).run(90, only_a_helper), Some(20));
 }
 
 #[test]
