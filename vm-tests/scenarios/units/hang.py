@@ -1,5 +1,7 @@
 # A hung server fails over without a probe, and only once. Slow servers stay, and a stuck check no longer passes.
 # lab-config: outage-budget "8s"; boot-grace "60s"; on-hang "failover"
+import shutil
+
 from unit_groups import add_group, observe
 
 SERVER = """
@@ -21,6 +23,13 @@ while True:
         time.sleep(4 if mode == "slow" else 0)
         connection.sendall(socket.gethostname().encode())
 """
+# While this holds a file lease, an exec of the program blocks as it does on a hung disk.
+BLOCK_CHECK = """
+import fcntl, os, signal
+signal.signal(signal.SIGIO, signal.SIG_IGN)
+fcntl.fcntl(os.open("/srv/check", os.O_RDONLY), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+signal.pause()
+"""
 NODES = (alpha, beta, witness)
 FAILOVER = 'on-hang "failover";'
 NEVER = float("inf")
@@ -40,6 +49,8 @@ def connect(address, *ports):
 
 for node in NODES:
     (node.root / "srv/server.py").write_text(SERVER)
+    (node.root / "srv/block.py").write_text(BLOCK_CHECK)
+    shutil.copy(node.root / "usr/bin/true", node.root / "srv/check")
 add_group(NODES, "deadlock", service("stuck", 8001), FAILOVER)
 add_group(NODES, "activated", activated("stuck", 8002), FAILOVER)
 add_group(NODES, "datagram", service("udp", 8003), FAILOVER)
@@ -47,7 +58,7 @@ add_group(NODES, "existing", service("stuck", 8004))
 add_group(NODES, "saturated", service("slow", 8005), FAILOVER)
 add_group(NODES, "late", activated("late", 8006), FAILOVER)
 add_group(NODES, "script", {"service": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=setsid -f python3 /srv/server.py plain 8007"}, FAILOVER)
-add_group(NODES, "checked", {"service": "[Service]\nExecStart=sleep infinity"}, 'check "exec" "/bin/true" timeout="2s";')
+add_group(NODES, "checked", {"service": "[Service]\nExecStart=sleep infinity"}, 'check "exec" "/srv/check" timeout="2s";')
 start_all()
 alpha.wait_until_succeeds("hotspare status", timeout=90)
 t.assertEqual(client.wait_until_succeeds("nc -d alpha 8005"), "alpha")
@@ -75,6 +86,7 @@ with subtest("a saturated server and a slow start stay"):
 
 with subtest("a check that has stopped answering is replaced"):
     beta.succeed("journalctl -u 'cluster-check*checked*' UNIT_RESULT=watchdog -o cat | grep .")
+    beta.succeed("systemd-run -q -p Restart=on-failure python3 /srv/block.py")
 
 with subtest("a hang that follows the group restarts the server in place"):
     beta.succeed("touch /run/hang")
@@ -83,3 +95,6 @@ with subtest("a hang that follows the group restarts the server in place"):
     beta.succeed("rm /run/hang")
     beta.wait_until_succeeds("journalctl -u deadlock.service UNIT_RESULT=signal -o cat | grep .", timeout=15)
     client.wait_until_succeeds("nc -dw1 beta 8001 | grep -x beta", timeout=5)
+
+with subtest("a check whose program cannot be loaded has failed meanwhile"):
+    beta.succeed("journalctl -u hotspare-leased | grep 'checked: .*its file system does not respond'")
