@@ -161,7 +161,7 @@ mod tests {
             ("adapter=\"postgresql\" first=\"alpha\"", "mode=\"strict\"; unit \"a.service\"", "requires `adapter`"),
             ("first=\"alpha\"", "first=\"witness\"", "is not a candidate"),
             ("first=\"alpha\"", "mode=\"fast\"", "invalid value"),
-            (" \"beta\"\n    replica", "\n    replica mode=\"strict\"", "would never commit"),
+            (" \"beta\"\n    on-hang \"failover\"\n    replica", "\n    replica mode=\"strict\"", "would never commit"),
             ("    address", "unit \"postgresql@17-main.service\"; address", "already belongs"),
             ("    address", "standby-unit \"postgresql@17-main.service\"; address", "is both"),
             ("    address", "replica \"other.service\"; address", "given twice"),

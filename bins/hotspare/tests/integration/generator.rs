@@ -73,6 +73,7 @@ fn nixos_examples_match_the_kdl_examples() {
     let meaning = |file: &Path| {
         let mut config = hotspare_config::load(file).unwrap_or_else(|error| panic!("{error}"));
         config.digest = 0; // of the text
+        config.settings = 0; // depends on the order of the nodes and groups
         config.groups.sort_by(|one, other| one.name.cmp(&other.name));
         config.nodes.sort_by(|one, other| one.name.cmp(&other.name));
         format!("{config:#?}")
