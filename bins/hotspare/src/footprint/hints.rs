@@ -3,7 +3,7 @@
 use super::files::{self, FILES_MAX, Survey, add_root};
 use super::places;
 use crate::checks::properties::Properties;
-use crate::remote::footprint::{Content, Roots};
+use crate::remote::footprint::{Content, Entries, Roots};
 use crate::storage::scope::LocalScope;
 use crate::storage::service::DEPTH_MAX;
 use nix::unistd::User;
@@ -78,7 +78,9 @@ impl Hints {
                 break;
             }
 
-            for (path, entry) in files::scan(&self.roots, scope)? {
+            let mut entries = files::scan(&self.roots, scope)?;
+            self.drop_spare_files(&mut entries, scope);
+            for (path, entry) in entries {
                 // A unit file also names the paths that its service must not use.
                 if matches!(entry.content, Content::File(_)) && !path.contains("/systemd/") && read.insert(path.clone())
                 {
@@ -88,6 +90,15 @@ impl Hints {
             }
         }
         Ok(())
+    }
+
+    /// Removes the spare files to which nothing refers or links, because the service does not need what they name.
+    fn drop_spare_files(&self, entries: &mut Entries, scope: &LocalScope) {
+        let links = entries.iter().filter(|(_, entry)| matches!(entry.content, Content::Link(_)));
+        let linked: BTreeSet<PathBuf> = links.filter_map(|(path, _)| existing(Path::new(path), scope)).collect();
+        entries.retain(|path, _| {
+            !places::is_spare(Path::new(path)) || self.roots.contains_key(path) || linked.contains(Path::new(path))
+        });
     }
 }
 
@@ -175,6 +186,20 @@ mod tests {
         let of = |program| names(&Properties::parse(&format!("Id=a@1.service\nExecStart={{ argv[]={program} -f }}")));
         assert_eq!(Vec::from_iter(of("/usr/sbin/smbd")), ["a", "ad", "smb", "smbd"]);
         assert!(!of("/usr/bin/python3").contains("python3"));
+    }
+
+    #[test]
+    fn an_available_site_is_read_only_if_it_is_linked() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = ["link", "sites-available/a", "sites-available/b"].map(|it| root.path().join(it));
+        std::fs::create_dir(root.path().join("sites-available")).unwrap();
+        paths[1..].iter().for_each(|path| std::fs::write(path, "").unwrap());
+        std::os::unix::fs::symlink(&paths[1], &paths[0]).unwrap();
+
+        let mut entries: Entries =
+            paths.iter().map(|it| (it.display().to_string(), files::entry(it).unwrap().unwrap())).collect();
+        Hints::default().drop_spare_files(&mut entries, &LocalScope::default());
+        assert_eq!(Vec::from_iter(entries.keys().map(PathBuf::from)), paths[..2]);
     }
 
     #[test]

@@ -10,6 +10,8 @@ const CONTENT: [&str; 4] = ["/opt", "/srv", "/usr/local", "/var/www"];
 const BACKUP_EXTENSIONS: [&str; 14] = [
     "O", "backup", "bak", "dpkg", "old", "orig", "pacnew", "pacsave", "rpmnew", "rpmsave", "save", "swo", "swp", "ucf",
 ];
+/// The last words in the names of notes, and of files that an administrator has taken out of use.
+const SPARE_WORDS: [&str; 8] = ["copy", "disabled", "dist", "example", "md", "off", "sample", "unused"];
 /// Container engines keep images and runtime state here. Only their volumes hold data.
 const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
 /// Only the login accounts in this file are compared.
@@ -73,7 +75,24 @@ pub fn is_in_effect(file: &Path) -> bool {
     let directory = file.parent().unwrap_or(file);
     let last_word = file.extension().or(file.file_name()).unwrap_or_default();
     let is_setting = last_word == "config" || CONFIGURATION_EXTENSIONS.iter().any(|it| last_word == *it);
-    is_included_whole(directory) || (is_setting && !directory.to_string_lossy().ends_with("-available"))
+    (is_included_whole(directory) || is_setting) && !is_spare(file)
+}
+
+/// Recognises a note, a copy, or a file that is disabled or merely available.
+pub fn is_spare(file: &Path) -> bool {
+    let directory = file.parent().unwrap_or(file);
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let is_marker = |word: &str| SPARE_WORDS.contains(&word) || BACKUP_EXTENSIONS.contains(&word);
+    let is_marked = match name.rsplit_once('.') {
+        _ if directory.to_string_lossy().ends_with("-enabled") => false,
+        // A pattern such as `*.conf` matches whatever the rest of the name is.
+        Some((stem, extension)) if CONFIGURATION_EXTENSIONS.contains(&extension) => {
+            !is_included_whole(directory) && stem.rsplit_once(['.', '-', '_']).is_some_and(|(_, word)| is_marker(word))
+        }
+        Some((_, extension)) => is_marker(extension),
+        None => name == "README",
+    };
+    is_marked || directory.to_string_lossy().ends_with("-available")
 }
 
 pub fn can_copy(path: &Path) -> bool {
@@ -166,6 +185,16 @@ mod tests {
         }
         for name in ["old", "a.old.conf", "db.0", ".htpasswd"] {
             assert!(!is_by_product(Path::new(name)), "{name}");
+        }
+    }
+
+    #[test]
+    fn notes_copies_and_disabled_files_are_not_in_effect() {
+        for name in ["conf.d/README", "conf.d/a.conf.disabled", "web-old.conf", "sites-available/a.conf"] {
+            assert!(!is_in_effect(Path::new(name)), "{name}");
+        }
+        for name in ["conf.d/a", "conf.d/a-old.conf", "backup.conf", "sites-enabled/shop.example"] {
+            assert!(is_in_effect(Path::new(name)), "{name}");
         }
     }
 
