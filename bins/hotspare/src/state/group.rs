@@ -280,10 +280,13 @@ fn voters_of(here: &GroupStatus) -> Vec<String> {
 fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) -> CandidateState {
     let line = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node));
     let direct = line.and_then(|line| line.evidence.clone());
+    // A node sends its reasons at once, but its condition at intervals, which a shutdown cuts short.
+    let has_left = report.condition == CandidateCondition::Ready
+        && report.reasons.iter().flatten().any(|reason| matches!(reason.cause, Cause::Out | Cause::NotStandby));
     CandidateState {
         evidence: if report.node == me { direct.or(report.evidence) } else { report.evidence.or(direct) },
         name: report.node,
-        condition: Some(report.condition),
+        condition: Some(if has_left { CandidateCondition::Unready } else { report.condition }),
         state: report.state,
         reasons: report.reasons.or_else(|| line?.reasons.clone()),
         paused: report.paused,

@@ -203,8 +203,10 @@ pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> O
         format!("{} failed on {node} ({})", legacy::failed_subject(&failure.what), snapshot.clock_time(failure.ms))
     });
 
+    let is_stopping = state.with(CandidateCondition::Stopping).next().is_some();
     let then = match state.primary() {
         Some(_) => "; it is restarted automatically".into(),
+        None if is_stopping => "; a failover waits until the group has stopped".into(),
         None => format!(", then run `{} --to {node}`", switchover_command(&state.group.name)),
     };
     let action = format!("on {node}, check `{}` and fix the cause{then}", advice::log_command(&failure.what));

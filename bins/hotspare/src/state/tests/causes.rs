@@ -62,6 +62,23 @@ fn a_node_without_quorum_names_its_failed_service_and_is_not_unreachable() {
 }
 
 #[test]
+fn a_failover_in_progress_needs_no_switchover() {
+    let mut s = healthy();
+    fail(&mut s, "a.service (hung)");
+    report(&mut s, 0).condition = Condition::Stopping;
+    assert!(summary(&s).last().unwrap().ends_with("; a failover waits until the group has stopped"), "{}", render(&s));
+}
+
+#[test]
+fn a_standby_that_has_just_left_is_no_successor() {
+    for cause in [Cause::Out, Cause::NotStandby] {
+        let mut s = healthy();
+        reason(&mut s, 1, cause, "it has left");
+        assert!(summary(&s)[0].ends_with("no other node can take over"), "{}", render(&s));
+    }
+}
+
+#[test]
 fn a_common_cause_is_stated_once() {
     let mut s = healthy();
     for node in 0..2 {
