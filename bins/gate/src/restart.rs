@@ -33,7 +33,7 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> 
     // This lifts the start limit, also of the units that have failed as a consequence.
     let mut wanted = target_dependencies(group, "Wants")?;
     wanted.retain(|unit| is_service(unit) || is_probe(unit) || *unit == unit_name(group, "cluster-up", "service"));
-    let wanted: Vec<&str> = wanted.iter().map(String::as_str).collect();
+    let wanted: Vec<&str> = wanted.iter().map(String::as_str).filter(|unit| !units.contains(unit)).collect();
     systemctl_on(&["reset-failed"], &[units.as_slice(), &wanted].concat())?;
     // The mode protects the stop jobs of a switchover that has begun meanwhile.
     systemctl_on(&["restart", "--no-block", "--job-mode=fail"], &units)?;

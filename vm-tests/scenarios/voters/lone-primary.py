@@ -18,6 +18,13 @@ with subtest("the service crashes right after the standby has died"):
     alpha.wait_until_succeeds(SERVES)
     t.assertEqual(epoch(alpha), 1)
 
+with subtest("a repair ends the outage in the status before the next restart is due"):
+    alpha.succeed(f"echo broken > /etc/nginx/conf.d/broken.conf; {CRASH}")
+    alpha.wait_until_succeeds("journalctl -u nginx.service JOB_RESULT=failed -o cat | sed -n 2p | grep .", timeout=60)
+    wait_for_status(alpha, "^DOWN")
+    alpha.succeed("rm /etc/nginx/conf.d/broken.conf; systemctl restart nginx.service")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep '^DEGRADED'", timeout=10)
+
 with subtest("maintenance is refused"):
     t.assertIn("shutting alpha down stops default", alpha.wait_until_fails("hotspare out --check"))
     t.assertNotIn("maintenance ended", alpha.fail("hotspare out 2>&1"))
