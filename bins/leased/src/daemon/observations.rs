@@ -35,7 +35,7 @@ impl Daemon {
                 run.eligibility.bad_links = reasons;
                 Input::Tick
             }
-            GroupEvent::UnitState { unit, active } => return run.note_unit(&unit, active),
+            GroupEvent::UnitState { unit, active } => return run.outages.note_unit(&unit, active),
             GroupEvent::Services(services) => return run.supervisor.set_services(services, Instant::now()),
             GroupEvent::Stalls(stalls) => return run.supervisor.set_stalls(stalls),
             GroupEvent::Strays(found) => return run.note_strays(found),

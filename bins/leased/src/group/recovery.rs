@@ -25,8 +25,6 @@ struct PendingFailure {
     units: FailedUnits,
     /// `None` while a handover is still considered.
     restart_at: Option<Timestamp>,
-    /// A failed unit has become active again.
-    is_repaired: bool,
 }
 
 /// The failures of the current lease term.
@@ -86,10 +84,8 @@ impl GroupDriver {
         };
 
         self.recovery.restarting.retain(|unit, _| !units.contains(unit));
-        let new = PendingFailure { since: now, units: FailedUnits::new(), restart_at: None, is_repaired: false };
-        let pending = self.recovery.pending.get_or_insert(new);
-        pending.is_repaired = false;
-        pending.units.extend(units.into_iter().map(|unit| (unit, now)));
+        let new = PendingFailure { since: now, units: FailedUnits::new(), restart_at: None };
+        self.recovery.pending.get_or_insert(new).units.extend(units.into_iter().map(|unit| (unit, now)));
         None
     }
 
@@ -105,7 +101,11 @@ impl GroupDriver {
                 pending.restart_at = Some(self.schedule_restart(config, me, pending.since));
             }
         }
-        if pending.restart_at.is_none_or(|at| !pending.is_repaired && !now.any_past(at)) {
+        // The delay ends if an operator has started the units. The restart then leaves them alone.
+        let is_repaired = pending.units.iter().all(|(unit, failed_at)| {
+            self.supervisor.uptime(unit).is_some_and(|up| (DELAY_MIN..now.longest_since(*failed_at)).contains(&up))
+        });
+        if pending.restart_at.is_none_or(|at| !is_repaired && !now.any_past(at)) {
             self.recovery.pending = Some(pending);
             return None;
         }
@@ -113,18 +113,6 @@ impl GroupDriver {
         self.recovery.restarting.append(&mut pending.units);
         self.recovery.last_restart = self.recovery.last_restart.map(|(_, delay)| (now, delay));
         None
-    }
-
-    /// Records a unit's state. If an operator has started the failed unit, the delay ends, so that the failure is not
-    /// reported for the rest of it. The restart leaves such a unit alone.
-    pub fn note_unit(&mut self, unit: &str, active: bool) {
-        self.outages.note_unit(unit, active);
-        if active
-            && self.is_inactive(unit)
-            && let Some(pending) = self.recovery.pending.as_mut().filter(|it| it.units.contains_key(unit))
-        {
-            pending.is_repaired = true;
-        }
     }
 
     /// Returns the requests for hotspare-strays.service.

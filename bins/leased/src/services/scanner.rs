@@ -6,12 +6,11 @@ use crate::events::GroupEvent;
 use hotspare_address::queues::{self, Listener, Port};
 use hotspare_core::GroupId;
 use hotspare_daemon::cgroup;
-use nix::time::ClockId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 
 /// Observes a service that runs in `cgroups`. Listing closed connections is costly under load, so it is optional.
@@ -21,7 +20,7 @@ fn sample(service: &Service, cgroups: &[PathBuf], listeners: &[Listener], with_c
     let listeners: Vec<&Listener> = listeners.iter().filter(is_own).collect();
 
     let mut sample = Sample {
-        age: Duration::from(ClockId::CLOCK_MONOTONIC.now()?).saturating_sub(service.active_since),
+        age: service.age(),
         has_processes: service.phase == Phase::Running || cgroups.iter().any(|it| cgroup::populated(it)),
         ..Sample::default()
     };

@@ -1,6 +1,7 @@
 //! What is known about a service of a group.
 
 use hotspare_address::queues::Port;
+use nix::time::ClockId;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -37,6 +38,14 @@ pub struct Service {
     pub start_timeout: Duration,
     /// When it became active, on the monotonic clock.
     pub active_since: Duration,
+}
+
+impl Service {
+    /// Returns the time since the unit last became active.
+    pub fn age(&self) -> Duration {
+        let now = ClockId::CLOCK_MONOTONIC.now().expect("Linux has this clock");
+        Duration::from(now).saturating_sub(self.active_since)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -255,6 +255,11 @@ impl Supervisor {
         recoveries
     }
 
+    pub fn uptime(&self, unit: &str) -> Option<Duration> {
+        let service = self.services.iter().find(|service| service.unit == unit)?;
+        matches!(service.phase, Phase::Running | Phase::Exited).then(|| service.age())
+    }
+
     pub fn reasons(&self) -> &[Reason] {
         &self.term.reasons
     }
