@@ -1,6 +1,6 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
 .PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book witness
-SHELL := /bin/bash
+SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 PREFIX ?= /usr
@@ -19,7 +19,7 @@ test: SIM_BUILD = dev
 test: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
 test:    ## Run the main test suites, and print the time of each step
-	@vm-tests/tools.sh build
+	@vm-tests/tools.sh lab
 	@env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check, lintian COMPILED=1 & nix COMPILED=1' unit \
 		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
 compile:

@@ -6,6 +6,12 @@ tools=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/python
 "$tools/bin/pip" --version >/dev/null 2>&1 || python3 -m venv --clear "$tools"
 "$tools/bin/pip" install -q --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
 
+# A tarball has no repository. To an empty one, all files are untracked.
+if [ ! -e .git ]; then
+    git init -q --bare target/lint.git
+    export GIT_DIR=target/lint.git GIT_WORK_TREE=.
+fi
+
 # An assignment, because a failure inside a process substitution would go unnoticed.
 listed=$(git ls-files -co --exclude-standard '*.py' && git grep -l --untracked '^#!/usr/bin/env python3')
 mapfile -t files < <(sort -u <<<"$listed" | grep -vxFf vm-tests/lint-exempt.txt -f <(git ls-files --deleted))

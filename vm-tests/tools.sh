@@ -1,4 +1,4 @@
-#!/bin/bash
+#!/usr/bin/env bash
 # Installs missing tools on Debian. Each argument selects a set of tools; the default is `check unit`.
 # With `--list` as the first argument, it only prints the packages of those sets.
 set -euo pipefail
@@ -22,6 +22,7 @@ select_set() {
         containers=1
         package systemd-nspawn systemd-container
         package mmdebstrap mmdebstrap
+        compgen -G '/usr/share/keyrings/debian-archive-keyring.*' >/dev/null || packages+=(debian-archive-keyring) # Ubuntu
         package ip iproute2
         package nsenter util-linux
         package sysctl procps
@@ -94,6 +95,17 @@ install_prebuilt() {
 
 for set in build "$@"; do select_set "$set"; done
 [ -z "$list" ] || { printf '%s\n' "${packages[@]}" "${crates[@]}" | sort -u; exit; }
+
+if [ -n "$containers" ] && ! command -v apt-get >/dev/null; then
+    echo 'cannot prepare the lab: it needs a Debian or Ubuntu host' >&2
+    echo 'With Nix, run `nix run .#demo` instead of `make demo`, and `nix flake check` instead of `make test`.' >&2
+    exit 69
+fi
+if [ -n "$containers" ] && [ "$(id -u)" != 0 ]; then
+    echo 'cannot prepare the lab: creating namespaces and mounts requires root' >&2
+    echo 'Run: sudo env PATH="$PATH" RUSTUP_HOME="$HOME/.rustup" make ...' >&2
+    exit 77
+fi
 
 if ! cargo --version >/dev/null 2>&1; then
     echo "cannot run cargo as $(id -un)" >&2

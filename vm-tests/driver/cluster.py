@@ -88,14 +88,14 @@ def machines_of(log: Log, kernel: str, add_packages: Callable[[Path], str] = str
 
 
 def mirror() -> str:
-    """The mirror that this machine itself installs from."""
+    """The mirror that this machine itself installs from. Empty if it has none, as on Ubuntu."""
     for site in sh("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages", "Label: Debian", check=False).splitlines():
         if site.startswith("mirror+file:"):  # Debian's cloud images name a list of mirrors
             listed = Path(site.removeprefix("mirror+file:")).read_text().splitlines()
             site = next((line.split()[0] for line in listed if "://" in line and not line.startswith("#")), "")
         if "://" in site and not site.startswith("cdrom:"):
             return site
-    raise MachineError("apt knows no Debian mirror on this machine\nAdd one to its sources, and run apt-get update.")
+    return ""
 
 
 def apt_proxies() -> dict[str, str]:
@@ -122,7 +122,10 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
             return tree
         with log.nested(f"making a Debian {suite} tree for {what} (once)"):
             tar, fresh = LAB / f"tree-{key}.tar", LAB / f"tree-{key}.new"
-            sources = [f"deb {mirror()} {suite} main" for suite in (suite, newer)] if newer else [mirror()]
+            site = os.environ.get("DEBIAN_MIRROR") or mirror()  # without one, mmdebstrap uses its default
+            if newer and not site:
+                raise MachineError(f"cannot install from {newer}: apt knows no Debian mirror\nSet DEBIAN_MIRROR to the URL of one.")
+            sources = [f"deb {site} {suite} main" for suite in (suite, newer)] if newer else site.split()
             done = subprocess.run(
                 ["mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", f"--include={packages}", suite, str(tar), *sources],
                 capture_output=True, text=True, check=False, env=os.environ | apt_proxies(),

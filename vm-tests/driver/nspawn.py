@@ -35,9 +35,12 @@ def sh(*command: str, check: bool = True, stdin: str | None = None) -> str:
 
 def enter_namespace() -> None:
     """Makes a fresh cgroup2 view and a /run that nspawn accepts, in the mount namespace that `run` made for us."""
+    # The options of cgroup2 apply to the whole machine, and a mount without them would clear them.
+    existing = sh("findmnt", "--first-only", "--noheadings", "--types=cgroup2", "--output=FS-OPTIONS", check=False).strip()
+    options = [option for option in existing.split(",") if option not in ("", "ro", "rw", "seclabel")]
     sh("umount", "-R", str(CGROUPS), check=False)
     CGROUPS.mkdir(exist_ok=True)
-    sh("mount", "-t", "cgroup2", "cgroup2", str(CGROUPS))
+    sh("mount", "-t", "cgroup2", "-o", ",".join(["rw", *options]), "cgroup2", str(CGROUPS))
     sh("mount", "-t", "tmpfs", "tmpfs", "/run")
     sh("ip", "link", "set", "lo", "up")
     for vlan in NETWORKS:
