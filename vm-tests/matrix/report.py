@@ -12,6 +12,12 @@ from .faults import FAULTS
 PAGE = REPO / "docs/matrix.md"
 BEGIN, END = "<!-- begin results -->\n", "<!-- end results -->\n"
 COLUMNS = [*FAULTS, workload.EXTRA]
+# One workload for each mechanism: an address, a volume, the database adapters, kernel state, a container and the quorum disk.
+REPRESENTATIVES = {"nginx", "postgresql", "postgresql-replication", "mariadb-replication", "valkey-replication", "wireguard", "podman", "quorum-disk"}
+
+
+def default_trials(name: str) -> list[str]:
+    return COLUMNS if name in REPRESENTATIVES else ["switchover", "power-cut", workload.EXTRA]
 
 
 @dataclass(frozen=True)
@@ -45,9 +51,9 @@ def update_page(name: str, results: dict[str, Result]) -> None:
     rows = [table_row(headings), table_row(["---"] * len(headings))]
     for listed in workload.names():
         spec, link = workload.load(listed), f"(guides/{listed}.md)"
-        cells = {column: str(NOT_RUN) if spec.has_trial(column) else "" for column in COLUMNS}
+        cells = {column: str(NOT_RUN) if spec.has_trial(column) and column in default_trials(listed) else "" for column in COLUMNS}
         if row := next((row for row in previous.splitlines() if link in row), None):
-            cells |= {column: cell for column, cell in zip(previous_columns, row_cells(row), strict=False) if column in cells}
+            cells |= {column: cell for column, cell in zip(previous_columns, row_cells(row), strict=False) if column in cells and cell != str(NOT_RUN)}
         if listed == name:
             cells |= {column: str(result) for column, result in results.items()}
         rows.append(table_row([f"[{spec.title}]{link}", *cells.values()]))

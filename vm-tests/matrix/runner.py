@@ -26,7 +26,7 @@ from .faults import FAULTS
 from .guide import Guide
 from .oracle import History, Violation
 from .recorder import Recorder
-from .report import COLUMNS, NOT_RUN, Result, update_page
+from .report import COLUMNS, NOT_RUN, Result, default_trials, update_page
 from .schedule import run_all
 from .testbed import Testbed, images
 from .trial import Trial
@@ -42,7 +42,7 @@ def workload_of(job: str) -> str:
 def planned_trials(job: str, faults: list[str]) -> list[str]:
     if job == CONTROLS_JOB:
         return [control.__name__ for control in CONTROLS.values()]
-    return [name for name in faults if workload.load(job).has_trial(name)]
+    return [name for name in faults or default_trials(job) if workload.load(job).has_trial(name)]
 
 
 def run_faults(testbed: Testbed, history: History, names: list[str], results: dict[str, Result]) -> None:
@@ -134,8 +134,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     jobs = [*workload.names(), CONTROLS_JOB]
     parser = argparse.ArgumentParser(prog="vm-tests/run --matrix")
     parser.add_argument("jobs", nargs="*", default=jobs, metavar="WORKLOAD", help=f"default: {' '.join(jobs)}")
-    parser.add_argument("--faults", type=lambda text: text.split(","), default=COLUMNS, help=f"default: {','.join(COLUMNS)}")
-    parser.add_argument("--labs", type=int, default=min((os.cpu_count() or 1) + 1, 6), help="how many workloads run at once")
+    parser.add_argument("--faults", type=lambda text: text.split(","), default=[], help=f"any of {','.join(COLUMNS)}; the default depends on the workload")
+    parser.add_argument("--labs", type=int, default=min(os.cpu_count() or 1, 6), help="how many workloads run at once")
     parser.add_argument("--table", action="store_true", help="write the results into docs/matrix.md")
     parser.add_argument("--prepare", action="store_true", help="only make the Debian trees that the run needs")
     parser.add_argument("--verbose", action="store_true", help="print every command")
