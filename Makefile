@@ -1,27 +1,46 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book witness
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book witness
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 PREFIX ?= /usr
 SIM_BUILD = sim
+TABLE = --table
 SLICE = --faults switchover,power-cut,dead-port,extra nginx haproxy controls
+# Together, these scenarios use every program.
+SMOKE = power-cut cut-off switchover crash-loop probes scripts fenced disk volume-two valkey-failover from-cargo
+STEPS = env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps
+describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 16
 
 help:    ## List the targets
-	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
+	@$(call describe,Everyday,demo test check fix unit lab help)
+	@$(call describe,Building and installing,build install uninstall deb witness book tools)
+	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice torture torturedisk torturedb)
+	@$(call describe,Protocol verification,sim simvolume faults proof model mutants fuzz)
+	@$(call describe,Benchmarks,bench benchvolume benchpatroni benchpgbench)
 demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
 	@vm-tests/tools.sh demo
 	@BUILD_PROFILE=$(or $(BUILD_PROFILE),demo) vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
 test: TIME = 60
-test: QUICK = 1
+test test-ci: QUICK = 1
 # All suites share the build of the unit tests.
 test: SIM_BUILD = dev
-test: export BUILD_PROFILE ?= dev
+test test-ci smoke: export BUILD_PROFILE ?= dev
 # Steps that depend on timing run alone.
 test:    ## Run the main test suites, and print the time of each step
 	@vm-tests/tools.sh lab
-	@env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check, lintian COMPILED=1 & nix COMPILED=1' unit \
-		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
+	@$(STEPS) 'compile & alltools, smoke-machines' 'check & nix COMPILED=1' unit 'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' \
+		$(if $(filter 0,$(QUICK)),'lab QUICK=0',smoke)
+test-ci: ## Run what CI runs after `make test`: lintian, all quick scenarios and a slice of the matrix
+	@vm-tests/tools.sh lab lintian
+	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' 'lab QUICK=$(QUICK)' matrix-slice
+test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE NAME=proof
+	@env -u MAKEFLAGS -u NAME -u FAULTS -u MINUTES -u SERVERS -u HOTSPARE_LAB -u NIXOS python3 -B vm-tests/driver/full_run.py \
+		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(NAME)
+smoke: labtools ## Run the scenarios of `make test`
+	vm-tests/run --labs 2 $(SMOKE)
+smoke-machines: labtools
+	vm-tests/run --prepare $(SMOKE)
 compile:
 	cargo test --workspace --no-run
 	cargo build --profile $(or $(BUILD_PROFILE),dev) --workspace --bins --example 'lab-*'
@@ -33,6 +52,7 @@ unit: unittools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 	python3 -B vm-tests/driver/test_preparation.py
 	python3 -B vm-tests/driver/test_matrix.py
+	python3 -B vm-tests/driver/test_full_run.py
 nix: export BUILD_PROFILE ?= dev
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS=DIR also evaluates it with a nixpkgs checkout)
 	@tests/nixos/check $(if $(COMPILED),--no-compile)
@@ -56,8 +76,8 @@ fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a night
 lab: export BUILD_PROFILE ?= $(if $(filter-out bench-% vm-%,$(NAME)),dev,release)
 lab: labtools  ## Run scenarios in containers: NAME=power-cut selects one, RUNS=20 repeats, QUICK=1 skips slow ones
 	vm-tests/run $(if $(LABS),--labs $(LABS)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
-matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=2
-	vm-tests/run --matrix --table $(if $(FAULTS),--faults $(FAULTS)) $(if $(LABS),--labs $(LABS)) $(NAME)
+matrix: vmtools ## Run the workloads through their faults and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=2
+	vm-tests/run --matrix $(TABLE) $(if $(FAULTS),--faults $(FAULTS)) $(if $(LABS),--labs $(LABS)) $(NAME)
 matrix-slice: labtools ## Run a short selection of the matrix
 	vm-tests/run --matrix $(SLICE)
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
@@ -100,7 +120,7 @@ build:   ## Build the release binaries
 tools:   ## Install the tools that the other targets need on Debian
 	@vm-tests/tools.sh
 alltools:
-	@vm-tests/tools.sh check unit nix lab lintian
+	@vm-tests/tools.sh check unit nix lab
 checktools unittools labtools nixtools prooftools vmtools:
 	@vm-tests/tools.sh $(@:tools=)
 install: ## Install: DESTDIR=... COMPONENTS="core monitor fence volumes databases scripts cockpit"

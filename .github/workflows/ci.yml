@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
-      - run: make test
+      - run: make test test-ci
 
   packages:
     strategy:

@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import runpy
 import subprocess
 import sys
@@ -63,6 +64,10 @@ class Demo(unittest.TestCase):
 
 
 class OtherTargets(unittest.TestCase):
+    def test_help_lists_every_described_target(self):
+        described = re.findall(r"^([a-z-]+): .*##", (cluster.REPO / "Makefile").read_text(), re.MULTILINE)
+        self.assertCountEqual(re.findall(r"^  ([a-z-]+)", output("make", "help"), re.MULTILINE), described)
+
     def test_only_the_base_tree(self):
         for arguments in (["--bench"], ["--torture", "1"], ["power-cut"]):
             self.assertEqual([step[0] for step in prepared_by(*arguments)], ["build", "debian", "install"], arguments)

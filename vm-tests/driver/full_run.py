@@ -1,0 +1,171 @@
+"""`make test-all`: runs each test that has no result for the current sources, and reports on all of them."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import os
+import re
+import runpy
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+REPO = Path(__file__).resolve().parents[2]
+TESTS = REPO / "vm-tests"
+# Sources instead of binaries, so that a record is valid on another machine.
+PROGRAMS = ("Cargo.toml", "Cargo.lock", "bins", "crates", "units", "packaging", "integrations")
+LABS = 2
+
+
+@dataclass(frozen=True)
+class Test:
+    name: str
+    command: list[str]
+    digest: str
+    runs_alone: bool = True
+    obstacle: str = ""  # why this machine cannot run it
+
+
+def digest_of(paths: list[Path], start: str = "") -> str:
+    digest = hashlib.sha256(start.encode())
+    for path in sorted({file for top in paths for file in (top, *top.rglob("*"))}):
+        if path.is_file() and "__pycache__" not in path.parts:
+            digest.update(bytes(path.relative_to(REPO)) + b"\0" + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()[:16]
+
+
+def with_imports(paths: list[Path]) -> list[Path]:
+    """Adds the driver modules that these Python files import, directly or not."""
+    found = list(paths)
+    for path in found:
+        names = set(re.findall(r"^\s*(?:from|import) (\w+)", path.read_text(), re.MULTILINE))
+        modules = [TESTS / f"driver/{name}.py" for name in names]
+        found += [module for module in modules if module.exists() and module not in found]
+    return found
+
+
+def scenarios(harness: str) -> list[Test]:
+    runner = runpy.run_path(str(TESTS / "run"))
+    tests = []
+    for name, path in runner["SCENARIOS"].items():
+        text = path.read_text()
+        inputs = [*with_imports([path]), path.with_suffix(".nix")]
+        inputs += [REPO / "nixos-module", REPO / "tests/nixos"] if path.parent.name == "nixos" else []
+        obstacle = "needs packages that were built on Debian 12" if runner["needs_older_libc"](text) else ""
+        if runner["header"](text, "lab-nixpkgs") and not os.environ.get("NIXPKGS"):
+            obstacle = "needs NIXPKGS"
+
+        is_virtual = bool(runner["header"](text, "lab-machines"))
+        # Building a release and a load test each take all processors.
+        runs_alone = is_virtual or runner["by_name_alone"](text) or "MINUTES" in text
+        command = ["make", "-s", "vm" if is_virtual else "lab", f"NAME={name}"]
+        tests.append(Test(name, command, digest_of(inputs, harness), runs_alone, obstacle))
+    return [test for test in tests if not test.name.startswith("bench-")]
+
+
+def workloads(harness: str) -> list[Test]:
+    sys.path.insert(0, str(TESTS))
+    from matrix import runner, workload
+    from matrix.guide import Guide
+
+    shared = [*TESTS.glob("matrix/*.py"), *TESTS.glob("matrix/clients/*.py"), *TESTS.glob("matrix/workloads/_*.py")]
+    tests = []
+    for job in [*workload.names(), runner.CONTROLS_JOB]:
+        name = runner.workload_of(job)
+        guide = Guide(name)
+        inputs = with_imports([*shared, TESTS / f"matrix/workloads/{name.replace('-', '_')}.py"])
+        digest = digest_of([*inputs, guide.example, REPO / f"docs/guides/{name}.md"], harness)
+        obstacle = "needs micromamba" if guide.conda_packages and not shutil.which("micromamba") else ""
+        tests.append(Test(f"matrix-{job}", ["make", "-s", "matrix", "TABLE=", f"NAME={job}"], digest, obstacle=obstacle))
+    return tests
+
+
+def all_tests() -> list[Test]:
+    programs = digest_of([REPO / name for name in PROGRAMS])
+    harness = digest_of([*with_imports([TESTS / "run"]), TESTS / "tools"], programs)
+    models = digest_of([REPO / "tests" / name for name in ("sim", "volume", "proof")], programs)
+    return [*scenarios(harness), *workloads(harness), *(Test(name, ["make", "-s", name], models) for name in ("proof", "faults"))]
+
+
+class Record:
+    """Results as JSON lines. Records from several machines can be concatenated, and a failure outweighs a pass."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.lock = threading.Lock()
+        self.results: set[tuple[str, str, str]] = set()
+        for number, line in enumerate(path.read_text().splitlines() if path.exists() else [], 1):
+            try:
+                entry = json.loads(line)
+                self.results.add((entry["test"], entry["digest"], entry["result"]))
+            except (ValueError, KeyError, TypeError):
+                sys.exit(f"test-all: line {number} of {path} is not a result\nDelete that line, or set RECORD to another file.")
+
+    def result(self, test: Test) -> str:
+        return next((word for word in ("failed", "passed") if (test.name, test.digest, word) in self.results), "not run")
+
+    def add(self, test: Test, result: str) -> None:
+        with self.lock, self.path.open("a") as file:
+            file.write(json.dumps({"test": test.name, "digest": test.digest, "result": result}) + "\n")
+            self.results.add((test.name, test.digest, result))
+
+
+def run_missing(tests: list[Test], record: Record, logs: Path, deadline: float) -> None:
+    def run(test: Test) -> None:
+        if time.monotonic() >= deadline:
+            return
+        with (logs / f"{test.name}.log").open("w") as log:
+            status = subprocess.call(["setpriv", "--pdeathsig", "TERM", *test.command], cwd=REPO, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        if status >= 0:  # a test that a signal has ended has no result
+            record.add(test, "failed" if status else "passed")
+        print(f"{record.result(test):8}{test.name}", flush=True)
+
+    missing = [test for test in tests if record.result(test) == "not run" and not test.obstacle]
+    for runs_alone, workers in ((False, LABS), (True, 1)):
+        with ThreadPoolExecutor(workers) as pool:
+            list(pool.map(run, [test for test in missing if test.runs_alone == runs_alone]))
+
+
+def report(tests: list[Test], record: Record) -> int:
+    """Prints all results. Returns 1 after a failure, and 75 while tests are left."""
+    names: dict[str, list[str]] = {"passed": [], "not run": [], "failed": []}
+    for test in tests:
+        result = record.result(test)
+        names[result].append(f"{test.name} ({test.obstacle})" if test.obstacle and result == "not run" else test.name)
+    for result, listed in names.items():
+        print(f"{result}: {', '.join(listed) or 'none'}\n")
+    print(f"{len(names['passed'])} passed, {len(names['failed'])} failed, {len(names['not run'])} not run")
+    return 1 if names["failed"] else 75 if names["not run"] else 0
+
+
+def main() -> int:
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    logs = REPO / "target/test-all"
+    parser = argparse.ArgumentParser(prog="test-all", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="TEST", help="default: all")
+    parser.add_argument("--minutes", type=float, default=float("inf"), help="start no test after this time")
+    parser.add_argument("--record", type=Path, default=logs / "record.jsonl")
+    args = parser.parse_args()
+
+    tests = all_tests()
+    if unknown := set(args.names) - {test.name for test in tests}:
+        parser.error(f"unknown test {', '.join(sorted(unknown))}; `make test-all LIMIT=0` lists them")
+    tests = [test for test in tests if not args.names or test.name in args.names]
+    for directory in (logs, args.record.parent):
+        directory.mkdir(parents=True, exist_ok=True)
+
+    record = Record(args.record)
+    run_missing(tests, record, logs, time.monotonic() + args.minutes * 60)
+    return report(tests, record)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

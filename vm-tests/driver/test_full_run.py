@@ -1,0 +1,46 @@
+"""`make test-all` runs only what has no result, and keeps failures."""
+
+import contextlib
+import io
+import tempfile
+import unittest
+from pathlib import Path
+
+import full_run
+
+
+class Resuming(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def status(self, script, digest="one", deadline=float("inf")):
+        tests = [full_run.Test("example", ["sh", "-c", script], digest)]
+        record = full_run.Record(self.directory / "record")
+        with contextlib.redirect_stdout(io.StringIO()):
+            full_run.run_missing(tests, record, self.directory, deadline)
+            return full_run.report(tests, record)
+
+    def test_a_result_stays_until_the_digest_changes(self):
+        self.assertEqual([self.status("false"), self.status("true")], [1, 1])
+        self.assertEqual([self.status("true", "two"), self.status("false", "two")], [0, 0])
+
+    def test_an_interrupted_or_postponed_test_runs_later(self):
+        self.assertEqual([self.status("kill $$"), self.status("false", deadline=0), self.status("true")], [75, 75, 0])
+
+    def test_a_damaged_record_is_refused(self):
+        (self.directory / "record").write_text("{\n")
+        with self.assertRaisesRegex(SystemExit, "line 1"):
+            self.status("true")
+
+    def test_every_suite_is_included_and_only_containers_share_the_host(self):
+        runs_alone = {test.name: test.runs_alone for test in full_run.all_tests()}
+        self.assertFalse(runs_alone["power-cut"])
+        for name in ("vm-nbd", "saturation", "matrix-nginx", "proof", "faults"):
+            self.assertTrue(runs_alone[name], name)
+
+
+if __name__ == "__main__":
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{result.testsRun - failed} passed, {failed} failed")
+    raise SystemExit(bool(failed))
