@@ -8,7 +8,7 @@ SIM_BUILD = sim
 TABLE = --table
 SLICE = --faults switchover,power-cut,dead-port,extra nginx haproxy controls
 # Together, these scenarios use every program.
-SMOKE = power-cut cut-off switchover crash-loop probes scripts fenced disk volume-two valkey-failover from-cargo
+SMOKE = power-cut cut-off switchover crash-loop probes scripts fenced volume-added valkey-failover from-cargo
 STEPS = env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps
 describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 16
 
