@@ -11,7 +11,7 @@ SERVERS = "nginx apache2 postgresql@17-main"
 LOAD = {
     80: "ab -r -s 120 -c 600 -n 100000 http://vip/who",
     8080: "ab -r -s 120 -k -c 600 -n 100000 http://vip:8080/",
-    5432: "pgbench -h vip -U postgres -n -S -C -c 80 -j 80 -T 60",
+    5432: "pgbench -h vip -U postgres -n -S -C -c 80 -j 80 -T 60 postgres",
 }
 for node in machines:
     (node.root / "etc/apache2/ports.conf").write_text("Listen 8080\n")
@@ -20,7 +20,7 @@ for node in machines:
         file.write("host all all 192.0.2.0/24 trust\n")
 start_all()
 alpha.wait_until_succeeds("hotspare status", timeout=120)
-client.succeed("pgbench -h vip -U postgres -i")
+client.succeed("pgbench -h vip -U postgres -i postgres")
 
 for port, command in LOAD.items():
     client.succeed(f"systemd-run -q --unit=load-{port} -p Restart=always {command}")
