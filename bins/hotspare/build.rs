@@ -18,9 +18,17 @@ fn main() -> Result<()> {
         collect(&root.join(dir), &mut files)?;
     }
     files.sort();
-    println!("cargo::rustc-env=HOTSPARE_VERSION={} ({})", env!("CARGO_PKG_VERSION"), build_id(&root, files.clone())?);
+    println!(
+        "cargo::rustc-env=HOTSPARE_VERSION={} ({})",
+        env!("CARGO_PKG_VERSION"),
+        build_id(&root, files.clone())?
+    );
     let line = |path: &PathBuf| {
-        format!("({:?}, include_bytes!({path:?})),\n", path.strip_prefix(&root).expect("the path is below the root"))
+        format!(
+            "({:?}, include_bytes!({path:?})),\n",
+            path.strip_prefix(&root)
+                .expect("the path is below the root")
+        )
     };
     let lines: String = files.iter().map(line).collect();
     fs::write(
@@ -32,7 +40,10 @@ fn main() -> Result<()> {
 /// Returns `HOTSPARE_COMMIT` or the git commit. Modified sources and those without git get a hash of their content.
 fn build_id(root: &Path, mut files: Vec<PathBuf>) -> Result<String> {
     println!("cargo::rerun-if-env-changed=HOTSPARE_COMMIT");
-    if let Some(commit) = std::env::var("HOTSPARE_COMMIT").ok().filter(|commit| !commit.is_empty()) {
+    if let Some(commit) = std::env::var("HOTSPARE_COMMIT")
+        .ok()
+        .filter(|commit| !commit.is_empty())
+    {
         return Ok(commit);
     }
     for source in ["bins", "crates", "Cargo.lock"].map(|name| root.join(name)) {
@@ -41,7 +52,9 @@ fn build_id(root: &Path, mut files: Vec<PathBuf>) -> Result<String> {
     }
     files.sort();
     let mut hasher = DefaultHasher::new();
-    files.iter().try_for_each(|file| fs::read(file).map(|bytes| hasher.write(&bytes)))?;
+    files
+        .iter()
+        .try_for_each(|file| fs::read(file).map(|bytes| hasher.write(&bytes)))?;
     let hash = format!("source {:08x}", hasher.finish() >> 32);
     // The explicit directory keeps git from finding a repository that merely contains an unpacked archive.
     let git = |arguments: &[&str]| {
@@ -51,15 +64,30 @@ fn build_id(root: &Path, mut files: Vec<PathBuf>) -> Result<String> {
             .current_dir(root)
             .output()
             .ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        output
+            .status
+            .success()
+            .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
-    let Some(commit) = git(&["rev-parse", "--short", "HEAD"]) else { return Ok(hash) };
-    let heads = ["HEAD", "logs/HEAD"].into_iter().filter_map(|name| git(&["rev-parse", "--git-path", name]));
-    for head in heads.map(|path| root.join(path)).filter(|path| path.exists()) {
+    let Some(commit) = git(&["rev-parse", "--short", "HEAD"]) else {
+        return Ok(hash);
+    };
+    let heads = ["HEAD", "logs/HEAD"]
+        .into_iter()
+        .filter_map(|name| git(&["rev-parse", "--git-path", name]));
+    for head in heads
+        .map(|path| root.join(path))
+        .filter(|path| path.exists())
+    {
         println!("cargo::rerun-if-changed={}", head.display());
     }
-    let is_clean = git(&["status", "--porcelain", "--untracked-files=no"]).is_some_and(|changes| changes.is_empty());
-    Ok(if is_clean { commit } else { format!("{commit}, modified, {hash}") })
+    let is_clean = git(&["status", "--porcelain", "--untracked-files=no"])
+        .is_some_and(|changes| changes.is_empty());
+    Ok(if is_clean {
+        commit
+    } else {
+        format!("{commit}, modified, {hash}")
+    })
 }
 
 fn collect(dir: &Path, files: &mut Vec<PathBuf>) -> Result<()> {

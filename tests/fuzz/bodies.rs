@@ -8,11 +8,15 @@ use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::id::fnv1a;
 use hotspare_local::{ControlReply, ControlRequest, StopProof};
-use hotspare_volume::codec::{Message, decode as decode_copy, encode_to_primary, encode_to_replica};
+use hotspare_volume::codec::{
+    Message, decode as decode_copy, encode_to_primary, encode_to_replica,
+};
 use hotspare_volume::layout::{self, METADATA_BLOCK};
 use hotspare_wire::register::{BYTES, HEADER, REGISTER_VERSION, SLOT, read, slot};
 use hotspare_wire::session::{SESSIONS_MAX, initiation_mac};
-use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service, decode, decode_beat, encode, encode_beat};
+use hotspare_wire::{
+    Endpoint, HandshakeParameters, Key, Service, decode, decode_beat, encode, encode_beat,
+};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -35,9 +39,13 @@ pub fn volume(bytes: &[u8]) -> bool {
     if let [0, disk @ ..] = bytes {
         return superblocks(disk);
     }
-    let Ok(message) = decode_copy(bytes, 64) else { return false };
+    let Ok(message) = decode_copy(bytes, 64) else {
+        return false;
+    };
     let again = match &message {
-        Message::ToReplica(message, data) => [encode_to_replica(message, data), data.to_vec()].concat(),
+        Message::ToReplica(message, data) => {
+            [encode_to_replica(message, data), data.to_vec()].concat()
+        }
         Message::ToPrimary(message) => encode_to_primary(message),
     };
     assert_eq!(decode_copy(&again[4..], 64), Ok(message));
@@ -47,7 +55,11 @@ pub fn volume(bytes: &[u8]) -> bool {
 fn superblocks(content: &[u8]) -> bool {
     let mut disk = vec![0; 2 * METADATA_BLOCK];
     for (place, byte) in content.iter().copied().take(2 * layout::BODY).enumerate() {
-        let at = if place < layout::BODY { place } else { METADATA_BLOCK + place - layout::BODY };
+        let at = if place < layout::BODY {
+            place
+        } else {
+            METADATA_BLOCK + place - layout::BODY
+        };
         disk[at] = byte;
     }
     for sheet in disk.chunks_mut(METADATA_BLOCK) {
@@ -57,7 +69,9 @@ fn superblocks(content: &[u8]) -> bool {
         sheet[layout::BODY..layout::BODY + 4].copy_from_slice(&sum);
     }
     let _ = layout::read_page(7, 0, 0, &disk);
-    let Ok((sequence, content)) = layout::read_superblocks(&disk) else { return false };
+    let Ok((sequence, content)) = layout::read_superblocks(&disk) else {
+        return false;
+    };
     let mut again = disk.clone();
     for number in [sequence.wrapping_sub(1), sequence] {
         let (at, sheet) = layout::superblock(number, &content);
@@ -89,7 +103,10 @@ pub fn session(script: &[u8]) -> bool {
         }
         pair.now += Duration::from_millis(300);
     }
-    assert!(pair.delivered.len() > before, "left alone, they hear each other");
+    assert!(
+        pair.delivered.len() > before,
+        "left alone, they hear each other"
+    );
     before > 0
 }
 
@@ -106,20 +123,33 @@ impl Pair {
     fn new() -> Pair {
         let end = |me: u8| {
             let cluster = HandshakeParameters::new("fuzz", b"", 0);
-            let mut end = Endpoint::new(Key([me; 32]), cluster, Service::Vote, Duration::from_millis(100), me.into());
+            let mut end = Endpoint::new(
+                Key([me; 32]),
+                cluster,
+                Service::Vote,
+                Duration::from_millis(100),
+                me.into(),
+            );
             end.add_peer(NodeId(u64::from(3 - me)), Key([3 - me; 32]).public());
             end
         };
         let ends = [end(1), end(2)];
         let now = Duration::from_secs(1);
-        Pair { ends, now, sent: 0, delivered: BTreeSet::new(), air: VecDeque::new() }
+        Pair {
+            ends,
+            now,
+            sent: 0,
+            delivered: BTreeSet::new(),
+            air: VecDeque::new(),
+        }
     }
 
     fn say(&mut self, from: usize) {
         self.sent += 1;
         let to = NodeId(2 - from as u64);
         let datagrams = self.ends[from].send(self.now, to, self.sent.to_be_bytes().to_vec());
-        self.air.extend(datagrams.into_iter().map(|datagram| (from, datagram)));
+        self.air
+            .extend(datagrams.into_iter().map(|datagram| (from, datagram)));
         while self.air.len() > 64 {
             self.air.pop_front();
         }
@@ -134,14 +164,29 @@ impl Pair {
     fn receive(&mut self, to: usize, datagram: &[u8]) {
         let received = self.ends[to].receive(self.now, datagram);
         if datagram.get(1) == Some(&1) {
-            assert!(received.send.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() <= datagram.len());
+            assert!(
+                received
+                    .send
+                    .iter()
+                    .map(|(_, bytes)| bytes.len())
+                    .sum::<usize>()
+                    <= datagram.len()
+            );
         }
         if let Some((from, message)) = received.message {
             assert_eq!(from, NodeId(2 - to as u64));
-            let number = u32::from_be_bytes(message.try_into().expect("every message is a sequence number"));
-            assert!(number <= self.sent && self.delivered.insert((to, number)), "delivered twice");
+            let number = u32::from_be_bytes(
+                message
+                    .try_into()
+                    .expect("every message is a sequence number"),
+            );
+            assert!(
+                number <= self.sent && self.delivered.insert((to, number)),
+                "delivered twice"
+            );
         }
-        self.air.extend(received.send.into_iter().map(|(_, bytes)| (to, bytes)));
+        self.air
+            .extend(received.send.into_iter().map(|(_, bytes)| (to, bytes)));
         assert!(self.ends[to].sessions() <= SESSIONS_MAX);
     }
 
@@ -152,16 +197,22 @@ impl Pair {
             2 => self.deliver(at),
             3 => {
                 let again = self.air.get(at).cloned();
-                again.into_iter().for_each(|(from, datagram)| self.receive(1 - from, &datagram));
+                again
+                    .into_iter()
+                    .for_each(|(from, datagram)| self.receive(1 - from, &datagram));
             }
             4 => drop(self.air.remove(at)),
             5 => self.now += Duration::from_millis(100 * u64::from(next())),
             6 => {
-                let Some((from, mut datagram)) = self.air.get(at).cloned() else { return };
+                let Some((from, mut datagram)) = self.air.get(at).cloned() else {
+                    return;
+                };
                 let place = usize::from(next()) % datagram.len();
                 let change = next();
                 datagram[place] ^= change;
-                if let (Some(1), Some((signed, _))) = (datagram.get(1), datagram.split_last_chunk::<16>()) {
+                if let (Some(1), Some((signed, _))) =
+                    (datagram.get(1), datagram.split_last_chunk::<16>())
+                {
                     let tag = initiation_mac(&Key([2 - from as u8; 32]).public(), signed);
                     let end = datagram.len() - 16;
                     datagram[end..].copy_from_slice(&tag);
@@ -193,11 +244,17 @@ pub fn register(bytes: &[u8]) -> bool {
             let sum = fnv1a(&copy[..end]).to_be_bytes();
             copy[end..end + 8].copy_from_slice(&sum);
             let known = copy[end + 8..end + 16] != [0; 8];
-            let sum = if known { fnv1a(&copy[..end + 16]).to_be_bytes() } else { [0; 8] };
+            let sum = if known {
+                fnv1a(&copy[..end + 16]).to_be_bytes()
+            } else {
+                [0; 8]
+            };
             copy[end + 16..end + 24].copy_from_slice(&sum);
         }
     }
-    let Ok((sequence, kept)) = read(&repaired, OWNER) else { return false };
+    let Ok((sequence, kept)) = read(&repaired, OWNER) else {
+        return false;
+    };
     if sequence > 0 {
         let (place, bytes) = slot(sequence, OWNER, &kept);
         let mut again = vec![0; BYTES];
@@ -217,7 +274,10 @@ pub fn kdl(text: &str) -> bool {
         Err(problems) => {
             assert!(!problems.problems.is_empty());
             for problem in &problems.problems {
-                assert!(problem.span.offset() + problem.span.len() <= text.len() + 1, "{problem:?}");
+                assert!(
+                    problem.span.offset() + problem.span.len() <= text.len() + 1,
+                    "{problem:?}"
+                );
             }
             let _ = problems.render(false);
             return false;
@@ -231,12 +291,19 @@ pub fn control(text: &str) -> bool {
     let ask = serde_json::from_str::<ControlRequest>(text);
     if let Ok(ask) = &ask {
         let again = serde_json::to_string(ask).expect("what was read can be written");
-        assert_eq!(serde_json::from_str::<ControlRequest>(&again).as_ref().ok(), Some(ask));
+        assert_eq!(
+            serde_json::from_str::<ControlRequest>(&again).as_ref().ok(),
+            Some(ask)
+        );
     }
     let placed = text.parse::<InterfaceAddress>();
     if let Ok(placed) = &placed {
-        assert_eq!(placed.to_string().parse::<InterfaceAddress>().as_ref(), Ok(placed));
+        assert_eq!(
+            placed.to_string().parse::<InterfaceAddress>().as_ref(),
+            Ok(placed)
+        );
     }
-    let is_reply = serde_json::from_str::<ControlReply>(text).is_ok() | serde_json::from_str::<StopProof>(text).is_ok();
+    let is_reply = serde_json::from_str::<ControlReply>(text).is_ok()
+        | serde_json::from_str::<StopProof>(text).is_ok();
     ask.is_ok() || placed.is_ok() || is_reply || hotspare_config::parse_duration(text).is_some()
 }

@@ -6,9 +6,15 @@ use std::path::Path;
 
 /// Returns the number of inputs for `target` and how many of them reach its end.
 fn play(target: &str, body: impl Fn(&[u8]) -> bool) -> (usize, usize) {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
-    let files = std::fs::read_dir(&directory).expect("a folder").map(|entry| entry.expect("readable").path());
-    let inputs: Vec<Vec<u8>> = files.map(|file| std::fs::read(file).expect("readable")).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("fuzz/corpus")
+        .join(target);
+    let files = std::fs::read_dir(&directory)
+        .expect("a folder")
+        .map(|entry| entry.expect("readable").path());
+    let inputs: Vec<Vec<u8>> = files
+        .map(|file| std::fs::read(file).expect("readable"))
+        .collect();
     let through = inputs.iter().filter(|input| body(input)).count();
     (inputs.len(), through)
 }
@@ -29,6 +35,9 @@ fn every_corpus_is_played_and_every_target_gets_to_its_end() {
     ];
     for (target, (inputs, through)) in played {
         println!("{target}: {inputs} inputs, {through} to the end");
-        assert!(through > 0 && through < inputs, "{target}: {through} of {inputs} inputs come through");
+        assert!(
+            through > 0 && through < inputs,
+            "{target}: {through} of {inputs} inputs come through"
+        );
     }
 }

@@ -32,7 +32,11 @@ impl World {
         self.at(now + voter, SimEvent::StartVoter { node, boot });
         if self.nodes[node].candidate {
             self.at(now + lease, SimEvent::StartLease { node, boot });
-            let volumes = if self.profile.data { self.profile.groups } else { 0 };
+            let volumes = if self.profile.data {
+                self.profile.groups
+            } else {
+                0
+            };
             for group in 0..volumes {
                 self.maybe_restore(node, group);
                 self.at(now + lease, SimEvent::Write { node, group, boot });
@@ -67,22 +71,29 @@ impl World {
                 prepares: self.prepares,
                 moves_per_hour: 0,
                 epoch_floor: hotspare_core::Epoch(0),
-                data: self.nodes[node]
-                    .data
-                    .then(|| ReplicaState { is_initial: node == group % self.profile.candidates, promotable: true }),
+                data: self.nodes[node].data.then(|| ReplicaState {
+                    is_initial: node == group % self.profile.candidates,
+                    promotable: true,
+                }),
                 abandoned: None,
                 fence: self.fence_config(node),
             };
             let (seed, now) = (self.rng.bits(), self.now);
             let stamp = self.nodes[node].clock.read(now);
             let part = &mut self.nodes[node].parts[group];
-            let mut lease = hotspare_core::lease::Lease::new(config, stamp, boot, seed).with_pause(part.pause);
+            let mut lease =
+                hotspare_core::lease::Lease::new(config, stamp, boot, seed).with_pause(part.pause);
             if std::mem::take(&mut part.left_prestart) {
                 lease.cancel_previous_prestart();
             }
             part.paused = part.pause.on;
-            part.lease =
-                Some(lease.resume(part.page, GuardEvidence { claimed: part.claim.is_some(), proof: part.proof }));
+            part.lease = Some(lease.resume(
+                part.page,
+                GuardEvidence {
+                    claimed: part.claim.is_some(),
+                    proof: part.proof,
+                },
+            ));
             (part.take, part.ordered) = (false, false);
             // Both hotspare-leased.service and multi-user.target pull in hotspare-enter.service.
             if part.manager.state(units.multi_user) == State::Inactive {

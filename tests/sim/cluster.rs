@@ -167,14 +167,22 @@ impl World {
         let n = profile.voters;
         let groups = profile.groups;
         let units = Rc::new(Units::load(seed % 4 != 3));
-        let mut nodes: Vec<Node> =
-            (0..n).map(|i| Node::new(id(i), i < profile.candidates, groups, &units, &mut rng)).collect();
+        let mut nodes: Vec<Node> = (0..n)
+            .map(|i| Node::new(id(i), i < profile.candidates, groups, &units, &mut rng))
+            .collect();
         let changes = ChangeHistory::new(n, if profile.changes { 3 } else { n });
         for node in &mut nodes {
-            (node.voters, node.data) = (changes.latest().voters.clone(), profile.data && !profile.data_later);
+            (node.voters, node.data) = (
+                changes.latest().voters.clone(),
+                profile.data && !profile.data_later,
+            );
         }
-        let ledger = (0..groups).map(|_| crate::invariants::chosen_once::Ledger::default()).collect();
-        let proposals = (0..groups).map(|_| crate::invariants::proposed_once::Proposals::default()).collect();
+        let ledger = (0..groups)
+            .map(|_| crate::invariants::chosen_once::Ledger::default())
+            .collect();
+        let proposals = (0..groups)
+            .map(|_| crate::invariants::proposed_once::Proposals::default())
+            .collect();
         let mut world = World {
             prepares: (seed / 4).is_multiple_of(2),
             profile,
@@ -210,7 +218,11 @@ impl World {
 
     /// The timetable in `node`'s configuration.
     pub fn timetable(&self, node: usize) -> Timetable {
-        Timetable::new(if self.nodes[node].new_config { self.longest_lease() } else { self.profile.lease })
+        Timetable::new(if self.nodes[node].new_config {
+            self.longest_lease()
+        } else {
+            self.profile.lease
+        })
     }
 
     /// Returns the longest lease duration in any node's configuration.
@@ -251,16 +263,27 @@ impl World {
 
     pub fn apply(&mut self, what: SimEvent) {
         match what {
-            SimEvent::Deliver { from, to, boots, packet } => self.deliver(from, to, boots, &packet),
-            SimEvent::WakeLease(node, group) if self.nodes[node].parts[group].lease_wake == self.now => {
-                let goes_on = self.nodes[node].stopped_until.max(self.nodes[node].asleep_until);
+            SimEvent::Deliver {
+                from,
+                to,
+                boots,
+                packet,
+            } => self.deliver(from, to, boots, &packet),
+            SimEvent::WakeLease(node, group)
+                if self.nodes[node].parts[group].lease_wake == self.now =>
+            {
+                let goes_on = self.nodes[node]
+                    .stopped_until
+                    .max(self.nodes[node].asleep_until);
                 if self.now < goes_on {
                     return self.wake_lease_at(node, group, goes_on + 1);
                 }
                 self.lease(node, group, Input::Tick);
             }
             // One timer serves all groups of an arbiter: a tick that is early for a group is no harm.
-            SimEvent::WakeVoter(node, group) if self.nodes[node].parts[group].voter_wake == self.now => {
+            SimEvent::WakeVoter(node, group)
+                if self.nodes[node].parts[group].voter_wake == self.now =>
+            {
                 // No lease client addresses a voter that is not in its list yet, so only the timer can wake it.
                 let resumes = self.nodes[node].asleep_until;
                 if self.now < resumes && self.nodes[node].parts[group].membership.is_some() {
@@ -269,12 +292,23 @@ impl World {
                 (0..self.profile.groups).for_each(|group| self.voter(node, group, None));
             }
             SimEvent::WakeLease(..) | SimEvent::WakeVoter(..) => {}
-            SimEvent::Unit { node, group, unit, boot, serial, step } => {
+            SimEvent::Unit {
+                node,
+                group,
+                unit,
+                boot,
+                serial,
+                step,
+            } => {
                 self.unit((node, group), unit, (boot, serial), step);
             }
             SimEvent::Paths { node, group, boot } => self.paths(node, group, boot),
             SimEvent::Give { node, group, boot } => self.give(node, group, boot),
-            SimEvent::GatePolls { node, group, serial } => self.gate_polls(node, group, serial),
+            SimEvent::GatePolls {
+                node,
+                group,
+                serial,
+            } => self.gate_polls(node, group, serial),
             SimEvent::Fault => crate::faults::inject(self),
             SimEvent::Rejoin { node, group, boot } => {
                 if self.nodes[node].boot == boot {
@@ -283,12 +317,17 @@ impl World {
             }
             SimEvent::ReplaceVoter(node) => {
                 // Replacing a voter online is safe only if clocks stay within the drift bound.
-                if self.corrupted == Some(node) && self.others_vote(node) && self.profile.clocks_hold() {
+                if self.corrupted == Some(node)
+                    && self.others_vote(node)
+                    && self.profile.clocks_hold()
+                {
                     self.replace_voter(node);
                     crate::faults::restart_voter(self, node);
                 }
             }
-            SimEvent::CheckFailedUnits { node, group, boot } => self.scan_failed_units((node, group), boot),
+            SimEvent::CheckFailedUnits { node, group, boot } => {
+                self.scan_failed_units((node, group), boot)
+            }
             SimEvent::OperatorHelps { node, group } => {
                 let is_primary = |node: &Node| node.parts[group].phase() == Some(PhaseName::Held);
                 let backs_off = self.nodes[node].parts[group].backoff_until > self.now;
@@ -300,11 +339,27 @@ impl World {
             SimEvent::Everyday => crate::faults::routine_operation(self),
             SimEvent::PowerOn(node) => self.power_on(node),
             SimEvent::Write { node, group, boot } => self.write(node, group, boot),
-            SimEvent::Data { from, to, group, boots, frame } => self.data((from, to), group, boots, frame),
-            SimEvent::FenceAction { by, boot, group, target, outcome } => {
-                self.fence_action((by, boot), group, target, outcome)
-            }
-            SimEvent::FenceResult { by, boot, group, target, proven } => {
+            SimEvent::Data {
+                from,
+                to,
+                group,
+                boots,
+                frame,
+            } => self.data((from, to), group, boots, frame),
+            SimEvent::FenceAction {
+                by,
+                boot,
+                group,
+                target,
+                outcome,
+            } => self.fence_action((by, boot), group, target, outcome),
+            SimEvent::FenceResult {
+                by,
+                boot,
+                group,
+                target,
+                proven,
+            } => {
                 self.report_fence_result((by, boot), group, target, proven);
             }
             SimEvent::StartLease { node, boot } => self.start_lease(node, boot),
@@ -349,9 +404,23 @@ impl World {
                     }
                 }
                 FrameBody::PeerVoter(message) => self.peer_voter(to, group, sender, message),
-                FrameBody::FromVoter(message) => self.lease(to, group, Input::Voter { from: sender, message }),
+                FrameBody::FromVoter(message) => self.lease(
+                    to,
+                    group,
+                    Input::Voter {
+                        from: sender,
+                        message,
+                    },
+                ),
                 FrameBody::Peer(message) => {
-                    self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
+                    self.lease(
+                        to,
+                        group,
+                        Input::Peer {
+                            from: sender,
+                            message: message.clone(),
+                        },
+                    );
                     crate::invariants::later_epoch_stops::check(self, to, group, &message);
                 }
                 FrameBody::Start(_)
@@ -375,13 +444,28 @@ impl World {
         // Every request to a voter identifies the sender's voter list.
         let names = matches!(body, FrameBody::ToVoter(_) | FrameBody::PeerVoter(_));
         let list = names.then(|| Frame::voters(self.named_list(from, group, &body)));
-        let frames = list.into_iter().chain([Frame { group: GroupId(group as u64), body }]);
+        let frames = list.into_iter().chain([Frame {
+            group: GroupId(group as u64),
+            body,
+        }]);
         let packet = encode(&frames.collect::<Vec<_>>());
-        let copies = if self.faults_on && self.rng.one_in(50) { 2 } else { 1 };
+        let copies = if self.faults_on && self.rng.one_in(50) {
+            2
+        } else {
+            1
+        };
         for _ in 0..copies {
             let delay = self.delay();
             let packet = packet.clone();
-            self.at(self.now + delay, SimEvent::Deliver { from, to, boots, packet });
+            self.at(
+                self.now + delay,
+                SimEvent::Deliver {
+                    from,
+                    to,
+                    boots,
+                    packet,
+                },
+            );
         }
     }
 
@@ -445,7 +529,10 @@ impl World {
         let wake = state.clock.true_time_of(wake);
         self.wake_lease_at(node, group, wake);
         self.depth += 1;
-        assert!(self.depth < 60, "the daemons exchange inputs in an endless loop");
+        assert!(
+            self.depth < 60,
+            "the daemons exchange inputs in an endless loop"
+        );
         for command in commands {
             self.execute(node, group, command);
         }
@@ -490,7 +577,10 @@ impl World {
                     lease_term.value.holder,
                     lease_term.value.incarnation,
                 );
-                part.show(LeaseTerm { value, ..lease_term });
+                part.show(LeaseTerm {
+                    value,
+                    ..lease_term
+                });
                 part.take &= lease_term.held;
                 part.ordered &= lease_term.held;
             }
@@ -521,7 +611,10 @@ impl World {
             Command::CheckFailedUnits => {
                 let boot = self.nodes[node].boot;
                 let delay = self.rng.below(ms(50));
-                self.at(self.now + delay, SimEvent::CheckFailedUnits { node, group, boot });
+                self.at(
+                    self.now + delay,
+                    SimEvent::CheckFailedUnits { node, group, boot },
+                );
             }
             Command::Copies(copies) => self.copies(node, group, copies),
             Command::Fence(target) => self.start_fence(node, group, target),
@@ -536,7 +629,10 @@ impl World {
         match event {
             CoreEvent::Acquired { epoch, .. } => {
                 self.stats.acquisitions += 1;
-                let value = self.nodes[node].parts[group].page.expect("the page is published before the event").value;
+                let value = self.nodes[node].parts[group]
+                    .page
+                    .expect("the page is published before the event")
+                    .value;
                 assert_eq!(value.epoch, epoch);
                 crate::invariants::epochs_grow::check(&self.acquired[group], value);
                 crate::invariants::only_eligible_acquire::check(self, node, group);
@@ -554,8 +650,14 @@ impl World {
                 let part = &self.nodes[node].parts[group];
                 let over = part.proof.map(|(incarnation_id, _)| incarnation_id)
                     == part.page.map(|page| page.value.incarnation);
-                assert!(!over, "resumes_live_terms_only: node {node} resumes a lease term that has a stop proof");
-                assert!(!self.nodes[node].past_belief(group, self.now), "resumes_live_terms_only: node {node}, past U");
+                assert!(
+                    !over,
+                    "resumes_live_terms_only: node {node} resumes a lease term that has a stop proof"
+                );
+                assert!(
+                    !self.nodes[node].past_belief(group, self.now),
+                    "resumes_live_terms_only: node {node}, past U"
+                );
             }
             CoreEvent::Paused => self.nodes[node].parts[group].paused = true,
             CoreEvent::Resumed => self.nodes[node].parts[group].paused = false,
@@ -580,7 +682,15 @@ impl World {
         for other in &mut self.nodes {
             other.parts[group].asked = true;
         }
-        self.lease(node, group, Input::Request(Request { id: request, to: to.map(id), ask: true }));
+        self.lease(
+            node,
+            group,
+            Input::Request(Request {
+                id: request,
+                to: to.map(id),
+                ask: true,
+            }),
+        );
     }
 }
 

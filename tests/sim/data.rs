@@ -33,8 +33,16 @@ pub struct Writer {
 /// A log suffix from the primary, or a replica's reply.
 #[derive(Clone, Debug)]
 pub enum Frame {
-    Copy { epoch: u64, frame: u64, from: usize, writes: Vec<u64> },
-    Has { epoch: u64, length: usize },
+    Copy {
+        epoch: u64,
+        frame: u64,
+        from: usize,
+        writes: Vec<u64>,
+    },
+    Has {
+        epoch: u64,
+        length: usize,
+    },
 }
 
 /// All acknowledged writes of a group, in order.
@@ -57,9 +65,19 @@ impl World {
             self.manage_replica(node, group);
         }
         let part = &mut self.nodes[node].parts[group];
-        let ready = part.lease.as_ref().and_then(|lease| lease.ack_set()).zip(part.page.filter(|page| page.held));
-        let serves = ready.filter(|_| part.gate.is_some()).map(|(_, page)| page.value.epoch.0);
-        let Some(epoch) = (if self.profile.replica_unit { part.unit.writable } else { serves }) else {
+        let ready = part
+            .lease
+            .as_ref()
+            .and_then(|lease| lease.ack_set())
+            .zip(part.page.filter(|page| page.held));
+        let serves = ready
+            .filter(|_| part.gate.is_some())
+            .map(|(_, page)| page.value.epoch.0);
+        let Some(epoch) = (if self.profile.replica_unit {
+            part.unit.writable
+        } else {
+            serves
+        }) else {
             part.writer = Writer::default();
             return;
         };
@@ -68,7 +86,11 @@ impl World {
         }
         if part.writer.epoch != epoch {
             // Adopt the predecessor's unacknowledged writes.
-            part.writer = Writer { epoch, since: now, ..Writer::default() };
+            part.writer = Writer {
+                epoch,
+                since: now,
+                ..Writer::default()
+            };
             part.replica.last = part.replica.last.max((epoch, 0));
         }
         self.written += 1;
@@ -78,8 +100,18 @@ impl World {
             let part = &mut self.nodes[node].parts[group];
             // Write numbers keep growing when the writer restarts within an epoch (D7).
             let (log, frame) = (&part.replica.log, write);
-            let from = part.writer.has.get(&other).map_or(0, |(length, _)| *length).min(log.len());
-            let frame = Frame::Copy { epoch, frame, from, writes: log[from..].to_vec() };
+            let from = part
+                .writer
+                .has
+                .get(&other)
+                .map_or(0, |(length, _)| *length)
+                .min(log.len());
+            let frame = Frame::Copy {
+                epoch,
+                frame,
+                from,
+                writes: log[from..].to_vec(),
+            };
             self.send_frame(node, other, group, frame);
         }
         self.acknowledge(node, group);
@@ -89,22 +121,44 @@ impl World {
     fn send_frame(&mut self, from: usize, to: usize, group: usize, frame: Frame) {
         if let Some(delay) = self.latency(from, to) {
             let boots = (self.nodes[from].boot, self.nodes[to].boot);
-            self.at(self.now + delay, SimEvent::Data { from, to, group, boots, frame });
+            self.at(
+                self.now + delay,
+                SimEvent::Data {
+                    from,
+                    to,
+                    group,
+                    boots,
+                    frame,
+                },
+            );
         }
     }
 
     /// A frame arrives.
-    pub fn data(&mut self, (from, to): (usize, usize), group: usize, boots: (u64, u64), frame: Frame) {
+    pub fn data(
+        &mut self,
+        (from, to): (usize, usize),
+        group: usize,
+        boots: (u64, u64),
+        frame: Frame,
+    ) {
         // Frames of an old connection arrive too: sessions of the network do not protect the data, epochs do.
         if self.nodes[to].boot != boots.1 || !self.nodes[to].runs(self.now) {
             return;
         }
         let part = &mut self.nodes[to].parts[group];
         match frame {
-            Frame::Copy { epoch, frame, from: place, writes } => {
+            Frame::Copy {
+                epoch,
+                frame,
+                from: place,
+                writes,
+            } => {
                 let stale = (epoch, frame) <= part.replica.last;
                 let is_primary = part.writer.epoch != 0;
-                if (stale && !is_seeded(ModelFault::OldEpochsWrite)) || (is_primary && part.writer.epoch >= epoch) {
+                if (stale && !is_seeded(ModelFault::OldEpochsWrite))
+                    || (is_primary && part.writer.epoch >= epoch)
+                {
                     return;
                 }
                 if place > part.replica.log.len() {
@@ -136,10 +190,20 @@ impl World {
     fn acknowledge(&mut self, node: usize, group: usize) {
         let part = &mut self.nodes[node].parts[group];
         let of_volume = part.lease.as_ref().and_then(|lease| lease.ack_set());
-        let Some(set) = (if self.profile.replica_unit { part.unit.ack_set() } else { of_volume }) else { return };
+        let Some(set) = (if self.profile.replica_unit {
+            part.unit.ack_set()
+        } else {
+            of_volume
+        }) else {
+            return;
+        };
         let length = part.replica.log.len();
         let has = |member| {
-            if member == id(node) { length } else { part.writer.has.get(&index(member)).map_or(0, |(n, _)| *n) }
+            if member == id(node) {
+                length
+            } else {
+                part.writer.has.get(&index(member)).map_or(0, |(n, _)| *n)
+            }
         };
         let all = set.iter().map(has).min().unwrap_or(0);
         if all > part.writer.acked {
@@ -156,12 +220,21 @@ impl World {
         }
         let (now, wait_limit) = (self.now, span(self.profile.lease) / 2);
         let part = &self.nodes[node].parts[group];
-        let Some(chosen) = part.lease.as_ref().and_then(|lease| lease.copies()) else { return };
+        let Some(chosen) = part.lease.as_ref().and_then(|lease| lease.copies()) else {
+            return;
+        };
         let length = part.replica.log.len();
         let keeps = |member: &hotspare_core::NodeId| {
-            let (has, since) = part.writer.has.get(&index(*member)).copied().unwrap_or((0, part.writer.since));
+            let (has, since) = part
+                .writer
+                .has
+                .get(&index(*member))
+                .copied()
+                .unwrap_or((0, part.writer.since));
             let whole = has + 1 >= length && has >= part.writer.acked; // D4: everything that is acknowledged, first
-            *member == id(node) || whole || (chosen.insync.contains(*member) && now.saturating_sub(since) < wait_limit)
+            *member == id(node)
+                || whole
+                || (chosen.insync.contains(*member) && now.saturating_sub(since) < wait_limit)
         };
         let members = (0..self.profile.candidates).map(id).filter(keeps);
         let wanted = NodeSet::from_nodes(members).expect("few candidates");

@@ -34,8 +34,13 @@ const BY_UNIT_TEST: [&str; 11] = [
 
 /// Returns what detects `fault` if no run does.
 fn other_detection(fault: &Seeded) -> Option<&'static str> {
-    let in_the_model = IN_THE_MODEL.iter().find(|(name, _)| *name == fault.name()).map(|(_, how)| *how);
-    in_the_model.or(BY_UNIT_TEST.contains(&fault.name().as_str()).then_some("a unit test of `crates/core`"))
+    let in_the_model = IN_THE_MODEL
+        .iter()
+        .find(|(name, _)| *name == fault.name())
+        .map(|(_, how)| *how);
+    in_the_model.or(BY_UNIT_TEST
+        .contains(&fault.name().as_str())
+        .then_some("a unit test of `crates/core`"))
 }
 
 /// Rules that matter only in a fence pair (F3, F4).
@@ -90,7 +95,11 @@ pub struct Detection {
 /// CPU time of this thread.
 fn cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
+    let nanos = text
+        .split(' ')
+        .next()
+        .and_then(|nanos| nanos.parse().ok())
+        .unwrap_or(0);
     Duration::from_nanos(nanos)
 }
 
@@ -111,10 +120,16 @@ fn relevant_profiles(fault: Seeded) -> Vec<Profile> {
     if fault.name() == "AnyVoters" {
         profiles.retain(|profile| profile.lists);
     }
-    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('U')) {
+    if seeded::all()
+        .iter()
+        .any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('U'))
+    {
         profiles.retain(|profile| profile.replica_unit);
     }
-    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('C')) {
+    if seeded::all()
+        .iter()
+        .any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('C'))
+    {
         profiles.retain(|profile| profile.changes);
     }
     if let Some((_, scenario)) = BY_OUTCOME.iter().find(|(name, _)| *name == fault.name()) {
@@ -130,7 +145,9 @@ fn find_violation(fault: Seeded, search: Search) -> Option<Detection> {
         return None;
     }
     Seeded::enforce(Some(fault));
-    let profiles = search.profiles.map_or_else(|| relevant_profiles(fault), <[Profile]>::to_vec);
+    let profiles = search
+        .profiles
+        .map_or_else(|| relevant_profiles(fault), <[Profile]>::to_vec);
     let began = cpu();
     let mut runs = 0;
     let mut found = None;
@@ -139,11 +156,23 @@ fn find_violation(fault: Seeded, search: Search) -> Option<Detection> {
         let seed = search.first_seed + runs / profiles.len() as u64;
         runs += 1;
         let outcome = run(profile, seed, false);
-        found = outcome.broken.filter(|_| passes_without(fault, profile, seed)).map(|text| {
-            let promise = text.split(':').next().unwrap_or_default();
-            let promise = if promise.contains(' ') { format!("assert: {promise}") } else { promise.to_owned() };
-            Detection { promise, profile: profile.name, runs, seconds: (cpu() - began).as_secs_f64() }
-        });
+        found = outcome
+            .broken
+            .filter(|_| passes_without(fault, profile, seed))
+            .map(|text| {
+                let promise = text.split(':').next().unwrap_or_default();
+                let promise = if promise.contains(' ') {
+                    format!("assert: {promise}")
+                } else {
+                    promise.to_owned()
+                };
+                Detection {
+                    promise,
+                    profile: profile.name,
+                    runs,
+                    seconds: (cpu() - began).as_secs_f64(),
+                }
+            });
     }
     Seeded::enforce(None);
     found
@@ -151,10 +180,19 @@ fn find_violation(fault: Seeded, search: Search) -> Option<Detection> {
 
 /// Tests the named fault, or all faults, and writes the results to `table`.
 pub fn drill(name: &str, search: Search, table: Option<&str>) -> ExitCode {
-    let all: Vec<_> = seeded::all().into_iter().filter(|(fault, ..)| name.is_empty() || fault.name() == name).collect();
+    let all: Vec<_> = seeded::all()
+        .into_iter()
+        .filter(|(fault, ..)| name.is_empty() || fault.name() == name)
+        .collect();
     if all.is_empty() {
-        let names: Vec<_> = seeded::all().iter().map(|(fault, ..)| fault.name()).collect();
-        eprintln!("hotspare-sim: no fault {name:?}; there are: {}", names.join(", "));
+        let names: Vec<_> = seeded::all()
+            .iter()
+            .map(|(fault, ..)| fault.name())
+            .collect();
+        eprintln!(
+            "hotspare-sim: no fault {name:?}; there are: {}",
+            names.join(", ")
+        );
         return ExitCode::from(64);
     }
     let mut text = String::from(
@@ -168,7 +206,9 @@ pub fn drill(name: &str, search: Search, table: Option<&str>) -> ExitCode {
             scope.spawn(|| {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    let Some((fault, ..)) = all.get(at) else { return };
+                    let Some((fault, ..)) = all.get(at) else {
+                        return;
+                    };
                     let found = find_violation(*fault, search);
                     match &found {
                         Some(found) => println!(
@@ -179,7 +219,11 @@ pub fn drill(name: &str, search: Search, table: Option<&str>) -> ExitCode {
                             found.runs,
                             found.seconds
                         ),
-                        None => println!("{:<24} {}", fault.name(), other_detection(fault).unwrap_or("NOT FOUND")),
+                        None => println!(
+                            "{:<24} {}",
+                            fault.name(),
+                            other_detection(fault).unwrap_or("NOT FOUND")
+                        ),
                     }
                     results.lock().expect("not poisoned").push((at, found));
                 }
@@ -190,20 +234,34 @@ pub fn drill(name: &str, search: Search, table: Option<&str>) -> ExitCode {
     results.sort_by_key(|(at, _)| *at);
     for ((fault, rule, what), (_, found)) in all.iter().zip(&results) {
         let row = match found {
-            Some(Detection { promise, profile, runs, seconds }) => {
+            Some(Detection {
+                promise,
+                profile,
+                runs,
+                seconds,
+            }) => {
                 format!("{promise} | {profile} | {runs} | {seconds:.2}")
             }
             None => format!("{} | | |", other_detection(fault).unwrap_or("**nothing**")),
         };
         missed += usize::from(found.is_none() && other_detection(fault).is_none());
-        writeln!(text, "| {} | {rule} | {what} | {row} |", fault.name()).expect("writing to a string cannot fail");
+        writeln!(text, "| {} | {rule} | {what} | {row} |", fault.name())
+            .expect("writing to a string cannot fail");
     }
-    println!("{} faults, {} found, {missed} not found", all.len(), all.len() - missed);
+    println!(
+        "{} faults, {} found, {missed} not found",
+        all.len(),
+        all.len() - missed
+    );
     if let Some(path) = table
         && let Err(error) = std::fs::write(path, text)
     {
         eprintln!("hotspare-sim: cannot write {path}: {error}");
         return ExitCode::from(74);
     }
-    if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if missed == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }

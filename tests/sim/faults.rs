@@ -18,7 +18,10 @@ pub fn inject(world: &mut World) {
     let any = usize::try_from(world.rng.below(n as u64)).expect("small");
     let group = usize::try_from(world.rng.below(world.profile.groups as u64)).expect("small");
     // Most faults target the primary, where they matter most.
-    let acting = world.nodes.iter().position(|node| node.parts[group].gate.is_some());
+    let acting = world
+        .nodes
+        .iter()
+        .position(|node| node.parts[group].gate.is_some());
     let victim = acting.filter(|_| !world.rng.one_in(3)).unwrap_or(any);
     match world.rng.below(31) {
         0..=2 => world.power_off(victim),
@@ -75,7 +78,12 @@ fn one_way(world: &mut World, victim: usize) {
             world.cut[other][victim] = true;
         }
     }
-    world.log(|| format!("node {victim}: {} only", if out { "receives" } else { "sends" }));
+    world.log(|| {
+        format!(
+            "node {victim}: {} only",
+            if out { "receives" } else { "sends" }
+        )
+    });
     heal_later(world);
 }
 
@@ -119,7 +127,11 @@ pub fn restart_voter(world: &mut World, node: usize) {
 
 /// Picks a restart time. A planned restart fits within the renewal margin, but a crash can take longer.
 fn restart_time(world: &mut World) -> u64 {
-    let longest = if world.faults_on { ms(1500) } else { span(world.profile.lease) / 8 };
+    let longest = if world.faults_on {
+        ms(1500)
+    } else {
+        span(world.profile.lease) / 8
+    };
     world.rng.below(longest)
 }
 
@@ -139,7 +151,11 @@ fn suspend(world: &mut World, node: usize, lease: u64) {
 fn slew(world: &mut World, node: usize, lease: u64) {
     let now = world.now;
     let span = lease + world.rng.below(lease * 4);
-    let ppm = if world.rng.one_in(2) { 100_000 } else { -100_000 };
+    let ppm = if world.rng.one_in(2) {
+        100_000
+    } else {
+        -100_000
+    };
     if world.nodes[node].runs(now) {
         world.nodes[node].clock.slew(now, now + span, ppm);
         world.log(|| format!("node {node}: its boot clock is slewed by {ppm} ppm"));
@@ -148,7 +164,10 @@ fn slew(world: &mut World, node: usize, lease: u64) {
 
 /// /run is full until the next boot, and the gate dies: its proof cannot be written. One node of a run at most.
 fn fill_run(world: &mut World, node: usize, group: usize) {
-    if world.rng.one_in(3) && !world.nodes.iter().any(|node| node.run_full) && world.profile.candidates > 1 {
+    if world.rng.one_in(3)
+        && !world.nodes.iter().any(|node| node.run_full)
+        && world.profile.candidates > 1
+    {
         world.nodes[node].run_full = true;
         world.log(|| format!("node {node}: /run is full"));
         kill_gate(world, node, group);
@@ -157,7 +176,9 @@ fn fill_run(world: &mut World, node: usize, group: usize) {
 
 /// Makes a faulty candidate propose its own value under another node's ballot.
 fn impostor(world: &mut World, any: usize) {
-    let Some((group, ballot, value)) = world.last_accept else { return };
+    let Some((group, ballot, value)) = world.last_accept else {
+        return;
+    };
     let me = any % world.profile.candidates;
     let to = world.nodes.len() - 1;
     let me = crate::cluster::id(me);
@@ -165,7 +186,11 @@ fn impostor(world: &mut World, any: usize) {
         world.log(|| format!("{me:?} uses the ballot {ballot:?}"));
         let mut own = value;
         own.holder = me;
-        world.voter(to, group, Some((me, ToVoter::Accept { ballot, value: own })));
+        world.voter(
+            to,
+            group,
+            Some((me, ToVoter::Accept { ballot, value: own })),
+        );
     }
 }
 
@@ -191,7 +216,14 @@ fn still(world: &mut World, node: usize, wakes: u64) -> bool {
             *since += wakes - now; // a suspended node cannot release its lease
         }
         if let Some(gate) = world.nodes[node].parts[group].gate {
-            world.at(wakes, SimEvent::GatePolls { node, group, serial: gate.serial });
+            world.at(
+                wakes,
+                SimEvent::GatePolls {
+                    node,
+                    group,
+                    serial: gate.serial,
+                },
+            );
         }
         world.wake_lease_at(node, group, wakes + 1);
         world.wake_voter_at(node, group, wakes + 1);
@@ -299,8 +331,11 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let units = world.units.clone();
     let manager = &world.nodes[node].parts[group].manager;
     let off = !manager.is_active(units.primary) && !manager.is_active(units.standby);
-    let idle = [units.primary, units.standby, units.gate].into_iter().all(|unit| !manager.has_job(unit));
-    let booted = manager.state(units.multi_user) == State::Active && manager.state(units.enter) == State::Active;
+    let idle = [units.primary, units.standby, units.gate]
+        .into_iter()
+        .all(|unit| !manager.has_job(unit));
+    let booted = manager.state(units.multi_user) == State::Active
+        && manager.state(units.enter) == State::Active;
     let reported = world.nodes[node].parts[group].stopped_by_operator;
     let settled = off && idle && booted && manager.state(units.gate) != State::Deactivating;
     assert!(
@@ -312,7 +347,8 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     }
     // The operator restarts a manually stopped service.
     let manager = &world.nodes[node].parts[group].manager;
-    let stopped = world.nodes[node].parts[group].stopped_by_hand && !manager.is_active(units.service);
+    let stopped =
+        world.nodes[node].parts[group].stopped_by_hand && !manager.is_active(units.service);
     if awake(world, node) && manager.is_active(units.primary) && stopped {
         world.nodes[node].parts[group].stopped_by_hand = false;
         world.nodes[node].parts[group].started_by_operator = true;
@@ -334,7 +370,11 @@ fn boot_job(world: &mut World, any: usize, group: usize) {
         return;
     }
     let units = world.units.clone();
-    let unit = if world.rng.one_in(2) { units.multi_user } else { units.service };
+    let unit = if world.rng.one_in(2) {
+        units.multi_user
+    } else {
+        units.service
+    };
     world.nodes[node].parts[group].started_by_operator = true;
     world.job((node, group), unit, Kind::Start, Mode::Replace);
 }
@@ -360,7 +400,11 @@ fn pause(world: &mut World, any: usize, group: usize) {
 /// Reports an uplink result. Every second node reports it as a restriction, which must behave the same (H11).
 pub fn impairment(node: usize, good: bool) -> Input {
     let restriction = (!good).then_some(hotspare_core::eligibility::EligibilityImpact::LastResort);
-    if node.is_multiple_of(2) { Input::Uplink(good) } else { Input::Restriction(restriction) }
+    if node.is_multiple_of(2) {
+        Input::Uplink(good)
+    } else {
+        Input::Restriction(restriction)
+    }
 }
 
 /// Fails or restores a node's uplink.
@@ -380,7 +424,11 @@ fn place(world: &mut World, any: usize, group: usize) {
         let mut order: Vec<_> = (0..world.profile.candidates).map(id).collect();
         let first = world.rng.below(order.len() as u64);
         order.rotate_left(usize::try_from(first).expect("small"));
-        let better = order.iter().filter(|other| **other != id(node) && world.rng.one_in(2)).copied().collect();
+        let better = order
+            .iter()
+            .filter(|other| **other != id(node) && world.rng.one_in(2))
+            .copied()
+            .collect();
         world.log(|| format!("node {node}: placement changes, and prefers {better:?}"));
         world.lease(node, group, Input::Place(GroupPlacement { order, better }));
     }
@@ -395,7 +443,10 @@ fn operator_fences(world: &mut World, any: usize, group: usize) {
         return;
     }
     world.lease(by, group, Input::FenceBegins { node });
-    let known = world.nodes[by].parts[group].lease.as_ref().and_then(Lease::fence_target);
+    let known = world.nodes[by].parts[group]
+        .lease
+        .as_ref()
+        .and_then(Lease::fence_target);
     if let Some(target) = known.filter(|target| target.node == node) {
         world.begin_fence_action(by, group, target);
     }
@@ -427,17 +478,24 @@ fn corrupt_disk(world: &mut World, node: usize) {
     if !one_byte && world.nodes.iter().any(|node| node.voters.len() != all) {
         return; // a new voter cannot detect a wrong voter list
     }
-    if !one_byte && (world.corrupted.is_some_and(|known| known != node) || !world.others_vote(node)) {
+    if !one_byte && (world.corrupted.is_some_and(|known| known != node) || !world.others_vote(node))
+    {
         return;
     }
     for group in 0..world.profile.groups {
         let bytes = world.nodes[node].parts[group].disk.bytes.len();
         let from = usize::try_from(world.rng.below(bytes as u64)).expect("small");
-        let to = if one_byte { from + 1 } else { (from + bytes / 3).min(bytes) };
+        let to = if one_byte {
+            from + 1
+        } else {
+            (from + bytes / 3).min(bytes)
+        };
         if one_byte && !world.nodes[node].parts[group].disk.whole() {
             continue; // a second corrupt byte could make the register unreadable
         }
-        world.nodes[node].parts[group].disk.bytes[from..to].iter_mut().for_each(|byte| *byte ^= 0x5a);
+        world.nodes[node].parts[group].disk.bytes[from..to]
+            .iter_mut()
+            .for_each(|byte| *byte ^= 0x5a);
     }
     if !one_byte {
         world.corrupted = Some(node);
@@ -476,7 +534,12 @@ pub fn routine_operation(world: &mut World) {
         2 | 3 => boot_job(world, any, group),
         4 => hand(world, any, group),
         // A standby or the arbiter; not where another voter is lost for good already.
-        _ if world.corrupted.is_none() && world.nodes[any].parts.iter().all(|part| part.gate.is_none()) => {
+        _ if world.corrupted.is_none()
+            && world.nodes[any]
+                .parts
+                .iter()
+                .all(|part| part.gate.is_none()) =>
+        {
             world.power_off(any);
         }
         _ => {}

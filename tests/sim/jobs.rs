@@ -16,7 +16,12 @@ impl Machine {
     fn booted() -> Machine {
         let units = Units::load(true);
         let manager = Manager::new(&units.graph);
-        let mut machine = Machine { units, manager, slow: false, held_back: Vec::new() };
+        let mut machine = Machine {
+            units,
+            manager,
+            slow: false,
+            held_back: Vec::new(),
+        };
         let multi_user = machine.units.multi_user;
         machine.job(multi_user, Kind::Start);
         machine
@@ -41,7 +46,9 @@ impl Machine {
             }
             for act in acts {
                 match act {
-                    UnitAction::Stop(unit) if self.slow && unit == self.units.service => self.held_back.push(act),
+                    UnitAction::Stop(unit) if self.slow && unit == self.units.service => {
+                        self.held_back.push(act)
+                    }
                     UnitAction::Start(unit) => {
                         self.manager.open |= unit == self.units.gate;
                         self.manager.started(&graph, unit, true);
@@ -93,17 +100,31 @@ struct Case<'a> {
 
 fn cases(text: &str) -> Vec<Case<'_>> {
     let mut cases: Vec<Case> = Vec::new();
-    for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in text
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
         let Some(step) = line.strip_prefix("    ") else {
             let (steps, active, failed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-            cases.push(Case { name: line, steps, active, failed });
+            cases.push(Case {
+                name: line,
+                steps,
+                active,
+                failed,
+            });
             continue;
         };
         let case = cases.last_mut().expect("a name comes first");
-        let (step, after) = step.split_once("=>").map_or((step, None), |(step, after)| (step, Some(after)));
-        case.steps.push(step.trim().split_once(' ').expect("verb and unit"));
+        let (step, after) = step
+            .split_once("=>")
+            .map_or((step, None), |(step, after)| (step, Some(after)));
+        case.steps
+            .push(step.trim().split_once(' ').expect("verb and unit"));
         for word in after.unwrap_or_default().split_whitespace() {
-            match word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
+            match word
+                .strip_prefix('[')
+                .and_then(|word| word.strip_suffix(']'))
+            {
                 Some(word) => case.failed.insert(word),
                 None => case.active.insert(word),
             };
@@ -116,18 +137,30 @@ fn cases(text: &str) -> Vec<Case<'_>> {
 fn the_model_does_what_systemd_does() {
     let cases = cases(include_str!("jobs.txt"));
     assert!(cases.len() > 15, "the list is read");
-    let named: BTreeSet<&str> = cases.iter().flat_map(|case| case.active.union(&case.failed).copied()).collect();
+    let named: BTreeSet<&str> = cases
+        .iter()
+        .flat_map(|case| case.active.union(&case.failed).copied())
+        .collect();
     let mut wrong = Vec::new();
     for case in &cases {
         let mut machine = Machine::booted();
-        case.steps.iter().for_each(|(verb, unit)| machine.play(verb, unit));
+        case.steps
+            .iter()
+            .for_each(|(verb, unit)| machine.play(verb, unit));
         let with = |state: State| -> BTreeSet<&str> {
             let graph = &machine.units.graph;
-            named.iter().copied().filter(|name| machine.manager.state(graph.named(name)) == state).collect()
+            named
+                .iter()
+                .copied()
+                .filter(|name| machine.manager.state(graph.named(name)) == state)
+                .collect()
         };
         let (active, failed) = (with(State::Active), with(State::Failed));
         if (&active, &failed) != (&case.active, &case.failed) {
-            wrong.push(format!("{}: active {active:?}, failed {failed:?}", case.name));
+            wrong.push(format!(
+                "{}: active {active:?}, failed {failed:?}",
+                case.name
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

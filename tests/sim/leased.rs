@@ -21,7 +21,8 @@ pub fn notice_gate(part: &mut GroupState, units: &Units, now: Timestamp) {
 pub fn overdue(part: &GroupState, now: Timestamp) -> Option<Input> {
     let waits = |page: &LeaseTerm| {
         let status = part.lease.as_ref().map(Lease::status);
-        status.is_some_and(|status| (page.held && status.claimed) || status.phase == PhaseName::Lost)
+        status
+            .is_some_and(|status| (page.held && status.claimed) || status.phase == PhaseName::Lost)
     };
     let unclaimed = !part.shell.attached && part.claim.is_none();
     if let Some(page) = part.page.filter(|page| unclaimed && waits(page)) {
@@ -30,7 +31,8 @@ pub fn overdue(part: &GroupState, now: Timestamp) -> Option<Input> {
             .proof
             .filter(|(incarnation_id, _)| *incarnation_id == incarnation)
             .map_or(GateOutcome::Died, |(_, how)| how);
-        return (!is_seeded(ModelFault::ClaimNotMissed)).then_some(Input::StopProof { incarnation, how });
+        return (!is_seeded(ModelFault::ClaimNotMissed))
+            .then_some(Input::StopProof { incarnation, how });
     }
     let (since, lease_term) = (part.gate_gone()?, part.page?);
     let holds = matches!(part.phase(), Some(PhaseName::Held | PhaseName::Yielding));

@@ -19,12 +19,19 @@ impl World {
 
     /// Returns the list that the voter of `node` writes into its register.
     pub fn register_list(&self, node: usize, group: usize) -> u64 {
-        self.nodes[node].parts[group].membership.as_ref().map_or_else(|| self.list(node).digest(), Membership::digest)
+        self.nodes[node].parts[group]
+            .membership
+            .as_ref()
+            .map_or_else(|| self.list(node).digest(), Membership::digest)
     }
 
     /// Returns the list that `node` names when it sends `body`.
     pub fn named_list(&self, node: usize, group: usize, body: &FrameBody) -> u64 {
-        if matches!(body, FrameBody::PeerVoter(_)) { self.register_list(node, group) } else { self.list(node).digest() }
+        if matches!(body, FrameBody::PeerVoter(_)) {
+            self.register_list(node, group)
+        } else {
+            self.list(node).digest()
+        }
     }
 
     /// Returns whether `node` accepts the sender's voter list, and notifies the sender if it does not.
@@ -47,7 +54,12 @@ impl World {
                 node,
                 from,
                 group,
-                FrameBody::FromVoter(FromVoter::Refused { ballot, promised: ballot, why, live: None }),
+                FrameBody::FromVoter(FromVoter::Refused {
+                    ballot,
+                    promised: ballot,
+                    why,
+                    live: None,
+                }),
             );
         }
         agreed
@@ -55,7 +67,12 @@ impl World {
 
     /// Removes voters from the configuration of `node`, or restores them. A new register accepts any list.
     pub fn other_voters(&mut self, node: usize) {
-        let founded = |world: &World| world.nodes[node].parts.iter().all(|part| part.disk.stage == JoinStage::Joined);
+        let founded = |world: &World| {
+            world.nodes[node]
+                .parts
+                .iter()
+                .all(|part| part.disk.stage == JoinStage::Joined)
+        };
         if !self.nodes[node].powered || self.corrupted.is_some() || !founded(self) {
             return;
         }

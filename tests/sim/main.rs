@@ -49,15 +49,28 @@ fn current_fault_name(name: String) -> String {
 }
 
 fn parse() -> Result<Args, String> {
-    let mut all = Args { from: 1, seconds: 10, threads: 2, ..Args::default() };
+    let mut all = Args {
+        from: 1,
+        seconds: 10,
+        threads: 2,
+        ..Args::default()
+    };
     let mut args = std::env::args().skip(1).peekable();
     while let Some(arg) = args.next() {
         if arg == "--faults" {
-            all.faults = Some(args.next_if(|name| !name.starts_with("--")).map(current_fault_name).unwrap_or_default());
+            all.faults = Some(
+                args.next_if(|name| !name.starts_with("--"))
+                    .map(current_fault_name)
+                    .unwrap_or_default(),
+            );
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is not a number"));
+        let number = || {
+            value
+                .parse::<u64>()
+                .map_err(|_| format!("{arg}: {value:?} is not a number"))
+        };
         match arg.as_str() {
             "--seed" => all.seed = Some(number()?),
             "--record" => all.record = Some(number()?),
@@ -89,7 +102,10 @@ fn main() -> ExitCode {
     let profiles: Vec<Profile> = known.iter().filter(wanted).cloned().collect();
     if profiles.is_empty() {
         let names: Vec<_> = known.iter().map(|profile| profile.name).collect();
-        eprintln!("hotspare-sim: no such profile; there are: {}", names.join(", "));
+        eprintln!(
+            "hotspare-sim: no such profile; there are: {}",
+            names.join(", ")
+        );
         return ExitCode::from(64);
     }
     if let Some(seed) = args.record {
@@ -100,11 +116,18 @@ fn main() -> ExitCode {
     match (&args.faults, args.seed) {
         (Some(name), Some(seed)) => {
             let all = hotspare_sim::seeded::all();
-            Seeded::enforce(all.iter().map(|(fault, ..)| *fault).find(|fault| fault.name() == *name));
+            Seeded::enforce(
+                all.iter()
+                    .map(|(fault, ..)| *fault)
+                    .find(|fault| fault.name() == *name),
+            );
             print_trace(&profiles, seed)
         }
         (Some(name), None) => {
-            let search = Search { profiles: args.profile.is_some().then_some(&profiles), first_seed: args.from };
+            let search = Search {
+                profiles: args.profile.is_some().then_some(&profiles),
+                first_seed: args.from,
+            };
             drill(name, search, args.table.as_deref())
         }
         (None, Some(seed)) => print_trace(&profiles, seed),
@@ -137,7 +160,8 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
     for profile in profiles {
         let began = Instant::now();
         let next = AtomicU64::new(args.from);
-        let budget = Duration::from_secs(args.seconds) / u32::try_from(profiles.len()).expect("few");
+        let budget =
+            Duration::from_secs(args.seconds) / u32::try_from(profiles.len()).expect("few");
         let work = || {
             let mut total = Stats::default();
             let mut broken = 0_u64;
@@ -162,11 +186,22 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
                 broken += count;
             }
         });
-        println!("{:<22} {total} broken {broken} in {:.0} s", profile.name, began.elapsed().as_secs_f64());
+        println!(
+            "{:<22} {total} broken {broken} in {:.0} s",
+            profile.name,
+            began.elapsed().as_secs_f64()
+        );
         all.add(&total);
         broken_in_all += broken;
     }
     let seconds = started.elapsed().as_secs_f64();
-    println!("{:<22} {all} broken {broken_in_all} in {seconds:.0} s on {} threads", "all", args.threads);
-    if broken_in_all == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!(
+        "{:<22} {all} broken {broken_in_all} in {seconds:.0} s on {} threads",
+        "all", args.threads
+    );
+    if broken_in_all == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }

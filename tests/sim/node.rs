@@ -31,7 +31,10 @@ pub struct Clock {
 }
 
 fn within(spans: &[(u64, u64)], now: u64) -> u64 {
-    spans.iter().map(|(from, to)| now.min(*to) - now.min(*from)).sum()
+    spans
+        .iter()
+        .map(|(from, to)| now.min(*to) - now.min(*from))
+        .sum()
 }
 
 impl Clock {
@@ -40,18 +43,30 @@ impl Clock {
         let boot_rate_ppm = rate();
         let raw_rate_ppm = rate();
         let (suspends, pauses, slews) = (Vec::new(), Vec::new(), Vec::new());
-        Clock { booted_at: now, boot_rate_ppm, raw_rate_ppm, suspends, pauses, slews }
+        Clock {
+            booted_at: now,
+            boot_rate_ppm,
+            raw_rate_ppm,
+            suspends,
+            pauses,
+            slews,
+        }
     }
 
     pub fn read(&self, now: u64) -> Timestamp {
         let up = now - self.booted_at - within(&self.pauses, now);
         let asleep = within(&self.suspends, now);
-        let slewed = |(from, to, ppm): &(u64, u64, i64)| i128::from(now.min(*to) - now.min(*from)) * i128::from(*ppm);
+        let slewed = |(from, to, ppm): &(u64, u64, i64)| {
+            i128::from(now.min(*to) - now.min(*from)) * i128::from(*ppm)
+        };
         let millionths = |span: u64, ppm: u64| i128::from(span) * i128::from(ppm);
         let boot = millionths(up, self.boot_rate_ppm) + self.slews.iter().map(slewed).sum::<i128>();
         let raw = millionths(up.saturating_sub(asleep), self.raw_rate_ppm);
         let nanos = |millionths: i128| u64::try_from(millionths / 1_000_000).expect("fits");
-        Timestamp { boot: nanos(boot), raw: nanos(raw) }
+        Timestamp {
+            boot: nanos(boot),
+            raw: nanos(raw),
+        }
     }
 
     /// Slews the boot clock by `ppm` until `to`, beyond the drift bound, as NTP can.
@@ -66,7 +81,11 @@ impl Clock {
         let span = u128::from(boot) * 1_000_000 / u128::from(self.boot_rate_ppm);
         let paused: u64 = self.pauses.iter().map(|(from, to)| to - from).sum();
         let span = u64::try_from(span).unwrap_or(u64::MAX);
-        let mut at = self.booted_at.saturating_add(span).saturating_add(paused).saturating_add(1);
+        let mut at = self
+            .booted_at
+            .saturating_add(span)
+            .saturating_add(paused)
+            .saturating_add(1);
         if self.slews.is_empty() || boot > u64::MAX / 4 {
             return at;
         }
@@ -79,7 +98,11 @@ impl Clock {
                 None => at += boot - shown,
             }
         }
-        if self.read(at.max(self.booted_at)).boot < boot { at + 1_000_000 } else { at }
+        if self.read(at.max(self.booted_at)).boot < boot {
+            at + 1_000_000
+        } else {
+            at
+        }
     }
 
     /// Suspends the clock. The sleep time comes from the hardware clock and is not slewed (Linux,
@@ -117,7 +140,11 @@ pub struct Disk {
 
 impl Disk {
     pub fn blank() -> Disk {
-        let mut disk = Disk { bytes: vec![0; BYTES], sequence: 0, stage: JoinStage::Fresh };
+        let mut disk = Disk {
+            bytes: vec![0; BYTES],
+            sequence: 0,
+            stage: JoinStage::Fresh,
+        };
         disk.write(&StoredRegister::default(), SLOT);
         disk.write(&StoredRegister::default(), SLOT);
         disk
@@ -304,8 +331,12 @@ impl GroupState {
 
     /// Publishes the lease state on the lease page.
     pub fn show(&mut self, lease_term: LeaseTerm) {
-        let end = lease_term.sent.plus(Timetable::new(lease_term.lease).holder_validity());
-        let goes_on = self.page.is_some_and(|page| page.value.incarnation == lease_term.value.incarnation);
+        let end = lease_term
+            .sent
+            .plus(Timetable::new(lease_term.lease).holder_validity());
+        let goes_on = self
+            .page
+            .is_some_and(|page| page.value.incarnation == lease_term.value.incarnation);
         self.shown.retain(|known| goes_on && !end.both_past(*known));
         self.shown.push(end);
         self.page = Some(lease_term);
@@ -314,8 +345,13 @@ impl GroupState {
     /// When the gate of this very lease term hung up.
     pub fn gate_gone(&self) -> Option<Timestamp> {
         let incarnation_id = self.page?.value.incarnation;
-        let bound = |gone: &Incarnation| *gone == incarnation_id || is_seeded(ModelFault::OldGateEndsNewTerm);
-        self.shell.gone.filter(|(gone, _)| bound(gone)).map(|(_, since)| since)
+        let bound = |gone: &Incarnation| {
+            *gone == incarnation_id || is_seeded(ModelFault::OldGateEndsNewTerm)
+        };
+        self.shell
+            .gone
+            .filter(|(gone, _)| bound(gone))
+            .map(|(_, since)| since)
     }
 
     /// Returns whether any part of the primary role is active.
@@ -346,9 +382,19 @@ impl GroupState {
         (self.shell, self.manager) = (GateTracker::default(), Manager::new(&units.graph));
         self.populated.clear();
         self.shown.clear();
-        (self.address, self.keeper_runs, self.asked, self.paused, self.stopped_by_operator) =
-            (false, false, false, false, false);
-        (self.backoff_until, self.untaken_since, self.gate_broken_until, self.idle_since) = (0, None, 0, None);
+        (
+            self.address,
+            self.keeper_runs,
+            self.asked,
+            self.paused,
+            self.stopped_by_operator,
+        ) = (false, false, false, false, false);
+        (
+            self.backoff_until,
+            self.untaken_since,
+            self.gate_broken_until,
+            self.idle_since,
+        ) = (0, None, 0, None);
         (self.stopped_by_hand, self.writer) = (false, Writer::default());
         self.begun.clear();
         self.unit.restart();
@@ -429,28 +475,40 @@ impl Node {
     /// Returns the real time of the gate's next check. Like `bins/gate`, it checks once a second until the first
     /// deadline on the faster clock, and frequently after that.
     pub fn next_gate_poll(&self, group: usize, now: u64) -> u64 {
-        let Some(page) = &self.parts[group].page else { return now };
+        let Some(page) = &self.parts[group].page else {
+            return now;
+        };
         let table = Timetable::new(page.lease);
         let stamp = self.clock.read(now);
         let begin = page.sent.plus(table.begin_stop());
         if stamp.any_past(begin) {
             return now + span(table.step()) / 10;
         }
-        self.clock.true_time_of(stamp.wake_before(begin).min(stamp.boot + ms(1000))).max(now + 1_000)
+        self.clock
+            .true_time_of(stamp.wake_before(begin).min(stamp.boot + ms(1000)))
+            .max(now + 1_000)
     }
 
     /// Whether the gate has to kill now: the page demands it, or the deadline has passed.
     pub fn gate_must_kill(&self, group: usize, now: u64) -> bool {
         let part = &self.parts[group];
-        let (Some(gate), Some(page)) = (&part.gate, &part.page) else { return false };
+        let (Some(gate), Some(page)) = (&part.gate, &part.page) else {
+            return false;
+        };
         let over = page.value.incarnation != gate.incarnation_id || !page.held;
-        let late = self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).kill()));
+        let late = self
+            .clock
+            .read(now)
+            .any_past(page.sent.plus(Timetable::new(page.lease).kill()));
         over || (late && !crate::seeded::is_seeded(crate::seeded::ModelFault::GateIgnoresDeadline))
     }
 
     /// Whether this node believes at `now` that it may act.
     pub fn believes(&self, group: usize, now: u64) -> Option<Incarnation> {
-        let page = self.parts[group].page.as_ref().filter(|page| self.powered && page.held)?;
+        let page = self.parts[group]
+            .page
+            .as_ref()
+            .filter(|page| self.powered && page.held)?;
         let end = page.sent.plus(Timetable::new(page.lease).holder_validity());
         (!self.clock.read(now).any_past(end)).then_some(page.value.incarnation)
     }
@@ -458,14 +516,19 @@ impl Node {
     /// Returns whether the last granted round has expired.
     pub fn past_belief(&self, group: usize, now: u64) -> bool {
         self.parts[group].page.as_ref().is_none_or(|page| {
-            self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
+            self.clock
+                .read(now)
+                .any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
         })
     }
 
     /// Returns whether every deadline published in this term has passed.
     pub fn past_all_beliefs(&self, group: usize, now: u64) -> bool {
         let stamp = self.clock.read(now);
-        self.parts[group].shown.iter().all(|end| stamp.any_past(*end))
+        self.parts[group]
+            .shown
+            .iter()
+            .all(|end| stamp.any_past(*end))
     }
 
     pub fn serves(&self, group: usize, units: &Units) -> bool {

@@ -75,5 +75,9 @@ pub fn run(scenario: Scenario, seed: u64, trace: bool) -> Outcome {
     let result = catch_unwind(AssertUnwindSafe(|| world.play()));
     world.stats.runs = 1;
     world.stats.seconds = world.now / 1_000_000_000;
-    Outcome { stats: world.stats, broken: result.err().map(describe_panic), trace: world.trace.unwrap_or_default() }
+    Outcome {
+        stats: world.stats,
+        broken: result.err().map(describe_panic),
+        trace: world.trace.unwrap_or_default(),
+    }
 }

@@ -56,7 +56,13 @@ impl Profile {
 #[must_use]
 pub fn outcomes() -> Vec<Profile> {
     let base = all().remove(0);
-    Scenario::ALL.map(|(scenario, name)| Profile { name, scenario: Some(scenario), ..base.clone() }).into()
+    Scenario::ALL
+        .map(|(scenario, name)| Profile {
+            name,
+            scenario: Some(scenario),
+            ..base.clone()
+        })
+        .into()
 }
 
 /// The profiles that model systemd and check every invariant.
@@ -85,11 +91,32 @@ pub fn all() -> Vec<Profile> {
     };
     vec![
         base.clone(),
-        Profile { name: "heavy-loss", loss_one_in: 4, ..base.clone() },
-        Profile { name: "three-data", candidates: 3, ..base.clone() },
-        Profile { name: "five-voters", candidates: 2, voters: 5, ..base.clone() },
-        Profile { name: "short-lease", lease: Duration::from_millis(500), ..base.clone() },
-        Profile { name: "two-groups", groups: 2, ..base.clone() },
+        Profile {
+            name: "heavy-loss",
+            loss_one_in: 4,
+            ..base.clone()
+        },
+        Profile {
+            name: "three-data",
+            candidates: 3,
+            ..base.clone()
+        },
+        Profile {
+            name: "five-voters",
+            candidates: 2,
+            voters: 5,
+            ..base.clone()
+        },
+        Profile {
+            name: "short-lease",
+            lease: Duration::from_millis(500),
+            ..base.clone()
+        },
+        Profile {
+            name: "two-groups",
+            groups: 2,
+            ..base.clone()
+        },
         Profile {
             name: "storm",
             candidates: 3,
@@ -99,13 +126,47 @@ pub fn all() -> Vec<Profile> {
             faults_for: Duration::from_secs(30),
             ..base.clone()
         },
-        Profile { name: "wild-clocks", clock_spread_ppm: 300_000, ..base.clone() },
-        Profile { name: "paused-machines", pauses: true, ..base.clone() },
-        Profile { name: "data", data: true, ..base.clone() },
-        Profile { name: "data-comes-later", data: true, data_later: true, ..base.clone() },
-        Profile { name: "fencing", fences: true, ..base.clone() },
-        Profile { name: "two-and-a-fence", voters: 2, fences: true, fence_votes: true, data: true, ..base.clone() },
-        Profile { name: "three-copies", candidates: 3, data: true, fences: true, ..base.clone() },
+        Profile {
+            name: "wild-clocks",
+            clock_spread_ppm: 300_000,
+            ..base.clone()
+        },
+        Profile {
+            name: "paused-machines",
+            pauses: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "data",
+            data: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "data-comes-later",
+            data: true,
+            data_later: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "fencing",
+            fences: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "two-and-a-fence",
+            voters: 2,
+            fences: true,
+            fence_votes: true,
+            data: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "three-copies",
+            candidates: 3,
+            data: true,
+            fences: true,
+            ..base.clone()
+        },
         Profile {
             name: "data-without-clocks",
             candidates: 3,
@@ -114,12 +175,44 @@ pub fn all() -> Vec<Profile> {
             clock_spread_ppm: 300_000,
             ..base.clone()
         },
-        Profile { name: "replica-unit", data: true, replica_unit: true, loss_one_in: 6, ..base.clone() },
-        Profile { name: "three-replica-units", candidates: 3, data: true, replica_unit: true, ..base.clone() },
-        Profile { name: "uplinks", candidates: 3, uplinks: true, ..base.clone() },
-        Profile { name: "other-voters", lists: true, ..base.clone() },
-        Profile { name: "other-voters-of-five", voters: 5, lists: true, ..base.clone() },
-        Profile { name: "changing-voters", voters: 5, groups: 2, changes: true, ..base.clone() },
+        Profile {
+            name: "replica-unit",
+            data: true,
+            replica_unit: true,
+            loss_one_in: 6,
+            ..base.clone()
+        },
+        Profile {
+            name: "three-replica-units",
+            candidates: 3,
+            data: true,
+            replica_unit: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "uplinks",
+            candidates: 3,
+            uplinks: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "other-voters",
+            lists: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "other-voters-of-five",
+            voters: 5,
+            lists: true,
+            ..base.clone()
+        },
+        Profile {
+            name: "changing-voters",
+            voters: 5,
+            groups: 2,
+            changes: true,
+            ..base.clone()
+        },
         Profile {
             name: "changing-voters-with-data",
             candidates: 3,
@@ -129,6 +222,12 @@ pub fn all() -> Vec<Profile> {
             changes: true,
             ..base.clone()
         },
-        Profile { name: "places", candidates: 3, voters: 5, places: true, ..base },
+        Profile {
+            name: "places",
+            candidates: 3,
+            voters: 5,
+            places: true,
+            ..base
+        },
     ]
 }

@@ -46,7 +46,11 @@ impl World {
             recorder.observe_page(world, from);
             match *body {
                 FrameBody::ToVoter(message) => {
-                    recorder.request(&world.nodes[from], world.named_list(from, group, body), message);
+                    recorder.request(
+                        &world.nodes[from],
+                        world.named_list(from, group, body),
+                        message,
+                    );
                 }
                 FrameBody::FromVoter(message) => recorder.reply(world.nodes[from].id, to, message),
                 _ => {}
@@ -65,14 +69,19 @@ impl World {
             }
             for proof in &world.proofs {
                 if recorder.proofs.insert(*proof) {
-                    recorder.push("fenced", format!("{},{}", proof.node.0, incarnation_json(proof.incarnation)));
+                    recorder.push(
+                        "fenced",
+                        format!("{},{}", proof.node.0, incarnation_json(proof.incarnation)),
+                    );
                 }
             }
         });
     }
 
     fn with_recorder(&mut self, record: impl FnOnce(&mut Recorder, &World)) {
-        let Some(mut recorder) = self.recorder.take() else { return };
+        let Some(mut recorder) = self.recorder.take() else {
+            return;
+        };
         recorder.now = self.now;
         record(&mut recorder, self);
         self.recorder = Some(recorder);
@@ -92,30 +101,66 @@ impl Recorder {
         let active = node.believes(GROUP, self.now).is_some() || node.parts[GROUP].gate.is_some();
         match message {
             ToVoter::Read => {}
-            ToVoter::Prepare { ballot, .. } => self.push("prepare", format!("{},{list}", ballot_json(ballot))),
-            ToVoter::Accept { ballot, value } => {
-                let set = if value.copies.generation == 0 { "null".into() } else { ids(value.copies.insync.iter()) };
-                let term = term_json(value.holder, value.incarnation, value.epoch);
-                self.push("proposal", format!("{},{term},{set},{active}", ballot_json(ballot)));
+            ToVoter::Prepare { ballot, .. } => {
+                self.push("prepare", format!("{},{list}", ballot_json(ballot)))
             }
-            ToVoter::Renew { epoch, incarnation, round } => {
-                self.push("renewal", format!("{},{round},{list}", term_json(node.id, incarnation, epoch)));
+            ToVoter::Accept { ballot, value } => {
+                let set = if value.copies.generation == 0 {
+                    "null".into()
+                } else {
+                    ids(value.copies.insync.iter())
+                };
+                let term = term_json(value.holder, value.incarnation, value.epoch);
+                self.push(
+                    "proposal",
+                    format!("{},{term},{set},{active}", ballot_json(ballot)),
+                );
+            }
+            ToVoter::Renew {
+                epoch,
+                incarnation,
+                round,
+            } => {
+                self.push(
+                    "renewal",
+                    format!("{},{round},{list}", term_json(node.id, incarnation, epoch)),
+                );
             }
             ToVoter::Release { epoch, incarnation } => {
-                self.push("release", format!("{},{active}", term_json(node.id, incarnation, epoch)));
+                self.push(
+                    "release",
+                    format!("{},{active}", term_json(node.id, incarnation, epoch)),
+                );
             }
         }
     }
 
     fn reply(&mut self, NodeId(voter): NodeId, NodeId(to): NodeId, message: FromVoter) {
         match message {
-            FromVoter::Promise { ballot, accepted, .. } => {
-                self.push("promised", format!("{voter},{},{}", ballot_json(ballot), accepted_json(accepted)));
+            FromVoter::Promise {
+                ballot, accepted, ..
+            } => {
+                self.push(
+                    "promised",
+                    format!(
+                        "{voter},{},{}",
+                        ballot_json(ballot),
+                        accepted_json(accepted)
+                    ),
+                );
             }
             FromVoter::Accepted { ballot, lease, .. } => {
-                self.push("accepted", format!("{voter},{},{}", ballot_json(ballot), span(lease)));
+                self.push(
+                    "accepted",
+                    format!("{voter},{},{}", ballot_json(ballot), span(lease)),
+                );
             }
-            FromVoter::Renewed { round, lease, granted: true, .. } => {
+            FromVoter::Renewed {
+                round,
+                lease,
+                granted: true,
+                ..
+            } => {
                 self.push("renewed", format!("{voter},{to},{round},{}", span(lease)));
             }
             _ => {}
@@ -131,18 +176,30 @@ impl Recorder {
                 Some(ChangeStage::Joint) => high - 1,
                 Some(ChangeStage::Done) | None => high,
             };
-            self.push("list", format!("{},{low},{high},{}", config.list.digest(), ids(config.voters.iter().copied())));
+            self.push(
+                "list",
+                format!(
+                    "{},{low},{high},{}",
+                    config.list.digest(),
+                    ids(config.voters.iter().copied())
+                ),
+            );
         }
     }
 
     fn observe_page(&mut self, world: &World, index: usize) {
         let node = &world.nodes[index];
-        let page = node.parts[GROUP].page.filter(|_| node.believes(GROUP, world.now).is_some());
+        let page = node.parts[GROUP]
+            .page
+            .filter(|_| node.believes(GROUP, world.now).is_some());
         if replace(&mut self.nodes.entry(index).or_default().page, page) != page
             && let Some(page) = page
         {
             let term = term_json(node.id, page.value.incarnation, page.value.epoch);
-            self.push("published", format!("{term},{}", real_deadline(node, &page, world.now)));
+            self.push(
+                "published",
+                format!("{term},{}", real_deadline(node, &page, world.now)),
+            );
         }
     }
 
@@ -166,7 +223,10 @@ impl Recorder {
         let seen = self.nodes.entry(index).or_default();
         seen.rebooted |= part.memory.is_none();
         seen.joining |= part.joining.is_some();
-        let current = part.voter.as_ref().map(|voter| (*voter.register(), world.register_list(index, GROUP)));
+        let current = part
+            .voter
+            .as_ref()
+            .map(|voter| (*voter.register(), world.register_list(index, GROUP)));
         if replace(&mut seen.register, current) != current
             && let Some((register, list)) = current
         {
@@ -176,7 +236,14 @@ impl Recorder {
                 (false, false) => "register",
             };
             let promised = ballot_json(register.promised);
-            self.push(kind, format!("{},{promised},{},{list}", node.id.0, accepted_json(register.accepted)));
+            self.push(
+                kind,
+                format!(
+                    "{},{promised},{},{list}",
+                    node.id.0,
+                    accepted_json(register.accepted)
+                ),
+            );
         }
     }
 }
@@ -210,7 +277,12 @@ fn incarnation_json(incarnation: Incarnation) -> u128 {
 }
 
 fn term_json(holder: NodeId, incarnation: Incarnation, epoch: Epoch) -> String {
-    format!("[{},{},{}]", holder.0, incarnation_json(incarnation), epoch.0)
+    format!(
+        "[{},{},{}]",
+        holder.0,
+        incarnation_json(incarnation),
+        epoch.0
+    )
 }
 
 fn ids(nodes: impl Iterator<Item = NodeId>) -> String {

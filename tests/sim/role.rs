@@ -20,7 +20,12 @@ pub enum Step {
     /// The gate is about to open for a lease term.
     GateOpens(Incarnation),
     /// Look whether the slice is empty; then the proof is written. `own`: this is the gate's own ExecStopPost.
-    Proves { how: GateOutcome, refused: bool, own: bool, began: bool },
+    Proves {
+        how: GateOutcome,
+        refused: bool,
+        own: bool,
+        began: bool,
+    },
 }
 
 /// A node, and a group on it.
@@ -30,8 +35,15 @@ impl World {
     /// Runs `systemctl start` or `systemctl stop`.
     pub fn job(&mut self, (node, group): Place, unit: Unit, kind: Kind, mode: Mode) -> bool {
         let graph = self.units.clone();
-        let well = self.nodes[node].parts[group].manager.enqueue(&graph.graph, unit, kind, mode);
-        self.log(|| format!("node {node}.{group}: {kind:?} {} ({well})", graph.graph.names[unit]));
+        let well = self.nodes[node].parts[group]
+            .manager
+            .enqueue(&graph.graph, unit, kind, mode);
+        self.log(|| {
+            format!(
+                "node {node}.{group}: {kind:?} {} ({well})",
+                graph.graph.names[unit]
+            )
+        });
         self.settle(node, group);
         well
     }
@@ -97,8 +109,22 @@ impl World {
 
     fn step_in(&mut self, (node, group): Place, unit: Unit, delay: u64, step: Step) {
         let boot = self.nodes[node].boot;
-        let serial = self.nodes[node].parts[group].begun.get(&unit).copied().unwrap_or(0);
-        self.at(self.now + delay, SimEvent::Unit { node, group, unit, boot, serial, step });
+        let serial = self.nodes[node].parts[group]
+            .begun
+            .get(&unit)
+            .copied()
+            .unwrap_or(0);
+        self.at(
+            self.now + delay,
+            SimEvent::Unit {
+                node,
+                group,
+                unit,
+                boot,
+                serial,
+                step,
+            },
+        );
     }
 
     fn begin(&mut self, node: usize, group: usize, unit: Unit) {
@@ -120,8 +146,17 @@ impl World {
         }
         if unit == units.prove {
             // Killed as well, now and then: RestartMode=direct keeps the job and tries again.
-            let again = if self.faults_on && self.rng.one_in(6) { ms(30) } else { 0 };
-            let began = Step::Proves { how: GateOutcome::Died, refused: false, own: false, began: true };
+            let again = if self.faults_on && self.rng.one_in(6) {
+                ms(30)
+            } else {
+                0
+            };
+            let began = Step::Proves {
+                how: GateOutcome::Died,
+                refused: false,
+                own: false,
+                began: true,
+            };
             return self.step_in((node, group), unit, ms(1) + quick + again, began);
         }
         let part = &mut self.nodes[node].parts[group];
@@ -153,9 +188,16 @@ impl World {
             return self.prove_in((node, group), unit, GateOutcome::Stopped, !was_open);
         }
         self.begin(node, group, unit);
-        let slow = if self.rng.one_in(10) { ms(8000) } else { ms(700) };
-        let delay =
-            if unit == units.service || unit == units.keeper { self.rng.below(slow) } else { self.rng.below(ms(5)) };
+        let slow = if self.rng.one_in(10) {
+            ms(8000)
+        } else {
+            ms(700)
+        };
+        let delay = if unit == units.service || unit == units.keeper {
+            self.rng.below(slow)
+        } else {
+            self.rng.below(ms(5))
+        };
         self.step_in((node, group), unit, delay, Step::Stopped);
     }
 
@@ -166,7 +208,8 @@ impl World {
         let part = &mut self.nodes[node].parts[group];
         let shell = &mut part.shell;
         if shell.attached {
-            (shell.attached, shell.gone) = (false, part.page.map(|page| (page.value.incarnation, now)));
+            (shell.attached, shell.gone) =
+                (false, part.page.map(|page| (page.value.incarnation, now)));
         }
         if let Some(id) = shell.waiting.take() {
             if let Some(lease) = &mut self.nodes[node].parts[group].lease {
@@ -178,11 +221,27 @@ impl World {
 
     fn prove_in(&mut self, (node, group): Place, unit: Unit, how: GateOutcome, refused: bool) {
         let delay = ms(1) + self.rng.below(ms(20));
-        self.step_in((node, group), unit, delay, Step::Proves { how, refused, own: true, began: true });
+        self.step_in(
+            (node, group),
+            unit,
+            delay,
+            Step::Proves {
+                how,
+                refused,
+                own: true,
+                began: true,
+            },
+        );
     }
 
     /// A step of a unit is due.
-    pub fn unit(&mut self, (node, group): (usize, usize), unit: Unit, (boot, serial): (u64, u64), step: Step) {
+    pub fn unit(
+        &mut self,
+        (node, group): (usize, usize),
+        unit: Unit,
+        (boot, serial): (u64, u64),
+        step: Step,
+    ) {
         if self.nodes[node].boot != boot || !self.nodes[node].powered {
             return;
         }
@@ -190,7 +249,17 @@ impl World {
             // Pending kills take effect before any other step.
             let ends = matches!(step, Step::Proves { own: true, .. });
             let wakes = self.nodes[node].asleep_until + if ends { 0 } else { ms(1) };
-            return self.at(wakes, SimEvent::Unit { node, group, unit, boot, serial, step });
+            return self.at(
+                wakes,
+                SimEvent::Unit {
+                    node,
+                    group,
+                    unit,
+                    boot,
+                    serial,
+                    step,
+                },
+            );
         }
         if self.nodes[node].parts[group].begun.get(&unit) != Some(&serial) {
             return;
@@ -200,12 +269,19 @@ impl World {
             Step::Started(well) => self.unit_started(node, group, unit, well),
             Step::Stopped => {
                 self.vanish(node, group, unit);
-                self.nodes[node].parts[group].manager.stopped(&units.graph, unit, false);
+                self.nodes[node].parts[group]
+                    .manager
+                    .stopped(&units.graph, unit, false);
                 self.settle(node, group);
             }
             Step::GateAsks { tries } => self.gate_asks(node, group, tries),
             Step::GateOpens(incarnation_id) => self.gate_opens(node, group, incarnation_id),
-            Step::Proves { how, refused, own, began } => self.proves(node, group, unit, (how, refused, own, began)),
+            Step::Proves {
+                how,
+                refused,
+                own,
+                began,
+            } => self.proves(node, group, unit, (how, refused, own, began)),
         }
     }
 
@@ -236,19 +312,27 @@ impl World {
         if unit == units.address {
             // vip-claim reads the page itself and claims nothing in a lease term that is over.
             let fresh = !self.nodes[node].past_belief(group, self.now);
-            let held = self.nodes[node].parts[group].page.is_some_and(|page| page.held);
+            let held = self.nodes[node].parts[group]
+                .page
+                .is_some_and(|page| page.held);
             self.nodes[node].parts[group].address = fresh && held;
         }
-        self.nodes[node].parts[group].manager.started(&units.graph, unit, well);
+        self.nodes[node].parts[group]
+            .manager
+            .started(&units.graph, unit, well);
         if unit == units.up && well {
-            let incarnation_id = self.nodes[node].parts[group].page.map(|page| page.value.incarnation);
+            let incarnation_id = self.nodes[node].parts[group]
+                .page
+                .map(|page| page.value.incarnation);
             if let Some(incarnation_id) = incarnation_id {
                 self.lease(node, group, Input::RoleUp(incarnation_id));
             }
         }
         if units.give_up.contains(&unit) {
             self.give_up(node, group);
-            self.nodes[node].parts[group].manager.over(&units.graph, unit);
+            self.nodes[node].parts[group]
+                .manager
+                .over(&units.graph, unit);
         }
         if unit == units.enter {
             let primary = units.primary;
@@ -266,7 +350,10 @@ impl World {
         if self.now < goes_on && self.nodes[node].parts[group].lease.is_some() {
             // A stopped daemon finds the message in its socket, and a restarted one queries systemd.
             let boot = self.nodes[node].boot;
-            return self.at(goes_on + 1, SimEvent::CheckFailedUnits { node, group, boot });
+            return self.at(
+                goes_on + 1,
+                SimEvent::CheckFailedUnits { node, group, boot },
+            );
         }
         let gate_gone = self.nodes[node].parts[group].gate_gone().is_some();
         if !gate_gone {
@@ -278,7 +365,8 @@ impl World {
     pub fn scan_failed_units(&mut self, (node, group): Place, boot: u64) {
         let units = self.units.clone();
         let manager = &self.nodes[node].parts[group].manager;
-        let failed = manager.state(units.service) == State::Failed && !manager.has_job(units.service);
+        let failed =
+            manager.state(units.service) == State::Failed && !manager.has_job(units.service);
         if failed && self.nodes[node].boot == boot && !is_seeded(ModelFault::FailureForgotten) {
             self.give_up(node, group);
         }
@@ -300,20 +388,32 @@ impl World {
         part.claim = Some(None);
         let Some(lease) = part.lease.as_ref().filter(|_| !stopped) else {
             if tries < 100 {
-                return self.step_in((node, group), units.gate, ms(50), Step::GateAsks { tries: tries + 1 });
+                return self.step_in(
+                    (node, group),
+                    units.gate,
+                    ms(50),
+                    Step::GateAsks { tries: tries + 1 },
+                );
             }
             return self.gate_fails(node, group, true);
         };
         if part.shell.attached || lease.is_claimed() {
             return self.gate_fails(node, group, true);
         }
-        let held = part.page.filter(|page| page.held && lease.phase() == PhaseName::Held);
+        let held = part
+            .page
+            .filter(|page| page.held && lease.phase() == PhaseName::Held);
         if let Some(page) = held {
             let incarnation_id = page.value.incarnation;
             (part.shell.attached, part.shell.gone, part.take) = (true, None, false);
             self.lease(node, group, Input::Claimed(incarnation_id));
             let delay = self.gate_delay();
-            return self.step_in((node, group), units.gate, delay, Step::GateOpens(incarnation_id));
+            return self.step_in(
+                (node, group),
+                units.gate,
+                delay,
+                Step::GateOpens(incarnation_id),
+            );
         }
         let expects = lease.expects();
         (part.take, part.prepared, part.ordered) = (false, false, false);
@@ -322,7 +422,15 @@ impl World {
         part.shell.waiting = Some(id);
         let asked = self.nodes[node].parts[group].asked;
         self.nodes[node].parts[group].asked |= !expects;
-        self.lease(node, group, Input::Request(Request { id, to: None, ask: true }));
+        self.lease(
+            node,
+            group,
+            Input::Request(Request {
+                id,
+                to: None,
+                ask: true,
+            }),
+        );
         // The gate was started for a switchover that has been cancelled.
         let part = &mut self.nodes[node].parts[group];
         part.asked = asked || (part.asked && part.shell.waiting.is_some());
@@ -331,7 +439,11 @@ impl World {
     /// From the answer to the open gate: a few milliseconds, but a busy machine may take its time.
     fn gate_delay(&mut self) -> u64 {
         let busy = self.faults_on && self.rng.one_in(15);
-        let longest = if busy { crate::node::span(self.profile.lease) * 2 } else { ms(10) };
+        let longest = if busy {
+            crate::node::span(self.profile.lease) * 2
+        } else {
+            ms(10)
+        };
         self.rng.below(longest)
     }
 
@@ -368,14 +480,25 @@ impl World {
         let gate = self.units.gate;
         self.gate_process_ends(node, group);
         self.nodes[node].parts[group].manager.exited(gate);
-        self.prove_in((node, group), gate, if refused { GateOutcome::Died } else { GateOutcome::Expired }, refused);
+        self.prove_in(
+            (node, group),
+            gate,
+            if refused {
+                GateOutcome::Died
+            } else {
+                GateOutcome::Expired
+            },
+            refused,
+        );
     }
 
     fn gate_opens(&mut self, node: usize, group: usize, incarnation_id: Incarnation) {
         let stamp = self.nodes[node].clock.read(self.now);
         let part = &mut self.nodes[node].parts[group];
         part.claim = Some(Some(incarnation_id));
-        let open = part.page.filter(|page| page.held && page.value.incarnation == incarnation_id);
+        let open = part
+            .page
+            .filter(|page| page.held && page.value.incarnation == incarnation_id);
         let open = open.filter(|page| {
             let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).begin_stop()));
             !late || is_seeded(ModelFault::GateOpensLate)
@@ -383,7 +506,10 @@ impl World {
         if let Some(page) = open {
             self.nodes[node].parts[group].started_by_operator = false;
             let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()));
-            assert!(!late, "opens_in_time: the gate of node {node} opens on a deadline that is past");
+            assert!(
+                !late,
+                "opens_in_time: the gate of node {node} opens on a deadline that is past"
+            );
             assert!(
                 !self.nodes[node].parts[group].acts(),
                 "opens_in_time: a process of an earlier incarnation runs on {node}"
@@ -396,13 +522,23 @@ impl World {
         let units = self.units.clone();
         let part = &mut self.nodes[node].parts[group];
         let serial = part.begun[&units.gate];
-        part.gate = Some(Gate { incarnation_id, serial });
+        part.gate = Some(Gate {
+            incarnation_id,
+            serial,
+        });
         part.manager.open = true;
         part.incarnation_id = Some(incarnation_id);
         part.manager.started(&units.graph, units.gate, true);
         self.log(|| format!("node {node}.{group}: the gate is open"));
         let next_poll = self.nodes[node].next_gate_poll(group, self.now);
-        self.at(next_poll, SimEvent::GatePolls { node, group, serial });
+        self.at(
+            next_poll,
+            SimEvent::GatePolls {
+                node,
+                group,
+                serial,
+            },
+        );
         self.settle(node, group);
     }
 
@@ -410,10 +546,22 @@ impl World {
         if self.now < self.nodes[node].asleep_until {
             return; // it checks on resume; see `faults::suspend`
         }
-        let Some(gate) = self.nodes[node].parts[group].gate.filter(|gate| gate.serial == serial) else { return };
+        let Some(gate) = self.nodes[node].parts[group]
+            .gate
+            .filter(|gate| gate.serial == serial)
+        else {
+            return;
+        };
         if !self.nodes[node].gate_must_kill(group, self.now) {
             let next_poll = self.nodes[node].next_gate_poll(group, self.now);
-            return self.at(next_poll, SimEvent::GatePolls { node, group, serial });
+            return self.at(
+                next_poll,
+                SimEvent::GatePolls {
+                    node,
+                    group,
+                    serial,
+                },
+            );
         }
         self.stats.kills += 1;
         self.log(|| format!("node {node}.{group}: the gate kills"));
@@ -436,7 +584,9 @@ impl World {
         // then.
         if how == GateOutcome::Died && self.faults_on && self.rng.one_in(3) {
             let units = self.units.clone();
-            self.nodes[node].parts[group].manager.stopped(&units.graph, gate, true);
+            self.nodes[node].parts[group]
+                .manager
+                .stopped(&units.graph, gate, true);
             return self.settle(node, group);
         }
         self.prove_in((node, group), gate, how, false);
@@ -448,7 +598,9 @@ impl World {
         let units = self.units.clone();
         for unit in std::mem::take(&mut self.nodes[node].parts[group].populated) {
             self.begin(node, group, unit);
-            self.nodes[node].parts[group].manager.stopped(&units.graph, unit, true);
+            self.nodes[node].parts[group]
+                .manager
+                .stopped(&units.graph, unit, true);
         }
         self.settle(node, group);
     }
@@ -467,14 +619,27 @@ impl World {
         if began && own && !refused {
             crate::invariants::stops_in_order::check(self, node, group, how);
         }
-        if began && self.nodes[node].parts[group].acts() && !is_seeded(ModelFault::ProofWhilePopulated) {
+        if began
+            && self.nodes[node].parts[group].acts()
+            && !is_seeded(ModelFault::ProofWhilePopulated)
+        {
             // Check, kill, and check again shortly afterwards.
             self.kill(node, group);
             if !is_seeded(ModelFault::ProofLeavesAddress) {
                 self.nodes[node].parts[group].address = false;
             }
             let delay = ms(1) + self.rng.below(ms(5));
-            return self.step_in((node, group), unit, delay, Step::Proves { how, refused, own, began: false });
+            return self.step_in(
+                (node, group),
+                unit,
+                delay,
+                Step::Proves {
+                    how,
+                    refused,
+                    own,
+                    began: false,
+                },
+            );
         }
         if self.nodes[node].run_full && self.nodes[node].parts[group].claim.is_some() {
             // The slice is empty, but the proof cannot be written.
@@ -483,23 +648,41 @@ impl World {
                 manager.stopped(&units.graph, unit, true);
                 return self.settle(node, group);
             }
-            let again = Step::Proves { how, refused, own, began: true };
+            let again = Step::Proves {
+                how,
+                refused,
+                own,
+                began: true,
+            };
             return self.step_in((node, group), unit, ms(2000), again);
         }
         let part = &mut self.nodes[node].parts[group];
         // Without a claim there is nothing to prove: the other of the two did it, or no gate was ever here.
         let incarnation_id = part.claim.take().and_then(|claim| {
-            let on_page = part.page.filter(|page| !refused || !page.held).map(|page| page.value.incarnation);
+            let on_page = part
+                .page
+                .filter(|page| !refused || !page.held)
+                .map(|page| page.value.incarnation);
             claim.or(on_page)
         });
         if let Some(incarnation_id) = incarnation_id {
-            let how = part.proof.filter(|(known, _)| *known == incarnation_id).map_or(how, |(_, how)| how);
+            let how = part
+                .proof
+                .filter(|(known, _)| *known == incarnation_id)
+                .map_or(how, |(_, how)| how);
             part.proof = Some((incarnation_id, how));
             self.log(|| format!("node {node}.{group}: proven ({how:?})"));
             crate::invariants::proof_is_true::check(self, node, group);
             self.nodes[node].parts[group].shell.gone = None;
             self.nodes[node].parts[group].shell.attached = false;
-            self.lease(node, group, Input::StopProof { incarnation: incarnation_id, how });
+            self.lease(
+                node,
+                group,
+                Input::StopProof {
+                    incarnation: incarnation_id,
+                    how,
+                },
+            );
         }
         let manager = &mut self.nodes[node].parts[group].manager;
         if own {

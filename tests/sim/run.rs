@@ -68,9 +68,19 @@ impl std::fmt::Display for Stats {
             seconds,
             ..
         } = self;
-        write!(f, "runs {runs}, failovers {acquisitions}, faults {faults}, crashes {crashes}, kills {kills}, ")?;
-        write!(f, "voters replaced {rejoined}, fence actions {fence_actions}, writes {writes}, in-sync sets {sets}, ")?;
-        write!(f, "voter changes {voter_changes}, fsyncs {fsyncs}, events {events}, hours {};", seconds / 3600)
+        write!(
+            f,
+            "runs {runs}, failovers {acquisitions}, faults {faults}, crashes {crashes}, kills {kills}, "
+        )?;
+        write!(
+            f,
+            "voters replaced {rejoined}, fence actions {fence_actions}, writes {writes}, in-sync sets {sets}, "
+        )?;
+        write!(
+            f,
+            "voter changes {voter_changes}, fsyncs {fsyncs}, events {events}, hours {};",
+            seconds / 3600
+        )
     }
 }
 
@@ -93,7 +103,11 @@ pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
     let broken = result.err().map(describe_panic);
     world.stats.runs = 1;
     world.stats.seconds = world.now / 1_000_000_000;
-    Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
+    Outcome {
+        stats: world.stats,
+        broken,
+        trace: world.trace.unwrap_or_default(),
+    }
 }
 
 /// Runs `seed` and returns its protocol steps for `make proof`. Panics if an invariant is violated.
@@ -107,7 +121,8 @@ pub fn record(profile: &Profile, seed: u64) -> Vec<String> {
 
 pub(crate) fn describe_panic(cause: Box<dyn std::any::Any + Send>) -> String {
     let text = cause.downcast_ref::<String>().cloned();
-    text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_else(|| "?".into())
+    text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string))
+        .unwrap_or_else(|| "?".into())
 }
 
 fn play(world: &mut World) {
@@ -117,7 +132,11 @@ fn play(world: &mut World) {
     if world.profile.changes {
         world.at(calm / 20, SimEvent::Operate);
     }
-    let later = if world.profile.data_later { world.profile.candidates } else { 0 };
+    let later = if world.profile.data_later {
+        world.profile.candidates
+    } else {
+        0
+    };
     for node in 0..later {
         let at = world.rng.below(calm);
         world.at(at, SimEvent::DataComes { node });
@@ -143,9 +162,14 @@ fn play(world: &mut World) {
         }
     }
     // Nodes may keep different preference orders, but they agree on placement.
-    let nodes = if world.profile.places { world.profile.candidates } else { 0 };
+    let nodes = if world.profile.places {
+        world.profile.candidates
+    } else {
+        0
+    };
     for node in 0..nodes {
-        (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Place(GroupPlacement::default())));
+        (0..world.profile.groups)
+            .for_each(|group| world.lease(node, group, Input::Place(GroupPlacement::default())));
     }
     for node in 0..world.profile.candidates {
         if world.profile.data && world.nodes[node].run_full {
@@ -155,19 +179,31 @@ fn play(world: &mut World) {
             world.lease(node, group, Input::Pause(false));
             world.nodes[node].parts[group].gate_broken_until = 0;
             let boot = world.nodes[node].boot;
-            world.at(calm + 12_000_000_000, SimEvent::Rejoin { node, group, boot });
+            world.at(
+                calm + 12_000_000_000,
+                SimEvent::Rejoin { node, group, boot },
+            );
             world.at(calm + 12_000_000_000, SimEvent::Resume { node, group });
             // An operator ends the backoff once the last injected service failures have happened.
             world.operator_asks(node, group, None);
-            world.at(calm + 12_000_000_000, SimEvent::OperatorHelps { node, group });
+            world.at(
+                calm + 12_000_000_000,
+                SimEvent::OperatorHelps { node, group },
+            );
             // And when one that cannot start the role has been given up on (15 s, taken twice at most).
-            world.at(calm + 34_000_000_000, SimEvent::OperatorHelps { node, group });
+            world.at(
+                calm + 34_000_000_000,
+                SimEvent::OperatorHelps { node, group },
+            );
         }
     }
     let healed = calm + invariants::heals::bound(world);
     play_until(world, healed);
     invariants::heals::check(world);
-    assert!(!world.profile.changes || world.is_change_finished(), "heals: the voter change is stuck");
+    assert!(
+        !world.profile.changes || world.is_change_finished(),
+        "heals: the voter change is stuck"
+    );
     invariants::converges::check(world);
     // Calm: routine operations must not cause a failover.
     let before = invariants::stays::holders(world);
@@ -181,7 +217,10 @@ fn play(world: &mut World) {
     if world.profile.changes {
         world.begin_change();
         await_voter_change(world);
-        assert!(world.is_change_finished(), "heals: a voter change without faults is stuck");
+        assert!(
+            world.is_change_finished(),
+            "heals: a voter change without faults is stuck"
+        );
         play_until(world, world.now + span(world.longest_lease()) * 2);
         invariants::stays::check(world, &before);
         invariants::converges::check(world);

@@ -63,7 +63,9 @@ impl Graph {
                 graph.skipped.push(unit);
             }
             for line in text.lines() {
-                let Some((key, values)) = line.split_once('=') else { continue };
+                let Some((key, values)) = line.split_once('=') else {
+                    continue;
+                };
                 let values: Vec<Unit> = match key {
                     "PropagatesStopTo" => {
                         for name in values.split_whitespace() {
@@ -72,10 +74,11 @@ impl Graph {
                         }
                         continue;
                     }
-                    "Requires" | "Requisite" | "BindsTo" | "Wants" | "Conflicts" | "After" | "PartOf"
-                    | "StopPropagatedFrom" | "OnFailure" => {
-                        values.split_whitespace().map(|name| graph.unit(name)).collect()
-                    }
+                    "Requires" | "Requisite" | "BindsTo" | "Wants" | "Conflicts" | "After"
+                    | "PartOf" | "StopPropagatedFrom" | "OnFailure" => values
+                        .split_whitespace()
+                        .map(|name| graph.unit(name))
+                        .collect(),
                     _ => continue,
                 };
                 let deps = &mut graph.deps[unit];
@@ -113,7 +116,9 @@ impl Graph {
     /// The units whose names begin like this.
     #[must_use]
     pub fn all(&self, prefix: &str) -> Vec<Unit> {
-        (0..self.names.len()).filter(|unit| self.names[*unit].starts_with(prefix)).collect()
+        (0..self.names.len())
+            .filter(|unit| self.names[*unit].starts_with(prefix))
+            .collect()
     }
 
     /// The unit called `name`, which must exist.
@@ -125,15 +130,28 @@ impl Graph {
     fn reverse(&mut self) {
         for unit in 0..self.names.len() {
             let deps = self.deps[unit].clone();
-            deps.conflicts.iter().for_each(|other| self.deps[*other].conflicted_by.push(unit));
-            for list in [&deps.requires, &deps.requisite, &deps.binds_to, &deps.part_of] {
-                list.iter().for_each(|other| self.deps[*other].stops.push(unit));
+            deps.conflicts
+                .iter()
+                .for_each(|other| self.deps[*other].conflicted_by.push(unit));
+            for list in [
+                &deps.requires,
+                &deps.requisite,
+                &deps.binds_to,
+                &deps.part_of,
+            ] {
+                list.iter()
+                    .for_each(|other| self.deps[*other].stops.push(unit));
             }
-            deps.stopped_with.iter().for_each(|other| self.deps[*other].stops_if_asked.push(unit));
+            deps.stopped_with
+                .iter()
+                .for_each(|other| self.deps[*other].stops_if_asked.push(unit));
             for list in [&deps.requires, &deps.requisite, &deps.binds_to] {
-                list.iter().for_each(|other| self.deps[*other].fails.push(unit));
+                list.iter()
+                    .for_each(|other| self.deps[*other].fails.push(unit));
             }
-            deps.binds_to.iter().for_each(|other| self.deps[*other].bound_by.push(unit));
+            deps.binds_to
+                .iter()
+                .for_each(|other| self.deps[*other].bound_by.push(unit));
         }
     }
 }
@@ -260,7 +278,11 @@ impl Manager {
         plan.drop_redundant(self, anchor);
         plan.collect(anchor);
         let planned: Vec<PlannedJob> = plan.jobs.into_iter().filter(|job| job.alive).collect();
-        let conflicting = |job: &PlannedJob| self.jobs.get(&job.unit).is_some_and(|old| clash(old.kind, job.kind));
+        let conflicting = |job: &PlannedJob| {
+            self.jobs
+                .get(&job.unit)
+                .is_some_and(|old| clash(old.kind, job.kind))
+        };
         if mode == Mode::Fail && planned.iter().any(conflicting) {
             return false;
         }
@@ -272,7 +294,11 @@ impl Manager {
 
     fn install(&mut self, unit: Unit, kind: Kind) {
         self.order += 1;
-        let fresh = Job { kind, running: false, order: self.order };
+        let fresh = Job {
+            kind,
+            running: false,
+            order: self.order,
+        };
         match self.jobs.get_mut(&unit) {
             Some(old) if old.kind == kind || (old.kind == Kind::Start && kind == Kind::Verify) => {}
             Some(old) => *old = fresh, // cancelling a job is not a failure
@@ -284,23 +310,31 @@ impl Manager {
 
     /// Whether a job has to wait for another one.
     fn blocked(&self, graph: &Graph, unit: Unit, kind: Kind) -> bool {
-        self.jobs.iter().filter(|(other, _)| **other != unit).any(|(other, job)| {
-            let after = graph.deps[unit].after.contains(other) && kind != Kind::Stop;
-            let before = graph.deps[*other].after.contains(&unit) && job.kind == Kind::Stop;
-            after || before
-        })
+        self.jobs
+            .iter()
+            .filter(|(other, _)| **other != unit)
+            .any(|(other, job)| {
+                let after = graph.deps[unit].after.contains(other) && kind != Kind::Stop;
+                let before = graph.deps[*other].after.contains(&unit) && job.kind == Kind::Stop;
+                after || before
+            })
     }
 
     fn run(&mut self, graph: &Graph) {
         loop {
-            let mut waiting: Vec<(Unit, Job)> =
-                self.jobs.iter().filter(|(_, job)| !job.running).map(|(unit, job)| (*unit, *job)).collect();
+            let mut waiting: Vec<(Unit, Job)> = self
+                .jobs
+                .iter()
+                .filter(|(_, job)| !job.running)
+                .map(|(unit, job)| (*unit, *job))
+                .collect();
             waiting.sort_by_key(|(_, job)| job.order);
             let ready = waiting.into_iter().find(|(unit, job)| {
                 let state = self.states[*unit];
                 let settling = matches!(
                     (job.kind, state),
-                    (Kind::Start, State::Deactivating) | (Kind::Verify, State::Activating | State::Deactivating)
+                    (Kind::Start, State::Deactivating)
+                        | (Kind::Verify, State::Activating | State::Deactivating)
                 );
                 !settling && !self.blocked(graph, *unit, job.kind)
             });
@@ -312,14 +346,21 @@ impl Manager {
     fn begin(&mut self, graph: &Graph, unit: Unit, kind: Kind) {
         let target = graph.names[unit].ends_with(".target");
         match (kind, self.states[unit]) {
-            (Kind::Start | Kind::Verify, State::Active) | (Kind::Stop, State::Inactive | State::Failed) => {
+            (Kind::Start | Kind::Verify, State::Active)
+            | (Kind::Stop, State::Inactive | State::Failed) => {
                 self.jobs.remove(&unit);
             }
             (Kind::Verify, _) => self.fail_job(graph, unit),
             (Kind::Start, _) => {
                 // A unit that is bound to another and ordered after it does not start without it.
-                let unbound = |other: &&Unit| !self.is_active(**other) && graph.deps[unit].after.contains(other);
-                if graph.deps[unit].binds_to.iter().any(|other| unbound(&other)) {
+                let unbound = |other: &&Unit| {
+                    !self.is_active(**other) && graph.deps[unit].after.contains(other)
+                };
+                if graph.deps[unit]
+                    .binds_to
+                    .iter()
+                    .any(|other| unbound(&other))
+                {
                     return self.fail_job(graph, unit);
                 }
                 if !self.open && graph.behind_gate.contains(&unit) {
@@ -332,8 +373,13 @@ impl Manager {
                 }
                 if target {
                     // A unit that stops when it is unneeded does so at once (cluster-yield.target), unless another requires it.
-                    let stays = !graph.transient.contains(&unit) || !graph.deps[unit].fails.is_empty();
-                    self.states[unit] = if stays { State::Active } else { State::Inactive };
+                    let stays =
+                        !graph.transient.contains(&unit) || !graph.deps[unit].fails.is_empty();
+                    self.states[unit] = if stays {
+                        State::Active
+                    } else {
+                        State::Inactive
+                    };
                     self.jobs.remove(&unit);
                     return;
                 }
@@ -360,7 +406,9 @@ impl Manager {
 
     /// Fails a job with the result "dependency", propagates the failure and starts OnFailure=.
     fn fail_job(&mut self, graph: &Graph, unit: Unit) {
-        let Some(job) = self.jobs.remove(&unit) else { return };
+        let Some(job) = self.jobs.remove(&unit) else {
+            return;
+        };
         self.fail_dependents(graph, unit);
         if job.kind == Kind::Start {
             self.trigger(graph, unit);
@@ -369,7 +417,11 @@ impl Manager {
 
     fn fail_dependents(&mut self, graph: &Graph, unit: Unit) {
         for other in graph.deps[unit].fails.clone() {
-            if self.jobs.get(&other).is_some_and(|job| job.kind != Kind::Stop && !job.running) {
+            if self
+                .jobs
+                .get(&other)
+                .is_some_and(|job| job.kind != Kind::Stop && !job.running)
+            {
                 self.fail_job(graph, other);
             }
         }
@@ -387,7 +439,10 @@ impl Manager {
             return;
         }
         // A stop that was asked for meanwhile, and waits for others to stop first, stays.
-        let wanted = self.jobs.get(&unit).is_some_and(|job| job.kind != Kind::Stop);
+        let wanted = self
+            .jobs
+            .get(&unit)
+            .is_some_and(|job| job.kind != Kind::Stop);
         if wanted {
             self.jobs.remove(&unit);
         }
@@ -421,9 +476,17 @@ impl Manager {
 
     /// Records that `unit` has stopped. `failed` means that the stop was not requested.
     pub fn stopped(&mut self, graph: &Graph, unit: Unit, failed: bool) {
-        let asked = self.jobs.get(&unit).is_some_and(|job| job.kind == Kind::Stop && job.running);
-        self.states[unit] = if failed && !asked { State::Failed } else { State::Inactive };
-        self.jobs.retain(|other, job| *other != unit || job.kind != Kind::Stop); // done, even if it was still waiting
+        let asked = self
+            .jobs
+            .get(&unit)
+            .is_some_and(|job| job.kind == Kind::Stop && job.running);
+        self.states[unit] = if failed && !asked {
+            State::Failed
+        } else {
+            State::Inactive
+        };
+        self.jobs
+            .retain(|other, job| *other != unit || job.kind != Kind::Stop); // done, even if it was still waiting
         if !asked {
             if self.jobs.get(&unit).is_some_and(|job| job.running) {
                 self.jobs.remove(&unit); // its start failed
@@ -444,8 +507,15 @@ impl Manager {
     /// Formats the unit states for the trace.
     #[must_use]
     pub fn describe(&self, graph: &Graph) -> String {
-        let units = graph.names.iter().zip(&self.states).filter(|(_, state)| **state != State::Inactive);
-        units.map(|(name, state)| format!("{name}={state:?}")).collect::<Vec<_>>().join(" ")
+        let units = graph
+            .names
+            .iter()
+            .zip(&self.states)
+            .filter(|(_, state)| **state != State::Inactive);
+        units
+            .map(|(name, state)| format!("{name}={state:?}"))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
 
@@ -456,15 +526,34 @@ fn clash(one: Kind, other: Kind) -> bool {
 impl Transaction {
     fn link(&mut self, subject: Option<usize>, object: usize, matters: bool, conflicts: bool) {
         if let Some(subject) = subject {
-            self.links.push(Link { subject, object, matters, conflicts });
+            self.links.push(Link {
+                subject,
+                object,
+                matters,
+                conflicts,
+            });
         }
     }
 
-    fn add(&mut self, graph: &Graph, unit: Unit, kind: Kind, by: Option<(usize, bool, bool)>) -> usize {
-        let known = self.jobs.iter().position(|job| job.unit == unit && job.kind == kind);
+    fn add(
+        &mut self,
+        graph: &Graph,
+        unit: Unit,
+        kind: Kind,
+        by: Option<(usize, bool, bool)>,
+    ) -> usize {
+        let known = self
+            .jobs
+            .iter()
+            .position(|job| job.unit == unit && job.kind == kind);
         let index = known.unwrap_or(self.jobs.len());
         if known.is_none() {
-            self.jobs.push(PlannedJob { unit, kind, matters: false, alive: true });
+            self.jobs.push(PlannedJob {
+                unit,
+                kind,
+                matters: false,
+                alive: true,
+            });
         }
         if let Some((subject, matters, conflicts)) = by {
             self.link(Some(subject), index, matters, conflicts);
@@ -505,7 +594,12 @@ impl Transaction {
             if std::mem::replace(&mut self.jobs[index].matters, true) {
                 continue;
             }
-            todo.extend(self.links.iter().filter(|link| link.subject == index && link.matters).map(|link| link.object));
+            todo.extend(
+                self.links
+                    .iter()
+                    .filter(|link| link.subject == index && link.matters)
+                    .map(|link| link.object),
+            );
         }
     }
 
@@ -513,26 +607,44 @@ impl Transaction {
         if !std::mem::replace(&mut self.jobs[index].alive, false) {
             return;
         }
-        let needing: Vec<usize> =
-            self.links.iter().filter(|link| link.object == index && link.matters).map(|link| link.subject).collect();
-        self.links.retain(|link| link.object != index && link.subject != index);
+        let needing: Vec<usize> = self
+            .links
+            .iter()
+            .filter(|link| link.object == index && link.matters)
+            .map(|link| link.subject)
+            .collect();
+        self.links
+            .retain(|link| link.object != index && link.subject != index);
         if with_dependents {
-            needing.into_iter().for_each(|subject| self.remove(subject, true));
+            needing
+                .into_iter()
+                .for_each(|subject| self.remove(subject, true));
         }
     }
 
     fn drop_redundant(&mut self, manager: &Manager, anchor: usize) {
-        let units: BTreeSet<Unit> = self.jobs.iter().filter(|job| job.alive).map(|job| job.unit).collect();
+        let units: BTreeSet<Unit> = self
+            .jobs
+            .iter()
+            .filter(|job| job.alive)
+            .map(|job| job.unit)
+            .collect();
         for unit in units {
-            let own: Vec<usize> =
-                (0..self.jobs.len()).filter(|at| self.jobs[*at].alive && self.jobs[*at].unit == unit).collect();
+            let own: Vec<usize> = (0..self.jobs.len())
+                .filter(|at| self.jobs[*at].alive && self.jobs[*at].unit == unit)
+                .collect();
             let redundant = own.iter().all(|at| {
                 let kind = self.jobs[*at].kind;
                 let there = match kind {
                     Kind::Start | Kind::Verify => manager.states[unit] == State::Active,
                     Kind::Stop => matches!(manager.states[unit], State::Inactive | State::Failed),
                 };
-                *at != anchor && there && !manager.jobs.get(&unit).is_some_and(|old| clash(old.kind, kind))
+                *at != anchor
+                    && there
+                    && !manager
+                        .jobs
+                        .get(&unit)
+                        .is_some_and(|old| clash(old.kind, kind))
             });
             if redundant {
                 own.into_iter().for_each(|at| self.remove(at, false));
@@ -543,8 +655,11 @@ impl Transaction {
     /// Removes jobs that no other job needs.
     fn collect(&mut self, anchor: usize) {
         loop {
-            let idle = (0..self.jobs.len())
-                .find(|at| *at != anchor && self.jobs[*at].alive && !self.links.iter().any(|link| link.object == *at));
+            let idle = (0..self.jobs.len()).find(|at| {
+                *at != anchor
+                    && self.jobs[*at].alive
+                    && !self.links.iter().any(|link| link.object == *at)
+            });
             let Some(at) = idle else { return };
             self.remove(at, false);
         }
@@ -564,12 +679,23 @@ impl Transaction {
                 }
             }
             let Some((one, other)) = clashing else { break };
-            let (stop, go) = if self.jobs[one].kind == Kind::Stop { (one, other) } else { (other, one) };
+            let (stop, go) = if self.jobs[one].kind == Kind::Stop {
+                (one, other)
+            } else {
+                (other, one)
+            };
             let drop = match (self.jobs[stop].matters, self.jobs[go].matters) {
                 (true, true) => return false,
                 (true, false) => go,
                 (false, true) => stop,
-                (false, false) if self.links.iter().any(|link| link.object == stop && link.conflicts) => go,
+                (false, false)
+                    if self
+                        .links
+                        .iter()
+                        .any(|link| link.object == stop && link.conflicts) =>
+                {
+                    go
+                }
                 (false, false) => stop,
             };
             self.remove(drop, true);
@@ -580,7 +706,9 @@ impl Transaction {
         }
         for at in 0..self.jobs.len() {
             let job = self.jobs[at];
-            let started = |other: &PlannedJob| other.alive && other.unit == job.unit && other.kind == Kind::Start;
+            let started = |other: &PlannedJob| {
+                other.alive && other.unit == job.unit && other.kind == Kind::Start
+            };
             if job.alive && job.kind == Kind::Verify && self.jobs.iter().any(started) {
                 self.jobs[at].alive = false;
             }

@@ -20,10 +20,19 @@ fn check_every_other_profile(first: usize) {
         let mut acquisitions = 0;
         for seed in 1..=SEEDS {
             let outcome = run(&profile, seed, false);
-            assert!(outcome.broken.is_none(), "profile {} seed {seed}: {:?}", profile.name, outcome.broken);
+            assert!(
+                outcome.broken.is_none(),
+                "profile {} seed {seed}: {:?}",
+                profile.name,
+                outcome.broken
+            );
             acquisitions += outcome.stats.acquisitions;
         }
-        assert!(acquisitions > SEEDS, "profile {}: the role hardly moved ({acquisitions})", profile.name);
+        assert!(
+            acquisitions > SEEDS,
+            "profile {}: the role hardly moved ({acquisitions})",
+            profile.name
+        );
     }
 }
 
@@ -31,7 +40,12 @@ fn check_every_other_profile(first: usize) {
 fn outcomes_are_correct_in_every_scenario() {
     for profile in profile::outcomes() {
         for seed in 1..=SEEDS {
-            assert_eq!(run(&profile, seed, false).broken, None, "profile {} seed {seed}", profile.name);
+            assert_eq!(
+                run(&profile, seed, false).broken,
+                None,
+                "profile {} seed {seed}",
+                profile.name
+            );
         }
     }
 }
@@ -44,9 +58,16 @@ fn a_seed_replays_exactly() {
 
 #[test]
 fn regression_seeds_pass() {
-    for line in include_str!("regressions.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
+    for line in include_str!("regressions.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#') && !line.is_empty())
+    {
         let (name, rest) = line.split_once(' ').expect("profile seed why");
-        let seed = rest.split(' ').next().and_then(|seed| seed.parse().ok()).expect("a seed");
+        let seed = rest
+            .split(' ')
+            .next()
+            .and_then(|seed| seed.parse().ok())
+            .expect("a seed");
         let profile = profile::all()
             .into_iter()
             .chain(profile::outcomes())

@@ -17,12 +17,14 @@ const FILES: [(&str, &str); 15] = golden![
     "nightly.timer.d/50-hotspare.conf" "replica.service.d/50-hotspare.conf" "web.service.d/50-hotspare.conf"
     "web.socket.d/50-hotspare.conf" "hotspare-leased.service.d/50-default.conf" "hotspare-role.target"
 ];
-const ASSERT: &str =
-    "ConditionPathExists=/run/hotspare-gate/default.open\nAssertPathExists=/run/hotspare-gate/default.open";
+const ASSERT: &str = "ConditionPathExists=/run/hotspare-gate/default.open\nAssertPathExists=/run/hotspare-gate/default.open";
 /// multi-user.target with and without the service enabled. Both are tested, because one dependency can hide a missing
 /// one.
 const AROUND: [(&str, &str); 2] = [
-    ("multi-user.target", "Wants=hotspare-enter.service web.service"),
+    (
+        "multi-user.target",
+        "Wants=hotspare-enter.service web.service",
+    ),
     ("multi-user.target", "Wants=hotspare-enter.service"),
 ];
 
@@ -55,18 +57,68 @@ type UnitPatch = (&'static str, &'static str, &'static str);
 fn unit_patches() -> Vec<UnitPatch> {
     use ModelFault as F;
     let table = [
-        (F::GatePulledIn, "web.service", ASSERT, "BindsTo=cluster-lease.service"),
-        (F::RequisiteOnGate, "web.service", ASSERT, "Requisite=cluster-lease.service"),
+        (
+            F::GatePulledIn,
+            "web.service",
+            ASSERT,
+            "BindsTo=cluster-lease.service",
+        ),
+        (
+            F::RequisiteOnGate,
+            "web.service",
+            ASSERT,
+            "Requisite=cluster-lease.service",
+        ),
         (F::StartsAnywhere, "web.service", ASSERT, ""),
-        (F::RoleWantedByBoot, "multi-user.target", "Wants=", "Wants=cluster-standby.target "),
-        (F::GateOutlivesRole, "cluster-standby.target", " cluster-lease.service", ""),
-        (F::StandbyUnordered, "replica.service", "After=", "X-Nothing="),
-        (F::NoWayBackToStandby, "cluster-lease.service", " cluster-standby.target", ""),
-        (F::GateOutlivesRole, "cluster-lease.service", "PartOf=", "StopPropagatedFrom="),
-        (F::ServiceOutlivesRole, "web.service", "PartOf=", "X-Nothing="),
-        (F::ServiceOutlivesRole, "web.service", "StopPropagatedFrom=", "X-Nothing="),
+        (
+            F::RoleWantedByBoot,
+            "multi-user.target",
+            "Wants=",
+            "Wants=cluster-standby.target ",
+        ),
+        (
+            F::GateOutlivesRole,
+            "cluster-standby.target",
+            " cluster-lease.service",
+            "",
+        ),
+        (
+            F::StandbyUnordered,
+            "replica.service",
+            "After=",
+            "X-Nothing=",
+        ),
+        (
+            F::NoWayBackToStandby,
+            "cluster-lease.service",
+            " cluster-standby.target",
+            "",
+        ),
+        (
+            F::GateOutlivesRole,
+            "cluster-lease.service",
+            "PartOf=",
+            "StopPropagatedFrom=",
+        ),
+        (
+            F::ServiceOutlivesRole,
+            "web.service",
+            "PartOf=",
+            "X-Nothing=",
+        ),
+        (
+            F::ServiceOutlivesRole,
+            "web.service",
+            "StopPropagatedFrom=",
+            "X-Nothing=",
+        ),
         (F::NoGiveUp, "web.service", "OnFailure=", "X-Nothing="),
-        (F::ProofOnce, "cluster-lease.service", "OnFailure=cluster-prove.service", "OnFailure="),
+        (
+            F::ProofOnce,
+            "cluster-lease.service",
+            "OnFailure=cluster-prove.service",
+            "OnFailure=",
+        ),
     ];
     table
         .into_iter()
@@ -82,14 +134,20 @@ impl Units {
         let files = FILES.iter().chain([around]).map(|(name, text)| {
             let unit = name.split_once(".d/").map_or(*name, |(unit, _)| unit);
             let mut text = (*text).to_owned();
-            for (_, line, other) in unit_patches().into_iter().filter(|(wrong, ..)| *wrong == unit) {
+            for (_, line, other) in unit_patches()
+                .into_iter()
+                .filter(|(wrong, ..)| *wrong == unit)
+            {
                 assert!(text.contains(line), "{name} has no {line}");
                 text = text.replace(line, other);
             }
             (*name, text)
         });
         let files: Vec<(&str, String)> = files.collect();
-        let files: Vec<(&str, &str)> = files.iter().map(|(name, text)| (*name, text.as_str())).collect();
+        let files: Vec<(&str, &str)> = files
+            .iter()
+            .map(|(name, text)| (*name, text.as_str()))
+            .collect();
         let graph = Graph::load(&files);
         let named = |name| graph.named(name);
         Units {

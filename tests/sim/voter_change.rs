@@ -36,8 +36,16 @@ pub struct ChangeHistory {
 impl ChangeHistory {
     pub fn new(nodes: usize, founders: usize) -> ChangeHistory {
         let voters: Vec<NodeId> = (0..founders).map(id).collect();
-        let configs = vec![VoterConfig { list: VoterList::new(&voters, &[]), voters }];
-        ChangeHistory { configs, applied: vec![0; nodes], furthest: 0, requester: Vec::new() }
+        let configs = vec![VoterConfig {
+            list: VoterList::new(&voters, &[]),
+            voters,
+        }];
+        ChangeHistory {
+            configs,
+            applied: vec![0; nodes],
+            furthest: 0,
+            requester: Vec::new(),
+        }
     }
 
     pub fn of(&self, node: usize) -> &VoterConfig {
@@ -45,18 +53,33 @@ impl ChangeHistory {
     }
 
     pub fn latest(&self) -> &VoterConfig {
-        self.configs.last().expect("there is a founding configuration")
+        self.configs
+            .last()
+            .expect("there is a founding configuration")
     }
 
     pub fn runs_voter(&self, node: usize) -> bool {
         let config = self.of(node);
-        config.list.change().map_or(config.voters.contains(&id(node)), |change| change.involves(id(node)))
+        config
+            .list
+            .change()
+            .map_or(config.voters.contains(&id(node)), |change| {
+                change.involves(id(node))
+            })
     }
 
     /// Returns the old and new voters of the latest change.
     pub fn members(&self) -> Vec<usize> {
-        let old = self.latest().list.change().map_or(&[][..], VoterChange::old_voters);
-        old.iter().chain(&self.latest().voters).copied().map(index).collect()
+        let old = self
+            .latest()
+            .list
+            .change()
+            .map_or(&[][..], VoterChange::old_voters);
+        old.iter()
+            .chain(&self.latest().voters)
+            .copied()
+            .map(index)
+            .collect()
     }
 }
 
@@ -87,9 +110,18 @@ impl World {
     }
 
     fn are_voters_ready(&self, transferred: bool) -> bool {
-        let mut parts = self.changes.latest().voters.iter().flat_map(|voter| &self.nodes[index(*voter)].parts);
+        let mut parts = self
+            .changes
+            .latest()
+            .voters
+            .iter()
+            .flat_map(|voter| &self.nodes[index(*voter)].parts);
         parts.all(|part| {
-            part.voter.is_some() && part.membership.as_ref().is_some_and(|it| !transferred || it.phase() == Phase::New)
+            part.voter.is_some()
+                && part
+                    .membership
+                    .as_ref()
+                    .is_some_and(|it| !transferred || it.phase() == Phase::New)
         })
     }
 
@@ -98,7 +130,10 @@ impl World {
         let old = self.changes.latest().voters.clone();
         let generation = u32::try_from(self.changes.configs.len() / 3 + 1).expect("few changes");
         let new = loop {
-            let new: Vec<NodeId> = (0..self.nodes.len()).map(id).filter(|_| !self.rng.one_in(3)).collect();
+            let new: Vec<NodeId> = (0..self.nodes.len())
+                .map(id)
+                .filter(|_| !self.rng.one_in(3))
+                .collect();
             if VoterChange::new(&old, &new, generation, ChangeStage::Prepare).is_some() {
                 break new;
             }
@@ -108,27 +143,47 @@ impl World {
         for stage in ChangeStage::ALL {
             let change = VoterChange::new(&old, &new, generation, stage).expect("checked above");
             let voters = change.voters_at(stage);
-            self.changes.configs.push(VoterConfig { list: VoterList::changing(change), voters });
+            self.changes.configs.push(VoterConfig {
+                list: VoterList::changing(change),
+                voters,
+            });
         }
     }
 
     /// Applies the due stage on one more node, as `hotspare voters` does.
     fn follow_procedure(&mut self) {
-        let Some(prepare) = self.changes.configs.len().checked_sub(3) else { return };
+        let Some(prepare) = self.changes.configs.len().checked_sub(3) else {
+            return;
+        };
         let (joint, done) = (prepare + 1, prepare + 2);
-        let is_everywhere = |config| self.changes.applied.iter().all(|applied| *applied == config);
+        let is_everywhere = |config| {
+            self.changes
+                .applied
+                .iter()
+                .all(|applied| *applied == config)
+        };
         let has_transferred = |voter: &NodeId| {
             let digest = Some(self.changes.latest().list.digest());
-            self.nodes[index(*voter)].parts.iter().all(|part| part.recorded_list == digest)
+            self.nodes[index(*voter)]
+                .parts
+                .iter()
+                .all(|part| part.recorded_list == digest)
         };
         let due = if self.changes.latest().voters.iter().all(has_transferred) {
             done
-        } else if self.changes.furthest >= joint || (is_everywhere(prepare) && self.are_voters_ready(false)) {
+        } else if self.changes.furthest >= joint
+            || (is_everywhere(prepare) && self.are_voters_ready(false))
+        {
             joint
         } else {
             prepare
         };
-        if let Some(node) = self.changes.applied.iter().position(|applied| *applied != due) {
+        if let Some(node) = self
+            .changes
+            .applied
+            .iter()
+            .position(|applied| *applied != due)
+        {
             self.apply_config(node, due);
         }
     }
@@ -143,13 +198,25 @@ impl World {
     }
 
     /// Returns whether the register of `node` answers a message that names the list `named`.
-    pub fn admits(&mut self, node: usize, group: usize, named: Option<u64>, body: &FrameBody) -> bool {
+    pub fn admits(
+        &mut self,
+        node: usize,
+        group: usize,
+        named: Option<u64>,
+        body: &FrameBody,
+    ) -> bool {
         let stamp = self.nodes[node].clock.read(self.now);
         let membership = self.nodes[node].parts[group].membership.as_mut();
         match body {
-            FrameBody::PeerVoter(message) => membership.is_some_and(|it| it.admits_peer(named, message)),
+            FrameBody::PeerVoter(message) => {
+                membership.is_some_and(|it| it.admits_peer(named, message))
+            }
             FrameBody::ToVoter(_) => {
-                let used = self.changes.configs.iter().find(|config| Some(config.list.digest()) == named);
+                let used = self
+                    .changes
+                    .configs
+                    .iter()
+                    .find(|config| Some(config.list.digest()) == named);
                 self.changes.requester = used.expect("every list was configured").voters.clone();
                 membership.is_some_and(|it| it.admits_client(stamp, named))
             }
@@ -158,25 +225,42 @@ impl World {
     }
 
     /// Lets a voter seal its register or transfer state, on a timer or on the `reply` of a peer.
-    pub fn step_membership(&mut self, node: usize, group: usize, reply: Option<(NodeId, VoterMessage)>) {
+    pub fn step_membership(
+        &mut self,
+        node: usize,
+        group: usize,
+        reply: Option<(NodeId, VoterMessage)>,
+    ) {
         let (stamp, boot) = (self.nodes[node].clock.read(self.now), self.nodes[node].boot);
         let part = &mut self.nodes[node].parts[group];
-        let (Some(membership), Some(voter)) = (&mut part.membership, &mut part.voter) else { return };
+        let (Some(membership), Some(voter)) = (&mut part.membership, &mut part.voter) else {
+            return;
+        };
         let commands = match reply {
-            Some((from, reply)) => membership.on_recalled(stamp, from, &reply, voter).into_iter().collect(),
+            Some((from, reply)) => membership
+                .on_recalled(stamp, from, &reply, voter)
+                .into_iter()
+                .collect(),
             None => membership.tick(stamp, voter, boot),
         };
         for command in commands {
             match command {
-                MembershipCommand::Send { to, message } => self.send(node, to, group, FrameBody::PeerVoter(message)),
+                MembershipCommand::Send { to, message } => {
+                    self.send(node, to, group, FrameBody::PeerVoter(message))
+                }
                 MembershipCommand::Persist(register) => {
                     crate::invariants::promises_kept::check_transfer(self, node, group, &register);
                     // The power fails during or just after every fifth write.
                     let crashes = self.faults_on && self.rng.one_in(5);
                     let torn = crashes && self.rng.one_in(2);
                     self.persist(node, group, register, torn);
-                    let phase = self.nodes[node].parts[group].membership.as_ref().map(|it| it.phase());
-                    self.log(|| format!("node {node}.{group}: {phase:?} with {register:?} (torn: {torn})"));
+                    let phase = self.nodes[node].parts[group]
+                        .membership
+                        .as_ref()
+                        .map(|it| it.phase());
+                    self.log(|| {
+                        format!("node {node}.{group}: {phase:?} with {register:?} (torn: {torn})")
+                    });
                     if crashes {
                         return self.power_off(node);
                     }
@@ -187,10 +271,24 @@ impl World {
 
     /// Returns whether `node` may lose its registers: every other old and new voter has a usable one.
     pub fn others_have_registers(&self, node: usize) -> bool {
-        let known: Vec<u64> = self.changes.configs.iter().rev().take(3).map(|config| config.list.digest()).collect();
-        let others = self.changes.members().into_iter().filter(|member| *member != node);
-        others.flat_map(|member| &self.nodes[member].parts).all(|part| {
-            part.disk.stage == JoinStage::Joined && part.recorded_list.is_some_and(|list| known.contains(&list))
-        })
+        let known: Vec<u64> = self
+            .changes
+            .configs
+            .iter()
+            .rev()
+            .take(3)
+            .map(|config| config.list.digest())
+            .collect();
+        let others = self
+            .changes
+            .members()
+            .into_iter()
+            .filter(|member| *member != node);
+        others
+            .flat_map(|member| &self.nodes[member].parts)
+            .all(|part| {
+                part.disk.stage == JoinStage::Joined
+                    && part.recorded_list.is_some_and(|list| known.contains(&list))
+            })
     }
 }

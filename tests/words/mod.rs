@@ -46,7 +46,13 @@ fn word() -> impl Strategy<Value = String> {
 /// Tries `holds` with `count` words at a time: the same ones in each run.
 pub fn awkward(count: usize, holds: impl Fn(&[String])) {
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-    let mut runner = TestRunner::new_with_rng(Config { failure_persistence: None, ..Config::default() }, rng);
+    let mut runner = TestRunner::new_with_rng(
+        Config {
+            failure_persistence: None,
+            ..Config::default()
+        },
+        rng,
+    );
     let tried = runner.run(&prop::collection::vec(word(), count), |words| {
         holds(&words);
         Ok(())

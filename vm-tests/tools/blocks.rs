@@ -70,15 +70,28 @@ impl Request {
 
     fn receive(wire: &TcpStream) -> io::Result<Request> {
         let words = receive(wire, 5)?;
-        let act = *ACTS.get(usize::try_from(words[0]).unwrap_or(usize::MAX)).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(Request { act, client: words[1], number: words[2], at: words[3], len: words[4] })
+        let act = *ACTS
+            .get(usize::try_from(words[0]).unwrap_or(usize::MAX))
+            .ok_or(io::ErrorKind::InvalidData)?;
+        Ok(Request {
+            act,
+            client: words[1],
+            number: words[2],
+            at: words[3],
+            len: words[4],
+        })
     }
 }
 
 fn receive(mut wire: &TcpStream, words: u64) -> io::Result<Vec<u64>> {
     let mut bytes = vec![0; bytes(words) / SECTOR * 8];
     wire.read_exact(&mut bytes)?;
-    Ok(bytes.as_chunks().0.iter().map(|word| u64::from_be_bytes(*word)).collect())
+    Ok(bytes
+        .as_chunks()
+        .0
+        .iter()
+        .map(|word| u64::from_be_bytes(*word))
+        .collect())
 }
 
 fn bytes(sectors: u64) -> usize {
@@ -114,21 +127,39 @@ fn content(number: u64, sector: u64) -> [u8; SECTOR] {
 }
 
 fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
-    let Request { number, at, len, .. } = request;
+    let Request {
+        number, at, len, ..
+    } = request;
     let (from, length) = (at * SECTOR as u64, len * SECTOR as u64);
-    let mut buffer =
-        Buffer::new(if matches!(request.act, Operation::Read | Operation::Write) { bytes(len) } else { 0 });
+    let mut buffer = Buffer::new(
+        if matches!(request.act, Operation::Read | Operation::Write) {
+            bytes(len)
+        } else {
+            0
+        },
+    );
     match request.act {
         Operation::Begin => {}
-        Operation::Size => return Ok(vec![io::Seek::seek(&mut &*disk, io::SeekFrom::End(0))? / SECTOR as u64]),
+        Operation::Size => {
+            return Ok(vec![
+                io::Seek::seek(&mut &*disk, io::SeekFrom::End(0))? / SECTOR as u64,
+            ]);
+        }
         Operation::Read => {
             disk.read_exact_at(buffer.bytes(), from)?;
             let number = |(sector, found): (u64, &[u8; SECTOR])| {
                 let number = u64::from_be_bytes(*found.first_chunk().expect("longer"));
                 // A torn or misplaced sector matches no write.
-                if *found == content(number, sector) { number } else { u64::MAX }
+                if *found == content(number, sector) {
+                    number
+                } else {
+                    u64::MAX
+                }
             };
-            return Ok((at..).zip(buffer.bytes().as_chunks().0).map(number).collect());
+            return Ok((at..)
+                .zip(buffer.bytes().as_chunks().0)
+                .map(number)
+                .collect());
         }
         Operation::Write => {
             for (sector, place) in (at..).zip(buffer.bytes().as_chunks_mut().0) {
@@ -138,7 +169,12 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
         }
         Operation::Zero => {
             let zero = |how| {
-                fallocate(disk, how | FallocateFlags::FALLOC_FL_KEEP_SIZE, from.cast_signed(), length.cast_signed())
+                fallocate(
+                    disk,
+                    how | FallocateFlags::FALLOC_FL_KEEP_SIZE,
+                    from.cast_signed(),
+                    length.cast_signed(),
+                )
             };
             match zero(FallocateFlags::FALLOC_FL_PUNCH_HOLE) {
                 // Some devices, as NBD's on older kernels, take zeros only as they take data.
@@ -147,8 +183,20 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
             }
         }
         Operation::Discard => {
-            let place = ["-f".into(), "-o".into(), from.to_string(), "-l".into(), length.to_string()];
-            if !Command::new("blkdiscard").args(place).arg(device).stderr(Stdio::null()).status()?.success() {
+            let place = [
+                "-f".into(),
+                "-o".into(),
+                from.to_string(),
+                "-l".into(),
+                length.to_string(),
+            ];
+            if !Command::new("blkdiscard")
+                .args(place)
+                .arg(device)
+                .stderr(Stdio::null())
+                .status()?
+                .success()
+            {
                 return Err(io::Error::other("blkdiscard failed"));
             }
         }
@@ -159,14 +207,20 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
 
 fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()> {
     wire.set_nodelay(true)?;
-    let direct =
-        |write: bool| OpenOptions::new().read(true).write(write).custom_flags(OFlag::O_DIRECT.bits()).open(device);
+    let direct = |write: bool| {
+        OpenOptions::new()
+            .read(true)
+            .write(write)
+            .custom_flags(OFlag::O_DIRECT.bits())
+            .open(device)
+    };
     let (mut disk, mut incarnation_id) = (direct(false)?, 0);
     loop {
         let request = Request::receive(wire)?;
         // Serialise each client's requests, including those from a closed connection.
-        let turn =
-            turns.get(usize::try_from(request.client).unwrap_or(usize::MAX)).ok_or(io::ErrorKind::InvalidData)?;
+        let turn = turns
+            .get(usize::try_from(request.client).unwrap_or(usize::MAX))
+            .ok_or(io::ErrorKind::InvalidData)?;
         let mut newest = turn.lock().expect("not poisoned");
         if request.act == Operation::Begin {
             incarnation_id = request.number;
@@ -181,7 +235,12 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
         let response = act(&disk, device, request)?;
         drop(newest);
         let mut wire = wire;
-        wire.write_all(&response.into_iter().flat_map(u64::to_be_bytes).collect::<Vec<_>>())?;
+        wire.write_all(
+            &response
+                .into_iter()
+                .flat_map(u64::to_be_bytes)
+                .collect::<Vec<_>>(),
+        )?;
     }
 }
 
@@ -193,7 +252,9 @@ fn serve(device: &str, port: u16) -> io::Result<()> {
     for wire in listener.incoming() {
         let (wire, device, turns) = (wire?, device.to_owned(), turns.clone());
         thread::spawn(move || match answer(&wire, &device, &turns) {
-            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => eprintln!("lab-blocks: {error}"),
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                eprintln!("lab-blocks: {error}")
+            }
             _ => {}
         });
     }
@@ -211,17 +272,34 @@ struct Connection<'a> {
 impl Connection<'_> {
     fn new(target: &str, client: u64) -> Connection<'_> {
         // Later runs of the same client use higher generations.
-        let generation = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()) << 20;
-        Connection { target, client, generation, wire: None }
+        let generation = std::time::UNIX_EPOCH
+            .elapsed()
+            .map_or(0, |since| since.as_secs())
+            << 20;
+        Connection {
+            target,
+            client,
+            generation,
+            wire: None,
+        }
     }
 
     fn connect(&mut self) -> io::Result<TcpStream> {
-        let address = std::net::ToSocketAddrs::to_socket_addrs(self.target)?.next().ok_or(io::ErrorKind::NotFound)?;
+        let address = std::net::ToSocketAddrs::to_socket_addrs(self.target)?
+            .next()
+            .ok_or(io::ErrorKind::NotFound)?;
         let wire = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
         wire.set_nodelay(true)?;
         wire.set_read_timeout(Some(TIMEOUT))?;
         self.generation += 1;
-        Request { act: Operation::Begin, client: self.client, number: self.generation, at: 0, len: 0 }.send(&wire)?;
+        Request {
+            act: Operation::Begin,
+            client: self.client,
+            number: self.generation,
+            at: 0,
+            len: 0,
+        }
+        .send(&wire)?;
         receive(&wire, 1)?;
         Ok(wire)
     }
@@ -240,11 +318,24 @@ impl Connection<'_> {
     }
 
     /// Sends a request. Returns `None` if its outcome is unknown.
-    fn ask(&mut self, act: Operation, number: u64, place: &Range<u64>) -> io::Result<Option<Vec<u64>>> {
+    fn ask(
+        &mut self,
+        act: Operation,
+        number: u64,
+        place: &Range<u64>,
+    ) -> io::Result<Option<Vec<u64>>> {
         let (client, at, len) = (self.client, place.start, place.end - place.start);
         let wire = self.begin()?;
-        let response = Request { act, client, number, at, len }.send(wire);
-        let response = response.and_then(|()| receive(wire, if act == Operation::Read { len } else { 1 }));
+        let response = Request {
+            act,
+            client,
+            number,
+            at,
+            len,
+        }
+        .send(wire);
+        let response =
+            response.and_then(|()| receive(wire, if act == Operation::Read { len } else { 1 }));
         if response.is_err() {
             self.wire = None;
             self.begin()?;
@@ -268,37 +359,65 @@ struct ExpectedContent {
 impl ExpectedContent {
     fn load(target: &str, file: &str) -> io::Result<ExpectedContent> {
         let sectors: Vec<Vec<u64>> = match std::fs::read_to_string(file) {
-            Ok(text) => {
-                text.lines().map(|line| line.split(' ').filter_map(|word| word.parse().ok()).collect()).collect()
-            }
+            Ok(text) => text
+                .lines()
+                .map(|line| {
+                    line.split(' ')
+                        .filter_map(|word| word.parse().ok())
+                        .collect()
+                })
+                .collect(),
             Err(_) => {
-                let size =
-                    Connection::new(target, 0).ask(Operation::Size, 0, &(0..0))?.ok_or(io::ErrorKind::NotConnected)?;
+                let size = Connection::new(target, 0)
+                    .ask(Operation::Size, 0, &(0..0))?
+                    .ok_or(io::ErrorKind::NotConnected)?;
                 vec![vec![0]; usize::try_from(size[0]).expect("small")]
             }
         };
         let number = sectors.iter().flatten().max().copied().unwrap_or(0);
         let part = 0..sectors.len() as u64;
-        Ok(ExpectedContent { sectors, number, part, busy: Vec::new(), done: [0; ACTS.len()], doubts: 0 })
+        Ok(ExpectedContent {
+            sectors,
+            number,
+            part,
+            busy: Vec::new(),
+            done: [0; ACTS.len()],
+            doubts: 0,
+        })
     }
 
     fn save(&self, file: &str) -> io::Result<()> {
-        let line = |numbers: &Vec<u64>| numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(" ") + "\n";
+        let line = |numbers: &Vec<u64>| {
+            numbers
+                .iter()
+                .map(u64::to_string)
+                .collect::<Vec<_>>()
+                .join(" ")
+                + "\n"
+        };
         std::fs::write(file, self.sectors.iter().map(line).collect::<String>())
     }
 
     /// Picks a request that does not overlap any in-flight request.
     fn choose(&mut self, rng: &mut Rng) -> (Operation, u64, Range<u64>) {
         loop {
-            let act = ACTS[[2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 6][usize::try_from(rng.below(12)).expect("small")]];
+            let act = ACTS[[2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 6]
+                [usize::try_from(rng.below(12)).expect("small")]];
             let most = if rng.one_in(4) { MAX_SECTORS } else { 24 };
             let (part, len) = (&self.part, 1 + rng.below(most));
             // Whole pages are as frequent as parts of them.
             let grain = if rng.one_in(2) { 8 } else { 1 };
             let at = (part.start + rng.below(part.end - part.start - len)) / grain * grain;
-            let place =
-                if act == Operation::Flush { 0..0 } else { at..(at + len.next_multiple_of(grain)).min(part.end) };
-            if self.busy.iter().all(|other| other.end <= place.start || place.end <= other.start) {
+            let place = if act == Operation::Flush {
+                0..0
+            } else {
+                at..(at + len.next_multiple_of(grain)).min(part.end)
+            };
+            if self
+                .busy
+                .iter()
+                .all(|other| other.end <= place.start || place.end <= other.start)
+            {
                 self.number += 1;
                 self.busy.push(place.clone());
                 return (act, self.number, place);
@@ -306,13 +425,21 @@ impl ExpectedContent {
         }
     }
 
-    fn learn(&mut self, act: Operation, number: u64, place: &Range<u64>, response: Option<&[u64]>) -> io::Result<()> {
+    fn learn(
+        &mut self,
+        act: Operation,
+        number: u64,
+        place: &Range<u64>,
+        response: Option<&[u64]>,
+    ) -> io::Result<()> {
         let written = if act == Operation::Write { number } else { 0 };
         for (nth, sector) in place.clone().enumerate() {
             let known = &mut self.sectors[usize::try_from(sector).expect("small")];
             match (act, response) {
                 (Operation::Flush, _) | (Operation::Read, None) => {}
-                (Operation::Read, Some(found)) if known.contains(&found[nth]) => *known = vec![found[nth]],
+                (Operation::Read, Some(found)) if known.contains(&found[nth]) => {
+                    *known = vec![found[nth]]
+                }
                 (Operation::Read, Some(found)) => {
                     let found = if found[nth] == u64::MAX {
                         "what nobody wrote there".into()
@@ -344,11 +471,17 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
     let (known, ended) = (Mutex::new(known), AtomicBool::new(false));
     sd_notify::notify(&[sd_notify::NotifyState::Ready])?;
     let client = |client: u64| -> io::Result<()> {
-        let (mut way, mut rng) = (Connection::new(target, client), Rng::new(seed << 8 | client));
+        let (mut way, mut rng) = (
+            Connection::new(target, client),
+            Rng::new(seed << 8 | client),
+        );
         while !ended.load(SeqCst) {
             let (act, number, place) = known.lock().expect("not poisoned").choose(&mut rng);
             let response = way.ask(act, number, &place)?;
-            known.lock().expect("not poisoned").learn(act, number, &place, response.as_deref())?;
+            known
+                .lock()
+                .expect("not poisoned")
+                .learn(act, number, &place, response.as_deref())?;
         }
         Ok(())
     };
@@ -377,11 +510,16 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
 }
 
 fn check(target: &str, file: &str) -> io::Result<()> {
-    let (mut known, mut way) = (ExpectedContent::load(target, file)?, Connection::new(target, 0));
+    let (mut known, mut way) = (
+        ExpectedContent::load(target, file)?,
+        Connection::new(target, 0),
+    );
     let all = known.sectors.len() as u64;
     for at in (0..all).step_by(usize::try_from(MAX_SECTORS).expect("small")) {
         let place = at..(at + MAX_SECTORS).min(all);
-        let response = way.ask(Operation::Read, 0, &place)?.ok_or(io::ErrorKind::NotConnected)?;
+        let response = way
+            .ask(Operation::Read, 0, &place)?
+            .ok_or(io::ErrorKind::NotConnected)?;
         known.learn(Operation::Read, 0, &place, Some(&response))?;
     }
     known.save(file)
@@ -390,9 +528,14 @@ fn check(target: &str, file: &str) -> io::Result<()> {
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let number = |word: &str| word.parse::<u64>().map_err(|_| io::Error::other(format!("{word:?} is no number")));
+    let number = |word: &str| {
+        word.parse::<u64>()
+            .map_err(|_| io::Error::other(format!("{word:?} is no number")))
+    };
     let done = match args[..] {
-        ["serve", device, port] => number(port).and_then(|port| serve(device, u16::try_from(port).unwrap_or(0))),
+        ["serve", device, port] => {
+            number(port).and_then(|port| serve(device, u16::try_from(port).unwrap_or(0)))
+        }
         ["ask", target, file, seed] => number(seed).and_then(|seed| ask(target, file, seed)),
         ["check", target, file] => check(target, file),
         _ => {

@@ -31,7 +31,11 @@ async fn ask(target: &str) -> std::io::Result<String> {
     let mut text = String::new();
     stream.read_to_string(&mut text).await?;
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or_default();
-    if head.contains(" 200 ") { Ok(body.trim().to_owned()) } else { Err(std::io::ErrorKind::InvalidData.into()) }
+    if head.contains(" 200 ") {
+        Ok(body.trim().to_owned())
+    } else {
+        Err(std::io::ErrorKind::InvalidData.into())
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -42,7 +46,12 @@ async fn main() {
     let history = args.nth(1);
     let mut terminate = signal(SignalKind::terminate()).expect("signals");
     let seen = Arc::new(Mutex::new(Observations::default()));
-    let (origin, wall) = (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970"));
+    let (origin, wall) = (
+        Instant::now(),
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("after 1970"),
+    );
     let mut every = tokio::time::interval(EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let (open, mut under_way) = tokio::sync::mpsc::channel::<()>(1);
@@ -73,7 +82,10 @@ async fn main() {
     if let Some(path) = history {
         let mut text = String::new();
         for ((to, name), from) in seen.answers.iter().zip(&seen.asked) {
-            let (from, to) = (u64::try_from(at(*from)).expect("fits"), u64::try_from(at(*to)).expect("fits"));
+            let (from, to) = (
+                u64::try_from(at(*from)).expect("fits"),
+                u64::try_from(at(*to)).expect("fits"),
+            );
             let line = serde_json::json!({"key": "default", "op": "read", "value": name, "from": from, "to": to});
             text.push_str(&format!("{line}\n"));
         }

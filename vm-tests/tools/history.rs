@@ -48,22 +48,37 @@ pub fn violation(history: &[Operation]) -> Option<usize> {
     }
     events.sort_unstable();
     let mut pending: BTreeSet<usize> = BTreeSet::new();
-    let mut configs = BTreeSet::from([Config { value: None, done: BTreeSet::new() }]);
+    let mut configs = BTreeSet::from([Config {
+        value: None,
+        done: BTreeSet::new(),
+    }]);
     for (_, returns, index) in events {
         if !returns {
             pending.insert(index);
             if !history[index].write {
-                configs = configs.into_iter().map(|config| see(config, index, value(index))).collect();
+                configs = configs
+                    .into_iter()
+                    .map(|config| see(config, index, value(index)))
+                    .collect();
             }
             continue;
         }
         let mut known = configs;
         let mut todo: Vec<Config> = known.iter().cloned().collect();
         while let Some(config) = todo.pop() {
-            for write in pending.iter().filter(|at| history[**at].write && !config.done.contains(at)) {
-                let mut next = Config { value: Some(value(*write)), done: config.done.clone() };
+            for write in pending
+                .iter()
+                .filter(|at| history[**at].write && !config.done.contains(at))
+            {
+                let mut next = Config {
+                    value: Some(value(*write)),
+                    done: config.done.clone(),
+                };
                 next.done.insert(*write);
-                for read in pending.iter().filter(|at| !history[**at].write && value(**at) == value(*write)) {
+                for read in pending
+                    .iter()
+                    .filter(|at| !history[**at].write && value(**at) == value(*write))
+                {
                     next.done.insert(*read);
                 }
                 if known.insert(next.clone()) {
@@ -71,7 +86,10 @@ pub fn violation(history: &[Operation]) -> Option<usize> {
                 }
             }
         }
-        configs = known.into_iter().filter(|config| config.done.contains(&index)).collect();
+        configs = known
+            .into_iter()
+            .filter(|config| config.done.contains(&index))
+            .collect();
         if configs.is_empty() {
             return Some(index);
         }
@@ -97,12 +115,25 @@ fn see(mut config: Config, read: usize, value: usize) -> Config {
 
 /// Returns the completed operations just before `odd`, and all pending ones.
 fn around<'a>(history: &'a [Operation], odd: &'a Operation) -> impl Iterator<Item = String> + 'a {
-    let mut before: Vec<&Operation> = history.iter().filter(|other| other.from <= odd.to).collect();
-    before.sort_by_key(|other| if other.to == u64::MAX { other.from } else { other.to });
+    let mut before: Vec<&Operation> = history
+        .iter()
+        .filter(|other| other.from <= odd.to)
+        .collect();
+    before.sort_by_key(|other| {
+        if other.to == u64::MAX {
+            other.from
+        } else {
+            other.to
+        }
+    });
     let first = before.len().saturating_sub(AROUND);
     before.into_iter().skip(first).map(|other| {
         let what = if other.write { "write" } else { "read" };
-        let end = if other.to == u64::MAX { "never answered".into() } else { format!("answered at {}", other.to) };
+        let end = if other.to == u64::MAX {
+            "never answered".into()
+        } else {
+            format!("answered at {}", other.to)
+        };
         format!("{what} {}, asked at {}, {end}", other.value, other.from)
     })
 }
@@ -114,8 +145,17 @@ fn parse(line: &str) -> Option<(String, Operation)> {
         "write" => true,
         _ => return None,
     };
-    let to = if json["to"].is_null() { u64::MAX } else { json["to"].as_u64()? };
-    let operation = Operation { write, value: json["value"].as_str()?.into(), from: json["from"].as_u64()?, to };
+    let to = if json["to"].is_null() {
+        u64::MAX
+    } else {
+        json["to"].as_u64()?
+    };
+    let operation = Operation {
+        write,
+        value: json["value"].as_str()?.into(),
+        from: json["from"].as_u64()?,
+        to,
+    };
     Some((json["key"].as_str()?.to_owned(), operation))
 }
 
@@ -132,9 +172,16 @@ fn main() -> ExitCode {
         }
     };
     let mut keys: BTreeMap<String, Vec<Operation>> = BTreeMap::new();
-    for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+    for (number, line) in text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim().is_empty())
+    {
         let Some((key, operation)) = parse(line) else {
-            eprintln!("lab-history: {path}:{}: this is no operation: {line}", number + 1);
+            eprintln!(
+                "lab-history: {path}:{}: this is no operation: {line}",
+                number + 1
+            );
             return ExitCode::from(65);
         };
         keys.entry(key).or_default().push(operation);
@@ -144,7 +191,10 @@ fn main() -> ExitCode {
         match violation(history) {
             None => println!("{key}: {} operations, linearizable", history.len()),
             Some(at) => {
-                println!("{key}: NOT linearizable: no order explains {:?}", history[at]);
+                println!(
+                    "{key}: NOT linearizable: no order explains {:?}",
+                    history[at]
+                );
                 around(history, &history[at]).for_each(|line| println!("    {line}"));
                 code = ExitCode::FAILURE;
             }
@@ -158,11 +208,19 @@ mod tests {
     use super::*;
 
     fn write(value: &str, from: u64, to: u64) -> Operation {
-        Operation { write: true, value: value.into(), from, to }
+        Operation {
+            write: true,
+            value: value.into(),
+            from,
+            to,
+        }
     }
 
     fn read(value: &str, from: u64, to: u64) -> Operation {
-        Operation { write: false, ..write(value, from, to) }
+        Operation {
+            write: false,
+            ..write(value, from, to)
+        }
     }
 
     #[test]
@@ -170,9 +228,25 @@ mod tests {
         let good = [
             vec![write("a", 0, 10), read("a", 11, 12)],
             vec![write("a", 0, 10), read("a", 1, 2), read("a", 11, 12)], // seen before the write returned
-            vec![write("a", 0, 10), write("b", 20, 30), read("a", 21, 22), read("b", 25, 26)],
-            vec![write("a", 0, 10), write("b", 20, u64::MAX), read("a", 100, 101), read("b", 102, 103)], // end unknown
-            vec![write("a", 0, 5), write("b", 6, 9), write("a", 10, 12), read("b", 8, 30), read("a", 13, 14)],
+            vec![
+                write("a", 0, 10),
+                write("b", 20, 30),
+                read("a", 21, 22),
+                read("b", 25, 26),
+            ],
+            vec![
+                write("a", 0, 10),
+                write("b", 20, u64::MAX),
+                read("a", 100, 101),
+                read("b", 102, 103),
+            ], // end unknown
+            vec![
+                write("a", 0, 5),
+                write("b", 6, 9),
+                write("a", 10, 12),
+                read("b", 8, 30),
+                read("a", 13, 14),
+            ],
         ];
         for history in good {
             assert_eq!(violation(&history), None, "{history:?}");
@@ -182,11 +256,30 @@ mod tests {
     #[test]
     fn bad_histories_are_rejected() {
         let bad = [
-            (vec![read("a", 0, 1)], 0),                                          // nobody wrote it
-            (vec![write("a", 5, 10), read("a", 0, 4)], 1),                       // before it was written
-            (vec![write("a", 0, 10), write("b", 20, 30), read("a", 31, 32)], 2), // stale
-            (vec![write("a", 0, 10), write("b", 20, 30), read("b", 21, 22), read("a", 23, 24)], 3), // new, then old
-            (vec![write("a", 0, 1), write("b", 2, 3), read("a", 4, 9), read("b", 4, 9)], 2), // two answer at a time
+            (vec![read("a", 0, 1)], 0),                    // nobody wrote it
+            (vec![write("a", 5, 10), read("a", 0, 4)], 1), // before it was written
+            (
+                vec![write("a", 0, 10), write("b", 20, 30), read("a", 31, 32)],
+                2,
+            ), // stale
+            (
+                vec![
+                    write("a", 0, 10),
+                    write("b", 20, 30),
+                    read("b", 21, 22),
+                    read("a", 23, 24),
+                ],
+                3,
+            ), // new, then old
+            (
+                vec![
+                    write("a", 0, 1),
+                    write("b", 2, 3),
+                    read("a", 4, 9),
+                    read("b", 4, 9),
+                ],
+                2,
+            ), // two answer at a time
         ];
         for (history, at) in bad {
             assert_eq!(violation(&history), Some(at), "{history:?}");

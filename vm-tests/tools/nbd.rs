@@ -38,10 +38,20 @@ impl Volume {
         let mut greeting = [0; 18];
         wire.read_exact(&mut greeting)?;
         wire.write_all(&3_u32.to_be_bytes())?;
-        wire.write_all(&[b"IHAVEOPT".as_slice(), &1_u32.to_be_bytes(), &0_u32.to_be_bytes()].concat())?;
+        wire.write_all(
+            &[
+                b"IHAVEOPT".as_slice(),
+                &1_u32.to_be_bytes(),
+                &0_u32.to_be_bytes(),
+            ]
+            .concat(),
+        )?;
         let mut export = [0; 10];
         wire.read_exact(&mut export)?;
-        Ok((Volume(wire), u64::from_be_bytes(*export.first_chunk().expect("longer"))))
+        Ok((
+            Volume(wire),
+            u64::from_be_bytes(*export.first_chunk().expect("longer")),
+        ))
     }
 
     /// # Errors
@@ -50,8 +60,22 @@ impl Volume {
         let length = if kind == Kind::Flush { 0 } else { 4096_u32 };
         let at = place * BLOCK as u64;
         let kind = (kind as u16).to_be_bytes();
-        let head = [&0x2560_9513_u32.to_be_bytes(), [0, 0].as_slice(), &kind, &handle.to_be_bytes()].concat();
-        self.0.write_all(&[head.as_slice(), &at.to_be_bytes(), &length.to_be_bytes(), data].concat())
+        let head = [
+            &0x2560_9513_u32.to_be_bytes(),
+            [0, 0].as_slice(),
+            &kind,
+            &handle.to_be_bytes(),
+        ]
+        .concat();
+        self.0.write_all(
+            &[
+                head.as_slice(),
+                &at.to_be_bytes(),
+                &length.to_be_bytes(),
+                data,
+            ]
+            .concat(),
+        )
     }
 
     /// The handle of a request that was done.
@@ -63,7 +87,9 @@ impl Volume {
         self.0.read_exact(&mut reply)?;
         let error = u32::from_be_bytes(reply[4..8].try_into().expect("four"));
         if error != 0 {
-            return Err(io::Error::from_raw_os_error(i32::try_from(error).unwrap_or(5)));
+            return Err(io::Error::from_raw_os_error(
+                i32::try_from(error).unwrap_or(5),
+            ));
         }
         Ok(u64::from_be_bytes(reply[8..].try_into().expect("eight")))
     }

@@ -33,8 +33,12 @@ fn answer(client: &TcpStream, socket: &str) -> io::Result<()> {
     for line in BufReader::new(client).lines() {
         let line = line?;
         let words: Vec<&str> = line.split(' ').collect();
-        let number =
-            |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok()).ok_or(io::ErrorKind::InvalidData);
+        let number = |at: usize| {
+            words
+                .get(at)
+                .and_then(|word| word.parse::<u64>().ok())
+                .ok_or(io::ErrorKind::InvalidData)
+        };
         let place = number(1)?;
         if place >= bytes / BLOCK as u64 {
             return Err(io::ErrorKind::InvalidData.into());
@@ -88,25 +92,45 @@ struct Client {
 
 /// Microseconds since 1970, as in every other history of the lab.
 fn now() -> u64 {
-    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_micros()).expect("fits")
+    u64::try_from(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("after 1970")
+            .as_micros(),
+    )
+    .expect("fits")
 }
 
 impl Client {
     fn new(target: SocketAddr, shared: &Arc<Shared>) -> Client {
-        Client { target, wire: None, shared: shared.clone() }
+        Client {
+            target,
+            wire: None,
+            shared: shared.clone(),
+        }
     }
 
     /// Sends one request. Returns `None` if no connection could be made.
     fn exchange(&mut self, line: &str) -> Option<io::Result<u64>> {
         if self.wire.is_none() {
             let wire = TcpStream::connect_timeout(&self.target, TIMEOUT).ok()?;
-            wire.set_nodelay(true).and_then(|()| wire.set_read_timeout(Some(TIMEOUT))).expect("options");
+            wire.set_nodelay(true)
+                .and_then(|()| wire.set_read_timeout(Some(TIMEOUT)))
+                .expect("options");
             self.wire = Some(BufReader::new(wire));
         }
         let wire = self.wire.as_mut().expect("just made");
         let mut answer = String::new();
-        let response = wire.get_mut().write_all(line.as_bytes()).and_then(|()| wire.read_line(&mut answer));
-        let response = response.and_then(|_| answer.trim().parse().map_err(|_| io::ErrorKind::UnexpectedEof.into()));
+        let response = wire
+            .get_mut()
+            .write_all(line.as_bytes())
+            .and_then(|()| wire.read_line(&mut answer));
+        let response = response.and_then(|_| {
+            answer
+                .trim()
+                .parse()
+                .map_err(|_| io::ErrorKind::UnexpectedEof.into())
+        });
         if response.is_err() {
             self.wire = None;
         }
@@ -116,7 +140,9 @@ impl Client {
     /// Writes what `number` says or reads, and notes it. Whether there was an answer.
     fn operate(&mut self, key: u64, number: Option<u64>) -> bool {
         let from = now();
-        let line = number.map_or(format!("read {key}\n"), |number| format!("write {key} {number}\n"));
+        let line = number.map_or(format!("read {key}\n"), |number| {
+            format!("write {key} {number}\n")
+        });
         let response = self.exchange(&line);
         let answered = matches!(response, Some(Ok(_)));
         let note = match (response, number) {
@@ -130,7 +156,11 @@ impl Client {
                 serde_json::json!({"key": key.to_string(), "op": op, "value": value.to_string(), "from": from, "to": now()})
             }
         };
-        self.shared.history.lock().expect("not poisoned").push_str(&format!("{note}\n"));
+        self.shared
+            .history
+            .lock()
+            .expect("not poisoned")
+            .push_str(&format!("{note}\n"));
         answered
     }
 }
@@ -150,10 +180,16 @@ fn ask(target: &str, out: &str) -> io::Result<()> {
                 let newest = client.shared.key.load(SeqCst);
                 let (key, number) = match who {
                     WRITERS => (rng.below(newest + 1), None),
-                    _ if rng.one_in(2) => (newest, Some(client.shared.number.fetch_add(1, SeqCst) + 1)),
+                    _ if rng.one_in(2) => {
+                        (newest, Some(client.shared.number.fetch_add(1, SeqCst) + 1))
+                    }
                     _ => (newest, None),
                 };
-                pause = if client.operate(key, number) { PAUSE } else { PAUSE_ALONE };
+                pause = if client.operate(key, number) {
+                    PAUSE
+                } else {
+                    PAUSE_ALONE
+                };
             }
         };
         (go_on, thread::spawn(ask))
@@ -170,7 +206,9 @@ fn ask(target: &str, out: &str) -> io::Result<()> {
     for key in 0..=newest {
         // Once more, if the connection of the one before had ended.
         if !(last.operate(key, None) || last.operate(key, None)) {
-            return Err(io::Error::other(format!("register {key} is not answered for at the end")));
+            return Err(io::Error::other(format!(
+                "register {key} is not answered for at the end"
+            )));
         }
         // The volume was empty.
         text.push_str(&format!(

@@ -41,7 +41,9 @@ fn numbers(volume: &mut Volume) -> io::Result<Vec<u64>> {
         let block = volume.read(place)?;
         let number = u64::from_be_bytes(block[..8].try_into().expect("eight"));
         if number != 0 && (number % PLACES != place || block != record(number)) {
-            return Err(io::Error::other(format!("place {place} holds what was never written there")));
+            return Err(io::Error::other(format!(
+                "place {place} holds what was never written there"
+            )));
         }
         all.push(number);
     }
@@ -51,7 +53,13 @@ fn numbers(volume: &mut Volume) -> io::Result<Vec<u64>> {
 fn find(socket: &str, file: &str) -> io::Result<()> {
     let found = numbers(&mut Volume::open(socket)?.0)?;
     let _ = std::fs::rename(file, format!("{file}.before"));
-    std::fs::write(format!("{file}.found"), found.iter().map(|number| format!("{number}\n")).collect::<String>())
+    std::fs::write(
+        format!("{file}.found"),
+        found
+            .iter()
+            .map(|number| format!("{number}\n"))
+            .collect::<String>(),
+    )
 }
 
 fn write(socket: &str, file: &str) -> io::Result<()> {
@@ -92,9 +100,12 @@ fn check(file: &str, acknowledged: u64) -> io::Result<u64> {
     let all: Vec<u64> = text.lines().filter_map(|line| line.parse().ok()).collect();
     for (place, number) in (0..PLACES).zip(&all) {
         // The newest record up to the one that was acknowledged last that belongs here.
-        let least = (acknowledged.saturating_sub(PLACES - 1)..=acknowledged).find(|number| number % PLACES == place);
+        let least = (acknowledged.saturating_sub(PLACES - 1)..=acknowledged)
+            .find(|number| number % PLACES == place);
         if let Some(least) = least.filter(|least| least > number) {
-            return Err(io::Error::other(format!("place {place} holds record {number}, and {least} was acknowledged")));
+            return Err(io::Error::other(format!(
+                "place {place} holds record {number}, and {least} was acknowledged"
+            )));
         }
     }
     Ok(all.into_iter().max().unwrap_or(0))
@@ -107,7 +118,9 @@ fn main() -> ExitCode {
         ["find", socket, file] => find(socket, file),
         ["write", socket, file] => write(socket, file),
         ["size", socket] => Volume::open(socket).map(|(_, size)| println!("{size}")),
-        ["read", socket] => Volume::open(socket).and_then(|(mut volume, _)| numbers(&mut volume)).map(drop),
+        ["read", socket] => Volume::open(socket)
+            .and_then(|(mut volume, _)| numbers(&mut volume))
+            .map(drop),
         ["check", file, number] => match number.trim().parse() {
             Ok(number) => check(file, number).map(|newest| println!("{newest}")),
             Err(_) => Err(io::Error::other(format!("{number:?} is no number"))),

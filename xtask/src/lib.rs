@@ -20,12 +20,16 @@ pub fn main() -> ExitCode {
 }
 
 fn run_task() -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("..")
+        .canonicalize()?;
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy::run(&root),
         Some(task @ ("docs" | "growth")) => {
-            let error =
-                Command::new("cargo").args(["run", "-q", "--example", "xtask-programs", task]).current_dir(root).exec();
+            let error = Command::new("cargo")
+                .args(["run", "-q", "--example", "xtask-programs", task])
+                .current_dir(root)
+                .exec();
             bail!("cannot run cargo: {error}")
         }
         other => bail!("usage: xtask tidy|docs|growth, not {other:?}"),
@@ -38,7 +42,11 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name();
-        if path.is_dir() && !["target", ".git", ".lab", "dist"].iter().any(|skip| name == *skip) {
+        if path.is_dir()
+            && !["target", ".git", ".lab", "dist"]
+                .iter()
+                .any(|skip| name == *skip)
+        {
             found.extend(files(&path, extension));
         } else if path.extension().is_some_and(|end| end == extension) {
             found.push(path);

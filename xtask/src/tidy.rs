@@ -22,17 +22,25 @@ const UNSAFE: &[&str] = &[
     "bins/fence/src/reservation/disk.rs",         // reservation ioctls
     "bins/replicate/src/storage/direct.rs",       // an ioctl
     "bins/replicate/src/storage/crash_record.rs", // a shared mapping
-    "bins/replicate/src/storage/ring.rs",         // memory that the kernel reads and writes meanwhile
-    "bins/replicate/src/device/queue.rs",         // the same, and a shared mapping
-    "bins/replicate/src/device/ublk.rs",          // the same
-    "bins/replicate/src/memlock.rs",              // mallopt
-    "bins/replicate/src/device/ioctl.rs",         // flush, loop and unmount calls
-    "bins/replicate/src/net/request_log.rs",      // a shared mapping, and calls that write to it
-    "bins/replicate/src/net/lending.rs",          // received descriptors
+    "bins/replicate/src/storage/ring.rs", // memory that the kernel reads and writes meanwhile
+    "bins/replicate/src/device/queue.rs", // the same, and a shared mapping
+    "bins/replicate/src/device/ublk.rs",  // the same
+    "bins/replicate/src/memlock.rs",      // mallopt
+    "bins/replicate/src/device/ioctl.rs", // flush, loop and unmount calls
+    "bins/replicate/src/net/request_log.rs", // a shared mapping, and calls that write to it
+    "bins/replicate/src/net/lending.rs",  // received descriptors
     "bins/replicate/src/net/connection_tests.rs", // fork
 ];
 /// APIs that the sans-io crates must not use.
-const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];
+const IO_APIS: [&str; 7] = [
+    "Instant::now",
+    "SystemTime",
+    "std::fs",
+    "std::net",
+    "std::thread",
+    "tokio",
+    "std::env",
+];
 /// The workspace crates that each library crate may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("core", &[]),
@@ -63,7 +71,14 @@ pub fn run(root: &Path) -> Result<()> {
     for (name, check) in checks {
         let before = errors.len();
         check(root, &mut errors).with_context(|| format!("tidy {name}"))?;
-        println!("tidy {name}: {}", if errors.len() == before { "ok" } else { "not ok" });
+        println!(
+            "tidy {name}: {}",
+            if errors.len() == before {
+                "ok"
+            } else {
+                "not ok"
+            }
+        );
     }
     if !errors.is_empty() {
         bail!("{}", errors.join("\n"));
@@ -72,25 +87,35 @@ pub fn run(root: &Path) -> Result<()> {
 }
 
 fn relative_path(root: &Path, path: &Path) -> String {
-    path.strip_prefix(root).unwrap_or(path).display().to_string()
+    path.strip_prefix(root)
+        .unwrap_or(path)
+        .display()
+        .to_string()
 }
 
 fn sizes(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(root, "rs").into_iter().chain(files(root, "py")) {
         let lines = std::fs::read_to_string(&path)?.lines().count();
         if lines > LINES_MAX {
-            errors.push(format!("{}: {lines} lines, at most {LINES_MAX}", relative_path(root, &path)));
+            errors.push(format!(
+                "{}: {lines} lines, at most {LINES_MAX}",
+                relative_path(root, &path)
+            ));
         }
     }
     Ok(())
 }
 
 fn core_is_pure(root: &Path, errors: &mut Vec<String>) -> Result<()> {
-    let pure = ["crates/core/src", "crates/volume/src"].map(|directory| files(&root.join(directory), "rs"));
+    let pure = ["crates/core/src", "crates/volume/src"]
+        .map(|directory| files(&root.join(directory), "rs"));
     for path in pure.into_iter().flatten() {
         let text = std::fs::read_to_string(&path)?;
         for word in IO_APIS.iter().filter(|word| text.contains(**word)) {
-            errors.push(format!("{}: the core must not touch {word}", relative_path(root, &path)));
+            errors.push(format!(
+                "{}: the core must not touch {word}",
+                relative_path(root, &path)
+            ));
         }
     }
     Ok(())
@@ -100,9 +125,13 @@ fn unsafe_places(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(root, "rs") {
         let name = relative_path(root, &path);
         let code = std::fs::read_to_string(&path)?;
-        let used = code.lines().any(|line| line.trim_start().starts_with("unsafe ") || line.contains("= unsafe {"));
+        let used = code
+            .lines()
+            .any(|line| line.trim_start().starts_with("unsafe ") || line.contains("= unsafe {"));
         if used && !name.ends_with("tidy.rs") && !UNSAFE.contains(&name.as_str()) {
-            errors.push(format!("{name}: unsafe code, and not on the list in tidy.rs"));
+            errors.push(format!(
+                "{name}: unsafe code, and not on the list in tidy.rs"
+            ));
         }
     }
     Ok(())
@@ -114,7 +143,12 @@ fn dependencies(root: &Path, errors: &mut Vec<String>) -> Result<()> {
         let dependencies = text.split("[dependencies]").nth(1).unwrap_or_default();
         let dependencies = dependencies.split("\n[").next().unwrap_or_default();
         for line in dependencies.lines() {
-            let Some(used) = line.strip_prefix("hotspare-").and_then(|rest| rest.split('.').next()) else { continue };
+            let Some(used) = line
+                .strip_prefix("hotspare-")
+                .and_then(|rest| rest.split('.').next())
+            else {
+                continue;
+            };
             if !allowed.contains(&used) {
                 errors.push(format!("crates/{name} must not use hotspare-{used}"));
             }
@@ -126,14 +160,32 @@ fn dependencies(root: &Path, errors: &mut Vec<String>) -> Result<()> {
 /// Every message id has an entry in the catalog, and the other way round.
 fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     let source = std::fs::read_to_string(root.join("crates/daemon/src/message_id.rs"))?;
-    let ids: BTreeSet<&str> =
-        source.split('"').filter(|part| part.len() == 32 && part.chars().all(|c| c.is_ascii_hexdigit())).collect();
+    let ids: BTreeSet<&str> = source
+        .split('"')
+        .filter(|part| part.len() == 32 && part.chars().all(|c| c.is_ascii_hexdigit()))
+        .collect();
     let text = std::fs::read_to_string(root.join("units/catalog/hotspare.catalog"))?;
-    let entries: BTreeSet<&str> = text.lines().filter_map(|line| line.strip_prefix("-- ")).collect();
-    errors.extend(ids.difference(&entries).map(|id| format!("message id {id} has no entry in the catalog")));
-    errors.extend(entries.difference(&ids).map(|id| format!("catalog entry {id} has no message id")));
-    let used = files(&root.join("bins"), "rs").iter().map(std::fs::read_to_string).collect::<Result<String, _>>()?;
-    for name in source.lines().filter_map(|line| line.strip_prefix("pub const ")?.split(':').next()) {
+    let entries: BTreeSet<&str> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("-- "))
+        .collect();
+    errors.extend(
+        ids.difference(&entries)
+            .map(|id| format!("message id {id} has no entry in the catalog")),
+    );
+    errors.extend(
+        entries
+            .difference(&ids)
+            .map(|id| format!("catalog entry {id} has no message id")),
+    );
+    let used = files(&root.join("bins"), "rs")
+        .iter()
+        .map(std::fs::read_to_string)
+        .collect::<Result<String, _>>()?;
+    for name in source
+        .lines()
+        .filter_map(|line| line.strip_prefix("pub const ")?.split(':').next())
+    {
         if name != "ALL" && !used.contains(&format!("message_id::{name}")) {
             errors.push(format!("message id {name} is never written"));
         }
@@ -142,13 +194,25 @@ fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
 }
 
 fn words(root: &Path, errors: &mut Vec<String>) -> Result<()> {
-    let banned = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["XX", "X"].concat()];
-    for path in files(root, "rs").into_iter().chain(files(root, "py")).chain(files(root, "md")) {
+    let banned = [
+        ["TO", "DO"].concat(),
+        ["FIX", "ME"].concat(),
+        ["XX", "X"].concat(),
+    ];
+    for path in files(root, "rs")
+        .into_iter()
+        .chain(files(root, "py"))
+        .chain(files(root, "md"))
+    {
         let text = std::fs::read_to_string(&path)?;
-        for word in
-            banned.iter().filter(|word| text.split(|c: char| !c.is_ascii_alphanumeric()).any(|part| part == **word))
-        {
-            errors.push(format!("{}: {word}: do it, or write it into an issue", relative_path(root, &path)));
+        for word in banned.iter().filter(|word| {
+            text.split(|c: char| !c.is_ascii_alphanumeric())
+                .any(|part| part == **word)
+        }) {
+            errors.push(format!(
+                "{}: {word}: do it, or write it into an issue",
+                relative_path(root, &path)
+            ));
         }
     }
     Ok(())
@@ -159,7 +223,10 @@ fn scenarios(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(&root.join("vm-tests"), "py") {
         let text = std::fs::read_to_string(&path)?;
         if !text.starts_with("# ") && !text.starts_with("\"\"\"") {
-            errors.push(format!("{}: the first line must describe the file", relative_path(root, &path)));
+            errors.push(format!(
+                "{}: the first line must describe the file",
+                relative_path(root, &path)
+            ));
         }
     }
     Ok(())

@@ -19,7 +19,9 @@ use hotspare_daemon::disk_socket::DiskDatagram;
 use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
-use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState};
+use hotspare_local::status::voter::{
+    ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState,
+};
 use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Endpoint, Frame, FrameBody, ResourceMessage, Service, decode, encode};
@@ -28,10 +30,18 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const NO_BALLOT: Ballot = Ballot { counter: 0, node: NodeId(0), nonce: 0 };
+const NO_BALLOT: Ballot = Ballot {
+    counter: 0,
+    node: NodeId(0),
+    nonce: 0,
+};
 /// The reply to a lease client that is configured with a different voter list (V5).
-const OTHER_VOTERS: FromVoter =
-    FromVoter::Refused { ballot: NO_BALLOT, promised: NO_BALLOT, why: Refusal::OtherVoters, live: None };
+const OTHER_VOTERS: FromVoter = FromVoter::Refused {
+    ballot: NO_BALLOT,
+    promised: NO_BALLOT,
+    why: Refusal::OtherVoters,
+    live: None,
+};
 
 /// One cluster that this process votes in.
 pub struct ClusterVoter {
@@ -69,10 +79,18 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// Fails if this node is not a voter or a register is unusable.
-    pub fn open(config: Config, node: Option<&str>, state: &Path, run: &Path) -> Result<ClusterVoter, Failure> {
+    pub fn open(
+        config: Config,
+        node: Option<&str>,
+        state: &Path,
+        run: &Path,
+    ) -> Result<ClusterVoter, Failure> {
         let me = identity::this_node(&config, node)?.clone();
         if !config.runs_voter(&me.name) {
-            let message = format!("node \"{}\" is not a voter of cluster \"{}\"", me.name, config.cluster);
+            let message = format!(
+                "node \"{}\" is not a voter of cluster \"{}\"",
+                me.name, config.cluster
+            );
             return Err(Failure::new(Exit::Config, message));
         }
         let key = identity::load_key(&config, &me)?;
@@ -82,14 +100,27 @@ impl ClusterVoter {
         let directory = state.join(&config.cluster);
         let memory = run.join(&config.cluster);
         for directory in [&directory, &memory] {
-            std::fs::create_dir_all(directory)
-                .map_err(Exit::CantCreate.context(format!("cannot create {}", directory.display())))?;
+            std::fs::create_dir_all(directory).map_err(
+                Exit::CantCreate.context(format!("cannot create {}", directory.display())),
+            )?;
         }
         let groups = GroupVoter::open_all(&config, &me, &directory, &memory, boot)?;
-        let (to_clients, to_peers) = (Routes::new(&config, &me, Port::Lease), Routes::new(&config, &me, Port::Arbiter));
-        let observed = config.groups.iter().filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
-        let monitors =
-            observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
+        let (to_clients, to_peers) = (
+            Routes::new(&config, &me, Port::Lease),
+            Routes::new(&config, &me, Port::Arbiter),
+        );
+        let observed = config
+            .groups
+            .iter()
+            .filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
+        let monitors = observed
+            .map(|group| {
+                (
+                    group.id,
+                    Monitor::new(&config, group, me.id, HostNetwork::default()),
+                )
+            })
+            .collect();
         Ok(ClusterVoter {
             machine: MachineCheck::open(&directory, &me),
             resources: ResourceGuard::open(&config, &directory, clock::now())?,
@@ -121,15 +152,31 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// Fails if a register cannot be written. The voter must then exit without replying.
-    pub fn receive(&mut self, now: Timestamp, datagram: &[u8], source: SocketAddr) -> Result<Vec<Outgoing>, Failure> {
+    pub fn receive(
+        &mut self,
+        now: Timestamp,
+        datagram: &[u8],
+        source: SocketAddr,
+    ) -> Result<Vec<Outgoing>, Failure> {
         let since = Duration::from_nanos(now.boot);
         let from_client = self.clients.owns(datagram);
-        let (endpoint, routes) =
-            if from_client { (&mut self.clients, &mut self.to_clients) } else { (&mut self.peers, &mut self.to_peers) };
-        let received = endpoint.receive_from(since, datagram, &|node| routes.classify(node, source));
+        let (endpoint, routes) = if from_client {
+            (&mut self.clients, &mut self.to_clients)
+        } else {
+            (&mut self.peers, &mut self.to_peers)
+        };
+        let received =
+            endpoint.receive_from(since, datagram, &|node| routes.classify(node, source));
         let route = |node| routes.for_reply(node, source);
-        let mut out: Vec<Outgoing> = received.send.into_iter().map(|(node, bytes)| (bytes, route(node))).collect();
-        let Some((from, bytes)) = received.message.filter(|_| self.machine.difference().is_none()) else {
+        let mut out: Vec<Outgoing> = received
+            .send
+            .into_iter()
+            .map(|(node, bytes)| (bytes, route(node)))
+            .collect();
+        let Some((from, bytes)) = received
+            .message
+            .filter(|_| self.machine.difference().is_none())
+        else {
             if out.is_empty() && self.peers.is_addressed(datagram) {
                 self.note_rejected_handshake(now, source.ip());
             }
@@ -143,7 +190,10 @@ impl ClusterVoter {
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
             Err(error) => {
-                tracing::warn!("cannot decode a message from {}: {error}", self.config.node_name(from));
+                tracing::warn!(
+                    "cannot decode a message from {}: {error}",
+                    self.config.node_name(from)
+                );
                 return Ok(out);
             }
         };
@@ -176,13 +226,19 @@ impl ClusterVoter {
                 continue;
             }
             if from_client && matches!(body, FrameBody::Echo(_)) {
-                outbox.clients.entry(from).or_default().push(Frame { group, body });
+                outbox
+                    .clients
+                    .entry(from)
+                    .or_default()
+                    .push(Frame { group, body });
                 continue;
             }
             if let FrameBody::Resources(message) = body {
                 match message {
                     ResourceMessage::Covers(digest) => announced_resources = Some(digest),
-                    ResourceMessage::Member(member) => self.resources.add_member(from, group, covers, member),
+                    ResourceMessage::Member(member) => {
+                        self.resources.add_member(from, group, covers, member)
+                    }
                     ResourceMessage::Query(_) | ResourceMessage::Reserved(_) => {}
                 }
                 continue;
@@ -194,20 +250,34 @@ impl ClusterVoter {
                 continue;
             }
             if let FrameBody::Candidate(report) = &body {
-                self.differences.record(from, now, !report.has_config(self.config.digest, self.config.settings));
+                self.differences.record(
+                    from,
+                    now,
+                    !report.has_config(self.config.digest, self.config.settings),
+                );
                 if !from_client {
                     self.problems.record(from, now, report.reasons.clone());
                 }
             }
-            let Some(group_voter) = self.groups.get_mut(&group) else { continue };
+            let Some(group_voter) = self.groups.get_mut(&group) else {
+                continue;
+            };
             if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
-                if from_client && group_voter.group.candidates.iter().any(|name| NodeId::from_name(name) == from) {
+                if from_client
+                    && group_voter
+                        .group
+                        .candidates
+                        .iter()
+                        .any(|name| NodeId::from_name(name) == from)
+                {
                     group_voter.reports.record(from, now, body);
                 }
                 continue;
             }
             let admitted = match &body {
-                FrameBody::PeerVoter(message) => group_voter.membership.admits_peer(announced_voters, message),
+                FrameBody::PeerVoter(message) => group_voter
+                    .membership
+                    .admits_peer(announced_voters, message),
                 _ => group_voter.membership.admits_client(now, announced_voters),
             };
             if !admitted && !from_client && self.config.voter_change.is_some() {
@@ -216,13 +286,13 @@ impl ClusterVoter {
             if !admitted || matches!(group_voter.state, VoterState::Refused) {
                 // A client that sends no voter list is too old to understand this refusal.
                 if from_client && announced_voters.is_some() {
-                    outbox
-                        .clients
-                        .entry(from)
-                        .or_default()
-                        .push(Frame { group, body: FrameBody::FromVoter(OTHER_VOTERS) });
+                    outbox.clients.entry(from).or_default().push(Frame {
+                        group,
+                        body: FrameBody::FromVoter(OTHER_VOTERS),
+                    });
                 }
-                if !matches!(group_voter.state, VoterState::Refused) && self.mismatched.insert(from) {
+                if !matches!(group_voter.state, VoterState::Refused) && self.mismatched.insert(from)
+                {
                     let name = self.config.node_name(from);
                     tracing::warn!(
                         "refusing to vote for {name}: its voter list differs. Compare the configuration on both nodes."
@@ -232,30 +302,56 @@ impl ClusterVoter {
             }
             match (body, &mut group_voter.state) {
                 (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
-                    let is_candidate = group_voter.group.candidates.iter().any(|name| NodeId::from_name(name) == from);
+                    let is_candidate = group_voter
+                        .group
+                        .candidates
+                        .iter()
+                        .any(|name| NodeId::from_name(name) == from);
                     let replies = outbox.clients.entry(from).or_default();
-                    let is_holder = voter.register().accepted.is_some_and(|(_, value)| value.holder == from);
+                    let is_holder = voter
+                        .register()
+                        .accepted
+                        .is_some_and(|(_, value)| value.holder == from);
                     // The voter grants nothing to any other node.
-                    if (is_candidate || is_holder) && !self.resources.admit(now, from, group, covers, &message, replies)
+                    if (is_candidate || is_holder)
+                        && !self
+                            .resources
+                            .admit(now, from, group, covers, &message, replies)
                     {
                         continue;
                     }
                     self.resources.persist(now)?;
-                    let commands = voter.handle_from(now, from, self.clients.standing(from), message);
+                    let commands =
+                        voter.handle_from(now, from, self.clients.standing(from), message);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
                 }
                 (
-                    FrameBody::PeerVoter(VoterMessage::Recalled { round, stage, register, boot }),
+                    FrameBody::PeerVoter(VoterMessage::Recalled {
+                        round,
+                        stage,
+                        register,
+                        boot,
+                    }),
                     VoterState::Joining(joining),
                 ) if !from_client => {
                     let commands = joining.on_recalled(from, round, stage, register, boot);
-                    execute_join_commands(group_voter, commands.into_iter().collect(), &mut outbox)?;
+                    execute_join_commands(
+                        group_voter,
+                        commands.into_iter().collect(),
+                        &mut outbox,
+                    )?;
                 }
-                (FrameBody::PeerVoter(reply @ VoterMessage::Recalled { .. }), VoterState::Voting(voter))
-                    if !from_client =>
-                {
+                (
+                    FrameBody::PeerVoter(reply @ VoterMessage::Recalled { .. }),
+                    VoterState::Voting(voter),
+                ) if !from_client => {
                     let command = group_voter.membership.on_recalled(now, from, &reply, voter);
-                    execute_membership_commands(group_voter, now, command.into_iter().collect(), &mut outbox)?;
+                    execute_membership_commands(
+                        group_voter,
+                        now,
+                        command.into_iter().collect(),
+                        &mut outbox,
+                    )?;
                 }
                 (FrameBody::PeerVoter(message), _) if !from_client => {
                     if let Some(answer) = group_voter.answer_peer(&self.config, from, &message) {
@@ -273,11 +369,18 @@ impl ClusterVoter {
     /// A restart invalidates the previous sessions. A lease client would notice that only by a timeout, and lose this
     /// vote for up to two renewals.
     pub fn connect_to_candidates(&mut self, now: Timestamp) -> Vec<Outgoing> {
-        let candidates: BTreeSet<&String> = self.config.groups.iter().flat_map(|group| &group.candidates).collect();
+        let candidates: BTreeSet<&String> = self
+            .config
+            .groups
+            .iter()
+            .flat_map(|group| &group.candidates)
+            .collect();
         let mut out = Vec::new();
         for node in candidates.into_iter().map(|name| NodeId::from_name(name)) {
             let route = self.to_clients.get(&node).cloned().unwrap_or_default();
-            let datagrams = self.clients.send(Duration::from_nanos(now.boot), node, Vec::new());
+            let datagrams = self
+                .clients
+                .send(Duration::from_nanos(now.boot), node, Vec::new());
             out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
         }
         out
@@ -305,11 +408,15 @@ impl ClusterVoter {
                 VoterState::Joining(joining) => {
                     let group = &group_voter.group;
                     let request = hotspare_local::resume_request(&self.config.cluster, &group.name);
-                    let commands = if self.config.is_manual_pair() && std::fs::remove_file(request).is_ok() {
-                        joining.resume_alone(self.me.id, group.has_data()).into_iter().collect()
-                    } else {
-                        joining.tick(now)
-                    };
+                    let commands =
+                        if self.config.is_manual_pair() && std::fs::remove_file(request).is_ok() {
+                            joining
+                                .resume_alone(self.me.id, group.has_data())
+                                .into_iter()
+                                .collect()
+                        } else {
+                            joining.tick(now)
+                        };
                     execute_join_commands(group_voter, commands, &mut outbox)?;
                 }
             }
@@ -322,9 +429,9 @@ impl ClusterVoter {
         for (group, monitor) in &mut self.monitors {
             monitor.tick(now);
             let messages = monitor.take_messages().into_iter();
-            out.extend(
-                messages.filter_map(|message| message.encrypt(now, *group, &mut self.clients, &self.to_clients)),
-            );
+            out.extend(messages.filter_map(|message| {
+                message.encrypt(now, *group, &mut self.clients, &self.to_clients)
+            }));
         }
         Ok(out)
     }
@@ -336,42 +443,71 @@ impl ClusterVoter {
             return Some(now.plus(QUERY_INTERVAL).boot);
         }
         let checks = self.monitors.values().filter_map(Monitor::wake_at);
-        self.groups.values().filter_map(|group_voter| group_voter.wake_at(now)).chain(checks).min()
+        self.groups
+            .values()
+            .filter_map(|group_voter| group_voter.wake_at(now))
+            .chain(checks)
+            .min()
     }
 
     fn encrypt(&mut self, now: Timestamp, mut outbox: Outbox) -> Vec<Outgoing> {
         self.divert_to_disks(&mut outbox);
         let mut out = Vec::new();
-        let mut send = |endpoint: &mut Endpoint, routes: &Routes, to: NodeId, head: &[Frame], frames: &[Frame]| {
+        let mut send = |endpoint: &mut Endpoint,
+                        routes: &Routes,
+                        to: NodeId,
+                        head: &[Frame],
+                        frames: &[Frame]| {
             let route = routes.get(&to).cloned().unwrap_or_default();
             for chunk in frames.chunks(6) {
-                let datagrams = endpoint.send(Duration::from_nanos(now.boot), to, encode(&[head, chunk].concat()));
+                let datagrams = endpoint.send(
+                    Duration::from_nanos(now.boot),
+                    to,
+                    encode(&[head, chunk].concat()),
+                );
                 out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
             }
         };
         for (to, frames) in outbox.clients {
-            send(&mut self.clients, &self.to_clients, to, &[Frame::disk_test(self.disk_test.evidence())], &frames);
+            send(
+                &mut self.clients,
+                &self.to_clients,
+                to,
+                &[Frame::disk_test(self.disk_test.evidence())],
+                &frames,
+            );
         }
         for ((to, list), frames) in outbox.peers {
-            send(&mut self.peers, &self.to_peers, to, &[Frame::voters(list)], &frames);
+            send(
+                &mut self.peers,
+                &self.to_peers,
+                to,
+                &[Frame::voters(list)],
+                &frames,
+            );
         }
         out
     }
 
     /// Returns the groups in which this voter cannot vote yet, with the reason.
     pub fn joining(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.groups.values().filter_map(|group_voter| match &group_voter.state {
-            VoterState::Joining(joining) if joining.stage() == JoinStage::Returning => Some((
-                group_voter.group.name.as_str(),
-                "this voter's register may be outdated; waiting for the other voters",
-            )),
-            VoterState::Joining(_) => Some((
-                group_voter.group.name.as_str(),
-                "this voter has no register; recovering its state from the other voters",
-            )),
-            VoterState::Refused => Some((group_voter.group.name.as_str(), hotspare_local::OTHER_VOTERS)),
-            VoterState::Voting(_) => None,
-        })
+        self.groups
+            .values()
+            .filter_map(|group_voter| match &group_voter.state {
+                VoterState::Joining(joining) if joining.stage() == JoinStage::Returning => Some((
+                    group_voter.group.name.as_str(),
+                    "this voter's register may be outdated; waiting for the other voters",
+                )),
+                VoterState::Joining(_) => Some((
+                    group_voter.group.name.as_str(),
+                    "this voter has no register; recovering its state from the other voters",
+                )),
+                VoterState::Refused => Some((
+                    group_voter.group.name.as_str(),
+                    hotspare_local::OTHER_VOTERS,
+                )),
+                VoterState::Voting(_) => None,
+            })
     }
 
     /// Returns the voter's status.
@@ -391,20 +527,38 @@ impl ClusterVoter {
             groups: groups.collect(),
             config: Some(format!("{:016x}", self.config.digest)),
             duplicates: self.duplicates(now),
-            voter_problems: self.problems.current(now, |node| self.config.node_name(node)),
+            voter_problems: self
+                .problems
+                .current(now, |node| self.config.node_name(node)),
             versions: identity::versions(&self.config, &self.me, [&self.clients, &self.peers]),
-            quorum_disks: self.config.quorum_disks_of(&self.me.name).filter_map(crate::quorum_disk::status).collect(),
-            config_differs: self.differences.nodes(now).map(|node| self.config.node_name(node).into()).collect(),
+            quorum_disks: self
+                .config
+                .quorum_disks_of(&self.me.name)
+                .filter_map(crate::quorum_disk::status)
+                .collect(),
+            config_differs: self
+                .differences
+                .nodes(now)
+                .map(|node| self.config.node_name(node).into())
+                .collect(),
         }
     }
 
     fn duplicates(&self, now: Timestamp) -> Vec<DuplicateNode> {
         let now = Duration::from_nanos(now.boot);
-        let by_node: BTreeMap<_, _> = self.peers.duplicates(now).chain(self.clients.duplicates(now)).collect();
+        let by_node: BTreeMap<_, _> = self
+            .peers
+            .duplicates(now)
+            .chain(self.clients.duplicates(now))
+            .collect();
         let name = |node| self.config.node_name(node).to_owned();
         by_node
             .into_iter()
-            .map(|(node, it)| DuplicateNode { node: name(node), admitted: it.admitted, refused: it.refused })
+            .map(|(node, it)| DuplicateNode {
+                node: name(node),
+                admitted: it.admitted,
+                refused: it.refused,
+            })
             .collect()
     }
 
@@ -422,18 +576,33 @@ impl ClusterVoter {
                 VotingState::Voting(VoterRecord {
                     epoch: accepted.map_or(0, |value| value.epoch.0),
                     recorded: accepted.map(|value| name(value.holder)),
-                    copies: accepted.iter().flat_map(|value| value.copies.insync.iter()).map(name).collect(),
-                    generation: Some(format!("{:x}", accepted.map_or(0, |value| value.copies.generation))),
+                    copies: accepted
+                        .iter()
+                        .flat_map(|value| value.copies.insync.iter())
+                        .map(name)
+                        .collect(),
+                    generation: Some(format!(
+                        "{:x}",
+                        accepted.map_or(0, |value| value.copies.generation)
+                    )),
                     holder: live.map(|live| name(live.holder)),
-                    left_ms: live.map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
+                    left_ms: live
+                        .map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
                     quarantine: voter.in_quarantine(now),
-                    voter_change: self.config.voter_change.as_ref().map(|_| group_voter.membership.phase()),
+                    voter_change: self
+                        .config
+                        .voter_change
+                        .as_ref()
+                        .map(|_| group_voter.membership.phase()),
                 })
             }
-            VoterState::Refused => VotingState::Refused { refused: hotspare_local::OTHER_VOTERS.into() },
-            VoterState::Joining(joining) => {
-                VotingState::Joining { joining: joining.stage(), waits_for: joining.silent().map(name).collect() }
-            }
+            VoterState::Refused => VotingState::Refused {
+                refused: hotspare_local::OTHER_VOTERS.into(),
+            },
+            VoterState::Joining(joining) => VotingState::Joining {
+                joining: joining.stage(),
+                waits_for: joining.silent().map(name).collect(),
+            },
         }
     }
 }
@@ -448,8 +617,14 @@ struct Outbox {
 
 impl Outbox {
     fn send_to_peer(&mut self, sender: &GroupVoter, to: NodeId, message: VoterMessage) {
-        let frame = Frame { group: sender.group.id, body: FrameBody::PeerVoter(message) };
-        self.peers.entry((to, sender.membership.digest())).or_default().push(frame);
+        let frame = Frame {
+            group: sender.group.id,
+            body: FrameBody::PeerVoter(message),
+        };
+        self.peers
+            .entry((to, sender.membership.digest()))
+            .or_default()
+            .push(frame);
     }
 }
 
@@ -461,8 +636,12 @@ fn execute_membership_commands(
 ) -> Result<(), Failure> {
     for command in commands {
         match command {
-            MembershipCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),
-            MembershipCommand::Persist(register) => group_voter.persist_membership(now, register)?,
+            MembershipCommand::Send { to, message } => {
+                outbox.send_to_peer(group_voter, to, message)
+            }
+            MembershipCommand::Persist(register) => {
+                group_voter.persist_membership(now, register)?
+            }
         }
     }
     Ok(())
@@ -482,7 +661,9 @@ fn execute_voter_commands(
                 group_voter.persist(now, register)?;
                 // Replica progress is recorded every few seconds and is not worth logging.
                 let same = |value: &LeaseRecord| {
-                    before.is_some_and(|(_, old)| old.is_same_term(value) && old.copies.insync == value.copies.insync)
+                    before.is_some_and(|(_, old)| {
+                        old.is_same_term(value) && old.copies.insync == value.copies.insync
+                    })
                 };
                 if let Some((_, value)) = register.accepted.filter(|(_, value)| !same(value)) {
                     log_holder_change(config, &group_voter.group.name, value);
@@ -490,7 +671,10 @@ fn execute_voter_commands(
             }
             VoterCommand::Remember(memory) => group_voter.remember(&memory),
             VoterCommand::Reply { to, message } => {
-                let frame = Frame { group: group_voter.group.id, body: FrameBody::FromVoter(message) };
+                let frame = Frame {
+                    group: group_voter.group.id,
+                    body: FrameBody::FromVoter(message),
+                };
                 outbox.clients.entry(to).or_default().push(frame);
             }
         }
@@ -506,7 +690,9 @@ fn execute_join_commands(
     for command in commands {
         match command {
             JoinCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),
-            JoinCommand::Persist(stage, register) => group_voter.persist_join_progress(stage, register)?,
+            JoinCommand::Persist(stage, register) => {
+                group_voter.persist_join_progress(stage, register)?
+            }
         }
     }
     Ok(())
@@ -514,7 +700,19 @@ fn execute_join_commands(
 
 fn log_holder_change(config: &Config, group: &str, value: LeaseRecord) {
     let holder = config.node_name(value.holder).to_owned();
-    let message = format!("{group}: recorded {holder} as lease holder in epoch {}", value.epoch);
-    let fields = [("GROUP", group.to_owned()), ("EPOCH", value.epoch.to_string()), ("NODE", holder)];
-    record(message_id::ARBITER_REGISTER, Priority::Info, message, &fields);
+    let message = format!(
+        "{group}: recorded {holder} as lease holder in epoch {}",
+        value.epoch
+    );
+    let fields = [
+        ("GROUP", group.to_owned()),
+        ("EPOCH", value.epoch.to_string()),
+        ("NODE", holder),
+    ];
+    record(
+        message_id::ARBITER_REGISTER,
+        Priority::Info,
+        message,
+        &fields,
+    );
 }

@@ -28,6 +28,9 @@ impl ConfigDifferences {
         let lasting = move |(first, last): &(Timestamp, Timestamp)| {
             now.longest_since(*first) >= GRACE && now.longest_since(*last) < GRACE
         };
-        self.0.iter().filter(move |(_, seen)| lasting(seen)).map(|(node, _)| *node)
+        self.0
+            .iter()
+            .filter(move |(_, seen)| lasting(seen))
+            .map(|(node, _)| *node)
     }
 }

@@ -29,7 +29,10 @@ struct Results {
 impl Results {
     fn record(&mut self, result: &io::Result<Duration>) {
         self.running_since = None;
-        self.errno = result.as_ref().err().map(|error| error.raw_os_error().unwrap_or_default().unsigned_abs());
+        self.errno = result
+            .as_ref()
+            .err()
+            .map(|error| error.raw_os_error().unwrap_or_default().unsigned_abs());
         if let Ok(duration) = result {
             self.durations.push_front(*duration);
             self.durations.truncate(SAMPLES);
@@ -39,8 +42,15 @@ impl Results {
     fn evidence(&self, now: Instant) -> VoteEvidence {
         match (self.errno, self.durations.iter().min()) {
             (Some(errno), _) => VoteEvidence::WriteFailed { errno },
-            _ if self.running_since.is_some_and(|since| now > since + DISK_TEST_INTERVAL) => VoteEvidence::Stalled,
-            (None, Some(fastest)) => VoteEvidence::Written { ms: fastest.as_millis().try_into().unwrap_or(u32::MAX) },
+            _ if self
+                .running_since
+                .is_some_and(|since| now > since + DISK_TEST_INTERVAL) =>
+            {
+                VoteEvidence::Stalled
+            }
+            (None, Some(fastest)) => VoteEvidence::Written {
+                ms: fastest.as_millis().try_into().unwrap_or(u32::MAX),
+            },
             (None, None) => VoteEvidence::Untested,
         }
     }
@@ -55,24 +65,39 @@ pub struct DiskTest {
 
 impl DiskTest {
     pub fn new(directory: &Path) -> DiskTest {
-        DiskTest { directory: directory.to_owned(), results: Arc::default() }
+        DiskTest {
+            directory: directory.to_owned(),
+            results: Arc::default(),
+        }
     }
 
     /// Starts testing. Without a thread, the disk remains untested.
     pub fn start(&self, config: &Config) {
-        let limit =
-            config.groups.iter().map(|group| write_limit(group.outage_budget, 1)).min().unwrap_or(Duration::MAX);
+        let limit = config
+            .groups
+            .iter()
+            .map(|group| write_limit(group.outage_budget, 1))
+            .min()
+            .unwrap_or(Duration::MAX);
         let services = config.groups.iter().filter(|group| !group.is_lock());
-        let registers: Vec<PathBuf> = services.map(|group| crate::store::path(&self.directory, &group.name)).collect();
+        let registers: Vec<PathBuf> = services
+            .map(|group| crate::store::path(&self.directory, &group.name))
+            .collect();
         let (done, first_result) = mpsc::sync_channel(1);
         let test = self.clone();
-        let thread = std::thread::Builder::new().name("disk-test".into()).spawn(move || {
-            loop {
-                let is_good = test.run(&registers).is_ok_and(|duration| duration <= limit);
-                let _ = done.try_send(());
-                std::thread::sleep(if is_good { DISK_TEST_INTERVAL } else { RETRY_INTERVAL });
-            }
-        });
+        let thread = std::thread::Builder::new()
+            .name("disk-test".into())
+            .spawn(move || {
+                loop {
+                    let is_good = test.run(&registers).is_ok_and(|duration| duration <= limit);
+                    let _ = done.try_send(());
+                    std::thread::sleep(if is_good {
+                        DISK_TEST_INTERVAL
+                    } else {
+                        RETRY_INTERVAL
+                    });
+                }
+            });
         match thread {
             Ok(_) => drop(first_result.recv_timeout(START_DELAY)),
             Err(error) => tracing::warn!("cannot start the disk test: {error}"),
@@ -95,7 +120,9 @@ impl DiskTest {
         let directory = self.directory.display();
         match &result {
             Err(error) if !had_failed => {
-                tracing::error!("cannot write to {directory}: {error}; this voter cannot take part in a failover");
+                tracing::error!(
+                    "cannot write to {directory}: {error}; this voter cannot take part in a failover"
+                );
             }
             Ok(_) if had_failed => tracing::info!("{directory} is writable again"),
             _ => {}
@@ -105,9 +132,14 @@ impl DiskTest {
 
     /// Overwrites a file in place, as a vote does, and returns the time taken.
     fn write(&self, registers: &[PathBuf]) -> io::Result<Duration> {
-        registers.iter().try_for_each(|path| OpenOptions::new().write(true).open(path).map(drop))?;
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(false).open(self.directory.join(".disk-test"))?;
+        registers
+            .iter()
+            .try_for_each(|path| OpenOptions::new().write(true).open(path).map(drop))?;
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.directory.join(".disk-test"))?;
         let began = Instant::now();
         // The content changes, because some storage skips a write that changes nothing.
         file.write_all(&hotspare_daemon::clock::now().boot.to_be_bytes())?;
@@ -129,7 +161,10 @@ mod tests {
             assert_eq!(results.evidence(now), VoteEvidence::Written { ms });
         }
         results.running_since = Some(now);
-        assert_eq!(results.evidence(now + DISK_TEST_INTERVAL * 2), VoteEvidence::Stalled);
+        assert_eq!(
+            results.evidence(now + DISK_TEST_INTERVAL * 2),
+            VoteEvidence::Stalled
+        );
     }
 
     #[test]

@@ -42,24 +42,40 @@ impl GroupVoter {
         run: &Path,
         boot: u64,
     ) -> Result<BTreeMap<GroupId, GroupVoter>, Failure> {
-        let open = |group, confirmed| GroupVoter::open(config, me, group, state, run, boot, confirmed);
-        let groups = config.groups.iter().map(|group| Ok((group.id, open(group, false)?)));
+        let open =
+            |group, confirmed| GroupVoter::open(config, me, group, state, run, boot, confirmed);
+        let groups = config
+            .groups
+            .iter()
+            .map(|group| Ok((group.id, open(group, false)?)));
         let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         let is_refused = |voter: &GroupVoter| matches!(voter.state, VoterState::Refused);
-        let voting = groups.values().filter(|voter| matches!(voter.state, VoterState::Voting(_)));
+        let voting = groups
+            .values()
+            .filter(|voter| matches!(voter.state, VoterState::Voting(_)));
         let confirmed = voting.filter_map(|voter| voter.store.modified).max();
         // V10: a group that was removed for a while has missed the changes that newer registers have followed.
         for group in &config.groups {
             let voter = &groups[&group.id];
-            if is_refused(voter) && voter.store.modified.is_some_and(|written| Some(written) < confirmed) {
+            if is_refused(voter)
+                && voter
+                    .store
+                    .modified
+                    .is_some_and(|written| Some(written) < confirmed)
+            {
                 groups.insert(group.id, open(group, true)?);
             }
         }
         if groups.values().any(is_refused) {
             // This includes new groups, whose empty registers cannot detect the mismatch.
-            groups.values_mut().for_each(|voter| voter.state = VoterState::Refused);
+            groups
+                .values_mut()
+                .for_each(|voter| voter.state = VoterState::Refused);
         }
-        groups.values_mut().filter(|voter| !is_refused(voter)).try_for_each(GroupVoter::record_start)?;
+        groups
+            .values_mut()
+            .filter(|voter| !is_refused(voter))
+            .try_for_each(GroupVoter::record_start)?;
         Ok(groups)
     }
 
@@ -75,12 +91,21 @@ impl GroupVoter {
         let owner = crate::store::owner(&me.name, &config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
         let list = identity::voter_list(config);
-        let volatile =
-            VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
+        let volatile = VolatileStore::new(
+            run.join(format!("{}.json", group.name)),
+            StateScope {
+                boot,
+                voters: list.digest(),
+            },
+        );
         let now = clock::now();
         let setup = VoterSetup {
             me: me.id,
-            candidates: group.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
+            candidates: group
+                .candidates
+                .iter()
+                .map(|name| NodeId::from_name(name))
+                .collect(),
             timetable: group.timetable,
             lease_max: LEASE_MAX,
             voters: config.voter_ids(),
@@ -88,13 +113,20 @@ impl GroupVoter {
             fence_pair: config.is_pair(),
             has_data: group.has_data(),
             era: config.era(),
-            declared_lost: config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)),
+            declared_lost: config
+                .forced
+                .as_ref()
+                .is_some_and(|forced| forced.lost.contains(&me.name)),
             list_confirmed,
             boot,
             booted: boot_time(now),
         };
-        let Started { state, membership, write, startup } =
-            setup.start(now, store.stored, volatile.load(), clock::seed());
+        let Started {
+            state,
+            membership,
+            write,
+            startup,
+        } = setup.start(now, store.stored, volatile.load(), clock::seed());
         let reports = CandidateReports::default();
         Ok(GroupVoter {
             group: group.clone(),
@@ -113,20 +145,36 @@ impl GroupVoter {
         if let VoterState::Voting(voter) = &self.state {
             self.volatile.save(voter.memory());
         }
-        let Some(stored) = self.start_record.take().filter(|stored| *stored != self.store.stored) else {
+        let Some(stored) = self
+            .start_record
+            .take()
+            .filter(|stored| *stored != self.store.stored)
+        else {
             return Ok(());
         };
-        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register"))
+        self.store
+            .write(stored)
+            .map_err(Exit::IoErr.context("cannot write a register"))
     }
 
     /// Persists the progress of a joining voter, and starts voting once it has joined.
     ///
     /// # Errors
     /// If the register cannot be written.
-    pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result<(), Failure> {
-        let stored = self.startup.progress(stage, register, self.membership.digest());
-        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
-        let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else { return Ok(()) };
+    pub fn persist_join_progress(
+        &mut self,
+        stage: JoinStage,
+        register: Register,
+    ) -> Result<(), Failure> {
+        let stored = self
+            .startup
+            .progress(stage, register, self.membership.digest());
+        self.store
+            .write(stored)
+            .map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
+        let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else {
+            return Ok(());
+        };
         let voter = self.startup.joined(joining, register);
         self.volatile.save(voter.memory());
         self.state = VoterState::Voting(Box::new(voter));
@@ -135,7 +183,10 @@ impl GroupVoter {
             0 => format!("{}: joined as a voter", self.group.name),
             _ => format!("{}: joined as a voter at epoch {epoch}", self.group.name),
         };
-        let fields = [("GROUP", self.group.name.clone()), ("EPOCH", epoch.to_string())];
+        let fields = [
+            ("GROUP", self.group.name.clone()),
+            ("EPOCH", epoch.to_string()),
+        ];
         record(message_id::ARBITER_JOINED, Priority::Info, message, &fields);
         Ok(())
     }
@@ -143,10 +194,17 @@ impl GroupVoter {
     /// Answers a peer voter's state query. The query proves that the peer is running again, so this voter stops voting
     /// on its behalf before replying (F4). A witness that is joining the pair proves nothing.
     #[must_use]
-    pub fn answer_peer(&mut self, config: &Config, from: NodeId, question: &VoterMessage) -> Option<VoterMessage> {
+    pub fn answer_peer(
+        &mut self,
+        config: &Config,
+        from: NodeId,
+        question: &VoterMessage,
+    ) -> Option<VoterMessage> {
         match &mut self.state {
             VoterState::Refused => None,
-            VoterState::Joining(joining) => VoterJoin::answer(joining.known(), self.volatile.scope.boot, question),
+            VoterState::Joining(joining) => {
+                VoterJoin::answer(joining.known(), self.volatile.scope.boot, question)
+            }
             VoterState::Voting(voter) => {
                 if let VoterMessage::Recall { boot, .. } = question
                     && config.voter_ids().contains(&from)
@@ -157,14 +215,20 @@ impl GroupVoter {
                         }
                     }
                 }
-                VoterJoin::answer((JoinStage::Joined, *voter.register()), self.volatile.scope.boot, question)
+                VoterJoin::answer(
+                    (JoinStage::Joined, *voter.register()),
+                    self.volatile.scope.boot,
+                    question,
+                )
             }
         }
     }
 
     /// Stops voting on behalf of a fenced peer that is running in the same `boot` again (F8).
     pub fn note_sender(&mut self, config: &Config, from: NodeId, boot: u64) {
-        let VoterState::Voting(voter) = &mut self.state else { return };
+        let VoterState::Voting(voter) = &mut self.state else {
+            return;
+        };
         if voter.note_sender(from, boot) {
             self.volatile.save(voter.memory());
             let name = config.node_name(from);
@@ -180,27 +244,45 @@ impl GroupVoter {
     /// # Errors
     /// Fails if the write fails. No reply may be sent then.
     pub fn persist(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
-        let longer = matches!(&self.state, VoterState::Voting(voter) if voter.has_longer_grant(now));
+        let longer =
+            matches!(&self.state, VoterState::Voting(voter) if voter.has_longer_grant(now));
         let lease = match register.accepted == self.store.stored.register.accepted || longer {
             true => self.store.stored.lease,
             false => self.group.timetable.lease, // This value's lease supersedes all earlier ones.
         };
-        let stored = StoredRegister { register, lease, voters: Some(self.membership.digest()), ..self.store.stored };
-        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))
+        let stored = StoredRegister {
+            register,
+            lease,
+            voters: Some(self.membership.digest()),
+            ..self.store.stored
+        };
+        self.store
+            .write(stored)
+            .map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))
     }
 
     /// Persists a step of a change of the voters.
     ///
     /// # Errors
     /// As [`GroupVoter::persist`].
-    pub fn persist_membership(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
+    pub fn persist_membership(
+        &mut self,
+        now: Timestamp,
+        register: Register,
+    ) -> Result<(), Failure> {
         let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
         self.persist(now, register)?;
         match self.membership.phase() {
             Phase::Sealed if is_new_phase => {
-                tracing::info!("{}: stopped voting with the previous voters", self.group.name)
+                tracing::info!(
+                    "{}: stopped voting with the previous voters",
+                    self.group.name
+                )
             }
-            Phase::New => tracing::info!("{}: copied the state of the previous voters", self.group.name),
+            Phase::New => tracing::info!(
+                "{}: copied the state of the previous voters",
+                self.group.name
+            ),
             Phase::Old | Phase::Sealed => {}
         }
         Ok(())
@@ -222,24 +304,33 @@ impl GroupVoter {
         match &self.state {
             VoterState::Refused => None,
             VoterState::Joining(joining) => Some(joining.wake_at()),
-            VoterState::Voting(voter) => voter.wake_at(now).into_iter().chain(self.membership.wake_at()).min(),
+            VoterState::Voting(voter) => voter
+                .wake_at(now)
+                .into_iter()
+                .chain(self.membership.wake_at())
+                .min(),
         }
     }
 }
 
 /// Returns when this machine booted. If that is unknown, the current time is safe.
 fn boot_time(now: Timestamp) -> Timestamp {
-    let uptime = clock::started().map_or(Duration::ZERO, |since| Duration::from_nanos(now.boot).saturating_sub(since));
+    let uptime = clock::started().map_or(Duration::ZERO, |since| {
+        Duration::from_nanos(now.boot).saturating_sub(since)
+    });
     let back = |clock: u64| clock.saturating_sub(hotspare_core::time::nanos(uptime));
-    Timestamp { boot: back(now.boot), raw: back(now.raw) }
+    Timestamp {
+        boot: back(now.boot),
+        raw: back(now.raw),
+    }
 }
 
 fn store_failure(error: RegisterError) -> Failure {
     let exit = match error {
         RegisterError::Io { .. } => Exit::IoErr,
-        RegisterError::Damaged { .. } | RegisterError::OtherVersion { .. } | RegisterError::Foreign { .. } => {
-            Exit::DataErr
-        }
+        RegisterError::Damaged { .. }
+        | RegisterError::OtherVersion { .. }
+        | RegisterError::Foreign { .. } => Exit::DataErr,
     };
     Failure::new(exit, error)
 }
@@ -251,35 +342,88 @@ mod tests {
     use hotspare_core::{Ballot, Epoch, Incarnation, LeaseRecord, Timetable};
 
     fn start(config: &Config, me: &Node, group: &Group, directory: &Path, boot: u64) -> GroupVoter {
-        let config = Config { groups: vec![group.clone()], ..config.clone() };
-        GroupVoter::open_all(&config, me, directory, directory, boot).unwrap().remove(&group.id).unwrap()
+        let config = Config {
+            groups: vec![group.clone()],
+            ..config.clone()
+        };
+        GroupVoter::open_all(&config, me, directory, directory, boot)
+            .unwrap()
+            .remove(&group.id)
+            .unwrap()
     }
 
     #[test]
     fn only_the_other_voter_of_a_pair_ends_the_double_vote() {
         let directory = tempfile::tempdir().unwrap();
-        let config = Config::parse("two-nodes.kdl", include_str!("../../../kdl-examples/two-nodes.kdl")).unwrap();
+        let config = Config::parse(
+            "two-nodes.kdl",
+            include_str!("../../../kdl-examples/two-nodes.kdl"),
+        )
+        .unwrap();
         let group = &config.groups[0];
-        let mut pair = start(&config, config.node("alpha").unwrap(), group, directory.path(), 1);
-        let memory = VolatileState { credit: true, ..VolatileState::default() };
-        let voter = hotspare_core::voter::Voter::new(Vec::new(), group.timetable, Register::default(), memory, None);
-        pair.state = VoterState::Voting(Box::new(voter.with_fence_vote(NodeId::from_name("beta"), None)));
+        let mut pair = start(
+            &config,
+            config.node("alpha").unwrap(),
+            group,
+            directory.path(),
+            1,
+        );
+        let memory = VolatileState {
+            credit: true,
+            ..VolatileState::default()
+        };
+        let voter = hotspare_core::voter::Voter::new(
+            Vec::new(),
+            group.timetable,
+            Register::default(),
+            memory,
+            None,
+        );
+        pair.state = VoterState::Voting(Box::new(
+            voter.with_fence_vote(NodeId::from_name("beta"), None),
+        ));
         for (from, credit) in [("witness", true), ("beta", false)] {
             let query = VoterMessage::Recall { round: 1, boot: 7 };
-            assert!(pair.answer_peer(&config, NodeId::from_name(from), &query).is_some());
-            assert!(matches!(&pair.state, VoterState::Voting(voter) if voter.memory().credit == credit), "{from}");
+            assert!(
+                pair.answer_peer(&config, NodeId::from_name(from), &query)
+                    .is_some()
+            );
+            assert!(
+                matches!(&pair.state, VoterState::Voting(voter) if voter.memory().credit == credit),
+                "{from}"
+            );
         }
     }
 
     #[test]
     fn a_restart_does_not_restore_the_double_vote_for_a_resumed_peer() {
         let directory = tempfile::tempdir().unwrap();
-        let config = Config::parse("two-nodes.kdl", include_str!("../../../kdl-examples/two-nodes.kdl")).unwrap();
+        let config = Config::parse(
+            "two-nodes.kdl",
+            include_str!("../../../kdl-examples/two-nodes.kdl"),
+        )
+        .unwrap();
         let group = &config.groups[0];
         let beta = NodeId::from_name("beta");
-        let mut pair = start(&config, config.node("alpha").unwrap(), group, directory.path(), 1);
-        let memory = VolatileState { credit: true, peer_boot: 7, ..VolatileState::default() };
-        let voter = hotspare_core::voter::Voter::new(Vec::new(), group.timetable, Register::default(), memory, None);
+        let mut pair = start(
+            &config,
+            config.node("alpha").unwrap(),
+            group,
+            directory.path(),
+            1,
+        );
+        let memory = VolatileState {
+            credit: true,
+            peer_boot: 7,
+            ..VolatileState::default()
+        };
+        let voter = hotspare_core::voter::Voter::new(
+            Vec::new(),
+            group.timetable,
+            Register::default(),
+            memory,
+            None,
+        );
         pair.state = VoterState::Voting(Box::new(voter.with_fence_vote(beta, None)));
         pair.remember(&memory);
         for (boot, credit) in [(8, true), (7, false)] {
@@ -290,21 +434,45 @@ mod tests {
 
     #[test]
     fn only_a_newer_register_lets_a_group_with_other_voters_rejoin() {
-        let mut config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        let mut config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         config.groups.truncate(1);
-        config.groups.push(Group { name: "again".into(), id: GroupId::from_name("again"), ..config.groups[0].clone() });
+        config.groups.push(Group {
+            name: "again".into(),
+            id: GroupId::from_name("again"),
+            ..config.groups[0].clone()
+        });
         for ages in [[1, 2], [2, 1]] {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path();
-            for ((group, list), age) in config.groups.iter().zip([identity::voter_list(&config).digest(), 7]).zip(ages)
+            for ((group, list), age) in config
+                .groups
+                .iter()
+                .zip([identity::voter_list(&config).digest(), 7])
+                .zip(ages)
             {
-                let mut store = RegisterFile::open(path, &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
-                store.write(StoredRegister { stage: JoinStage::Joined, voters: Some(list), ..store.stored }).unwrap();
-                let file = std::fs::File::open(path.join(format!("{}.register", group.name))).unwrap();
-                file.set_modified(std::time::SystemTime::now() - Duration::from_secs(age * 60)).unwrap();
+                let mut store =
+                    RegisterFile::open(path, &group.name, &format!("alpha\0{}", config.cluster))
+                        .unwrap();
+                store
+                    .write(StoredRegister {
+                        stage: JoinStage::Joined,
+                        voters: Some(list),
+                        ..store.stored
+                    })
+                    .unwrap();
+                let file =
+                    std::fs::File::open(path.join(format!("{}.register", group.name))).unwrap();
+                file.set_modified(std::time::SystemTime::now() - Duration::from_secs(age * 60))
+                    .unwrap();
             }
             for boot in 1..=2 {
-                let groups = GroupVoter::open_all(&config, config.node("alpha").unwrap(), path, path, boot).unwrap();
+                let groups =
+                    GroupVoter::open_all(&config, config.node("alpha").unwrap(), path, path, boot)
+                        .unwrap();
                 match [0, 1].map(|index| &groups[&config.groups[index].id].state) {
                     [VoterState::Voting(_), VoterState::Joining(_)] => assert_eq!(ages, [1, 2]),
                     [VoterState::Refused, VoterState::Refused] => assert_eq!(ages, [2, 1]),
@@ -315,7 +483,11 @@ mod tests {
     }
 
     fn opened(directory: &Path, boot: u64) -> GroupVoter {
-        let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
+        let config = Config::parse(
+            "forced.kdl",
+            include_str!("../../../kdl-examples/forced.kdl"),
+        )
+        .unwrap();
         let me = config.node("alpha").unwrap();
         start(&config, me, &config.groups[0], directory, boot)
     }
@@ -323,29 +495,56 @@ mod tests {
     #[test]
     fn the_first_start_after_a_quorum_override_is_quarantined() {
         let directory = tempfile::tempdir().unwrap();
-        let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
-        let mut store =
-            RegisterFile::open(directory.path(), &config.groups[0].name, &format!("alpha\0{}", config.cluster))
-                .unwrap();
-        store.write(StoredRegister { stage: JoinStage::Joined, boot: 1, ..StoredRegister::default() }).unwrap();
+        let config = Config::parse(
+            "forced.kdl",
+            include_str!("../../../kdl-examples/forced.kdl"),
+        )
+        .unwrap();
+        let mut store = RegisterFile::open(
+            directory.path(),
+            &config.groups[0].name,
+            &format!("alpha\0{}", config.cluster),
+        )
+        .unwrap();
+        store
+            .write(StoredRegister {
+                stage: JoinStage::Joined,
+                boot: 1,
+                ..StoredRegister::default()
+            })
+            .unwrap();
         let waits = |group_voter: &GroupVoter| matches!(&group_voter.state, VoterState::Voting(voter) if voter.in_quarantine(clock::now()));
         let group_voter = opened(directory.path(), 2);
-        assert!(waits(&group_voter), "other voters may have granted a lease even though this one accepted nothing");
+        assert!(
+            waits(&group_voter),
+            "other voters may have granted a lease even though this one accepted nothing"
+        );
         assert_eq!(group_voter.store.stored.era, config.forced.unwrap().count);
-        assert!(waits(&opened(directory.path(), 2)), "the quarantine survives a restart");
+        assert!(
+            waits(&opened(directory.path(), 2)),
+            "the quarantine survives a restart"
+        );
     }
 
     /// Makes the voter accept alpha's value under a new ballot, and stores the result.
     fn accepts(group_voter: &mut GroupVoter, now: Timestamp, counter: u64) {
         let alpha = NodeId::from_name("alpha");
-        let ballot = Ballot { counter, node: alpha, nonce: 0 };
+        let ballot = Ballot {
+            counter,
+            node: alpha,
+            nonce: 0,
+        };
         let value = LeaseRecord::lease_term(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
-        let VoterState::Voting(voter) = &mut group_voter.state else { panic!("the voter is not voting") };
+        let VoterState::Voting(voter) = &mut group_voter.state else {
+            panic!("the voter is not voting")
+        };
         for command in voter.handle(now, alpha, ToVoter::Accept { ballot, value }) {
             match command {
                 VoterCommand::Persist(register) => group_voter.persist(now, register).unwrap(),
                 VoterCommand::Remember(memory) => group_voter.remember(&memory),
-                VoterCommand::Reply { message, .. } => assert!(matches!(message, FromVoter::Accepted { .. })),
+                VoterCommand::Reply { message, .. } => {
+                    assert!(matches!(message, FromVoter::Accepted { .. }))
+                }
             }
         }
     }
@@ -353,11 +552,25 @@ mod tests {
     #[test]
     fn the_register_keeps_the_longer_lease_until_it_expires() {
         let directory = tempfile::tempdir().unwrap();
-        let config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        let config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         let (me, mut group) = (config.node("alpha").unwrap(), config.groups[0].clone());
-        let mut store =
-            RegisterFile::open(directory.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
-        store.write(StoredRegister { stage: JoinStage::Joined, boot: 2, ..StoredRegister::default() }).unwrap();
+        let mut store = RegisterFile::open(
+            directory.path(),
+            &group.name,
+            &format!("alpha\0{}", config.cluster),
+        )
+        .unwrap();
+        store
+            .write(StoredRegister {
+                stage: JoinStage::Joined,
+                boot: 2,
+                ..StoredRegister::default()
+            })
+            .unwrap();
         let open = |group: &Group| start(&config, me, group, directory.path(), 2);
         let [long, short] = [60, 2].map(Duration::from_secs);
         let now = clock::now();
@@ -366,29 +579,60 @@ mod tests {
         group.timetable = Timetable::new(short); // Restart with a new configuration.
         let mut group_voter = open(&group);
         accepts(&mut group_voter, now.plus(short), 2);
-        assert_eq!(group_voter.store.stored.lease, long, "a reboot must still wait for the long lease");
+        assert_eq!(
+            group_voter.store.stored.lease, long,
+            "a reboot must still wait for the long lease"
+        );
         accepts(&mut group_voter, now.plus(long), 3);
-        assert_eq!(group_voter.store.stored.lease, short, "the long lease has expired");
+        assert_eq!(
+            group_voter.store.stored.lease, short,
+            "the long lease has expired"
+        );
     }
 
     #[test]
     fn changing_the_voter_list_requires_a_quorum_override() {
         let directory = tempfile::tempdir().unwrap();
-        let original = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
-        let fewer = Config { voters: vec!["alpha".into()], ..original.clone() };
+        let original = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
+        let fewer = Config {
+            voters: vec!["alpha".into()],
+            ..original.clone()
+        };
         let open = |config: &Config| {
             let me = config.node("alpha").unwrap();
             start(config, me, &config.groups[0], directory.path(), 2)
         };
         let owner = format!("alpha\0{}", original.cluster);
-        let mut store = RegisterFile::open(directory.path(), &original.groups[0].name, &owner).unwrap();
-        store.write(StoredRegister { stage: JoinStage::Joined, boot: 2, ..StoredRegister::default() }).unwrap();
+        let mut store =
+            RegisterFile::open(directory.path(), &original.groups[0].name, &owner).unwrap();
+        store
+            .write(StoredRegister {
+                stage: JoinStage::Joined,
+                boot: 2,
+                ..StoredRegister::default()
+            })
+            .unwrap();
         let votes = |group_voter: &GroupVoter| matches!(group_voter.state, VoterState::Voting(_));
-        assert!(votes(&open(&original)), "a register without a voter list adopts the configured one");
+        assert!(
+            votes(&open(&original)),
+            "a register without a voter list adopts the configured one"
+        );
         assert!(!votes(&open(&fewer)), "a shrunken voter list is refused");
-        assert!(votes(&open(&original)), "restoring the configuration restores the vote");
+        assert!(
+            votes(&open(&original)),
+            "restoring the configuration restores the vote"
+        );
         let mut forced = fewer;
-        let lost = original.voters.iter().filter(|name| *name != "alpha").cloned().collect();
+        let lost = original
+            .voters
+            .iter()
+            .filter(|name| *name != "alpha")
+            .cloned()
+            .collect();
         forced.forced = Some(hotspare_config::QuorumOverride {
             count: 1,
             reason: "fire".into(),
@@ -397,6 +641,9 @@ mod tests {
             votes: vec![],
         });
         assert!(votes(&open(&forced)), "hotspare force");
-        assert!(!votes(&open(&original)), "the configuration from before the override is refused");
+        assert!(
+            !votes(&open(&original)),
+            "the configuration from before the override is refused"
+        );
     }
 }

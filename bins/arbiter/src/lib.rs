@@ -26,7 +26,9 @@ use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskSocket};
 use hotspare_daemon::reload::{keeps_key, reexec};
-use hotspare_daemon::{Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say};
+use hotspare_daemon::{
+    Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say,
+};
 use hotspare_local::listener::ControlListener;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -41,46 +43,68 @@ const STATE: &str = "/var/lib/hotspare-arbiter";
 /// Runs the arbiter.
 #[must_use]
 pub fn main() -> ExitCode {
-    run(|args: Args| match (&args.format_disk, &args.test_disk, &args.quorum_disk) {
-        (Some(device), ..) => quorum_disk::format::format_disk(device, args.cluster.as_deref().unwrap_or_default()),
-        (_, Some(device), _) => quorum_disk::format::test_disk(device),
-        (.., Some(name)) => quorum_disk::vote(name, &args),
-        (None, None, None) => vote(&args),
-    })
+    run(
+        |args: Args| match (&args.format_disk, &args.test_disk, &args.quorum_disk) {
+            (Some(device), ..) => quorum_disk::format::format_disk(
+                device,
+                args.cluster.as_deref().unwrap_or_default(),
+            ),
+            (_, Some(device), _) => quorum_disk::format::test_disk(device),
+            (.., Some(name)) => quorum_disk::vote(name, &args),
+            (None, None, None) => vote(&args),
+        },
+    )
 }
 
 fn vote(args: &Args) -> Result<Exit, Failure> {
     let clusters = open(args)?;
     if args.check {
-        clusters.iter().for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
+        clusters
+            .iter()
+            .for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
         return Ok(Exit::Done);
     }
     journal::init();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters, args))
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime
+        .map_err(Exit::OsErr.context("cannot start the async runtime"))?
+        .block_on(serve(clusters, args))
 }
 
 fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     let mut files = args.config.clone();
     if let Ok(directory) = std::fs::read_dir(&args.config_dir) {
         let more = directory.flatten().map(|entry| entry.path());
-        let mut more: Vec<PathBuf> = more.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect();
+        let mut more: Vec<PathBuf> = more
+            .filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
+            .collect();
         more.sort();
         // A witness may have only files in clusters.d.
         let own = Path::new(hotspare_config::PATH);
-        let has_copy =
-            !args.check && hotspare_daemon::active_config::last_good_paths(own).iter().any(|copy| copy.exists());
+        let has_copy = !args.check
+            && hotspare_daemon::active_config::last_good_paths(own)
+                .iter()
+                .any(|copy| copy.exists());
         if !more.is_empty() && files == [own] && !own.exists() && !has_copy {
             files.clear();
         }
         files.extend(more);
     }
     let directory = |given: &Option<PathBuf>, variable: &str, default: &str| {
-        given.clone().or_else(|| std::env::var_os(variable).map(PathBuf::from)).unwrap_or_else(|| default.into())
+        given
+            .clone()
+            .or_else(|| std::env::var_os(variable).map(PathBuf::from))
+            .unwrap_or_else(|| default.into())
     };
     let state = directory(&args.state, "STATE_DIRECTORY", STATE);
     let run = directory(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
-    let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
+    let load = if args.check {
+        hotspare_config::load
+    } else {
+        hotspare_daemon::active_config::load
+    };
     let open = |file: &PathBuf| ClusterVoter::open(load(file)?, args.node.as_deref(), &state, &run);
     if args.check || files.len() == 1 {
         return files.iter().map(open).collect();
@@ -91,14 +115,27 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
         match open(file) {
             Ok(cluster) => clusters.push(cluster),
             Err(failure) if matches!(failure.exit, Exit::Config | Exit::DataErr | Exit::Usage) => {
-                let message = format!("{}: not voting in this cluster: {}", file.display(), failure.message);
-                record(message_id::CONFIG_REFUSED, Priority::Error, message, &[("REASON", failure.message.clone())]);
+                let message = format!(
+                    "{}: not voting in this cluster: {}",
+                    file.display(),
+                    failure.message
+                );
+                record(
+                    message_id::CONFIG_REFUSED,
+                    Priority::Error,
+                    message,
+                    &[("REASON", failure.message.clone())],
+                );
                 first.get_or_insert(failure);
             }
             Err(failure) => return Err(failure),
         }
     }
-    if clusters.is_empty() { Err(first.expect("at least one configuration failed to load")) } else { Ok(clusters) }
+    if clusters.is_empty() {
+        Err(first.expect("at least one configuration failed to load"))
+    } else {
+        Ok(clusters)
+    }
 }
 
 async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Failure> {
@@ -109,8 +146,12 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
         cluster.machine.start()?;
         if sockets.iter().all(|(bound, _)| *bound != port) {
             let socket = UdpSockets::bind(port, &cluster.config);
-            sockets
-                .push((port, socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?));
+            sockets.push((
+                port,
+                socket.map_err(
+                    Exit::Unavailable.context(format!("cannot listen on UDP port {port}")),
+                )?,
+            ));
         }
     }
     for cluster in &mut clusters {
@@ -119,13 +160,22 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
             sockets[socket].1.send(&bytes, &to);
         }
     }
-    let relay = clusters.iter().any(ClusterVoter::has_disks).then(|| DiskSocket::bind(Path::new(disk_socket::ARBITER)));
-    let mut relay =
-        relay.transpose().map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))?;
+    let relay = clusters
+        .iter()
+        .any(ClusterVoter::has_disks)
+        .then(|| DiskSocket::bind(Path::new(disk_socket::ARBITER)));
+    let mut relay = relay
+        .transpose()
+        .map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))?;
     let mut control = listen_for_status();
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let names: Vec<_> = clusters.iter().map(|cluster| cluster.config.cluster.as_str()).collect();
+    let mut terminate =
+        signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut reload =
+        signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let names: Vec<_> = clusters
+        .iter()
+        .map(|cluster| cluster.config.cluster.as_str())
+        .collect();
     let message = format!("voting in {}", names.join(", "));
     notify::ready(&message);
     record(message_id::ARBITER_READY, Priority::Info, message, &[]);
@@ -135,7 +185,10 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
     let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     loop {
         let now = clock::now();
-        let due = clusters.iter().filter_map(|cluster| cluster.wake_at(now)).min();
+        let due = clusters
+            .iter()
+            .filter_map(|cluster| cluster.wake_at(now))
+            .min();
         let due = due.unwrap_or(u64::MAX).min(now.boot + SLEEP_MAX);
         let mut buffer = [0; 2048];
         let mut from_disk = None;
@@ -157,17 +210,30 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
             let datagram = &buffer[..length];
             if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.owns(datagram)) {
                 let socket = socket_of(&sockets, cluster);
-                outgoing.extend(cluster.receive(now, datagram, source)?.into_iter().map(|out| (socket, out)));
+                outgoing.extend(
+                    cluster
+                        .receive(now, datagram, source)?
+                        .into_iter()
+                        .map(|out| (socket, out)),
+                );
             }
         }
         for cluster in &mut clusters {
             let socket = socket_of(&sockets, cluster);
             if let Some(datagram) = &from_disk {
-                outgoing.extend(cluster.receive_from_disk(now, datagram)?.into_iter().map(|out| (socket, out)));
+                outgoing.extend(
+                    cluster
+                        .receive_from_disk(now, datagram)?
+                        .into_iter()
+                        .map(|out| (socket, out)),
+                );
             }
             outgoing.extend(cluster.tick(now)?.into_iter().map(|out| (socket, out)));
             if let Some(relay) = &mut relay {
-                cluster.take_disk_datagrams().iter().for_each(|(path, datagram)| relay.send(path, datagram));
+                cluster
+                    .take_disk_datagrams()
+                    .iter()
+                    .for_each(|(path, datagram)| relay.send(path, datagram));
             }
         }
         for (socket, (bytes, to)) in outgoing {
@@ -180,19 +246,32 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
 /// Handles SIGHUP. If re-executing would not load the configuration, the arbiter exits and systemd restarts it.
 fn on_reload(args: &Args) -> Result<Exit, Failure> {
     let is_usable = |file: &PathBuf| matches!(keeps_key(file, args.node.as_deref()), Ok(true));
-    if args.config.iter().all(is_usable) { Err(reexec()) } else { Ok(Exit::Done) }
+    if args.config.iter().all(is_usable) {
+        Err(reexec())
+    } else {
+        Ok(Exit::Done)
+    }
 }
 
 fn socket_of(sockets: &[(u16, UdpSockets)], cluster: &ClusterVoter) -> usize {
     let port = Port::Arbiter.number(&cluster.config);
-    sockets.iter().position(|(bound, _)| *bound == port).expect("bound for each cluster")
+    sockets
+        .iter()
+        .position(|(bound, _)| *bound == port)
+        .expect("bound for each cluster")
 }
 
-async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) -> Result<(usize, SocketAddr), Failure> {
+async fn any_datagram(
+    sockets: &[(u16, UdpSockets)],
+    buffer: &mut [u8; 2048],
+) -> Result<(usize, SocketAddr), Failure> {
     // There is usually one socket. Several are polled in turn.
     let mut buffers: Vec<[u8; 2048]> = vec![[0; 2048]; sockets.len()];
-    let mut waiting: Vec<_> =
-        sockets.iter().zip(&mut buffers).map(|((_, socket), buffer)| Box::pin(socket.receive(buffer))).collect();
+    let mut waiting: Vec<_> = sockets
+        .iter()
+        .zip(&mut buffers)
+        .map(|((_, socket), buffer)| Box::pin(socket.receive(buffer)))
+        .collect();
     let (index, received) = std::future::poll_fn(|context| {
         for (index, future) in waiting.iter_mut().enumerate() {
             if let std::task::Poll::Ready(received) = future.as_mut().poll(context) {
@@ -211,11 +290,15 @@ async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) ->
 /// Opens the status socket. Voting works without it.
 fn listen_for_status() -> Option<ControlListener> {
     let control_listener = ControlListener::open(Path::new(hotspare_local::ARBITER), 0o666);
-    control_listener.inspect_err(|error| tracing::warn!("cannot open the status socket: {error}")).ok()
+    control_listener
+        .inspect_err(|error| tracing::warn!("cannot open the status socket: {error}"))
+        .ok()
 }
 
 async fn answer_status(control_listener: Option<&mut ControlListener>, clusters: &[ClusterVoter]) {
-    let Some(control_listener) = control_listener else { return std::future::pending().await };
+    let Some(control_listener) = control_listener else {
+        return std::future::pending().await;
+    };
     let client = control_listener.accept().await;
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();

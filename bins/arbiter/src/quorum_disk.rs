@@ -17,7 +17,9 @@ use hotspare_core::timetable::{LEASE_MAX, Timetable};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
-use hotspare_daemon::{Exit, Failure, active_config, atomic_file, clock, identity, journal, reload};
+use hotspare_daemon::{
+    Exit, Failure, active_config, atomic_file, clock, identity, journal, reload,
+};
 use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::VecDeque;
@@ -41,15 +43,25 @@ const SAMPLES: usize = 3;
 /// Runs the voter of the disk `name`. It exits successfully if this node does not use that disk.
 pub fn vote(name: &str, args: &Args) -> Result<Exit, Failure> {
     let config = active_config::load(&args.config[0])?;
-    let given = args.node.clone().or_else(|| std::env::var("HOTSPARE_NODE").ok());
+    let given = args
+        .node
+        .clone()
+        .or_else(|| std::env::var("HOTSPARE_NODE").ok());
     let node = identity::this_node(&config, given.as_deref())?.clone();
     journal::init();
-    let Some(disk) = config.quorum_disks_of(&node.name).find(|disk| disk.name == name).cloned() else {
+    let Some(disk) = config
+        .quorum_disks_of(&node.name)
+        .find(|disk| disk.name == name)
+        .cloned()
+    else {
         tracing::info!("{name} is not a voter on this node");
         journal::flush();
         return Ok(Exit::Done);
     };
-    let setups = config.groups.iter().map(|group| (group.id, setup(&config, &disk, group)));
+    let setups = config
+        .groups
+        .iter()
+        .map(|group| (group.id, setup(&config, &disk, group)));
     let voter = DiskVoter::new(setups, clock::seed());
     let process = DiskProcess {
         config,
@@ -64,8 +76,12 @@ pub fn vote(name: &str, args: &Args) -> Result<Exit, Failure> {
         published: None,
         next_publish: 0,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(process.serve())
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime
+        .map_err(Exit::OsErr.context("cannot start the async runtime"))?
+        .block_on(process.serve())
 }
 
 /// Returns the status that the voter of `disk` has published on this node, unless it is outdated.
@@ -74,14 +90,23 @@ pub fn status(disk: &QuorumDisk) -> Option<ClusterStatus> {
 }
 
 fn read_status(path: &Path) -> Option<ClusterStatus> {
-    let age = std::fs::metadata(path).ok()?.modified().ok()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
+    let age = std::fs::metadata(path)
+        .ok()?
+        .modified()
+        .ok()?
+        .elapsed()
+        .unwrap_or_else(|ahead| ahead.duration());
     serde_json::from_slice(&std::fs::read(path).ok().filter(|_| age < STATUS_MAX_AGE)?).ok()
 }
 
 fn setup(config: &Config, disk: &QuorumDisk, group: &Group) -> VoterSetup {
     VoterSetup {
         me: disk.id,
-        candidates: group.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
+        candidates: group
+            .candidates
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect(),
         timetable: group.timetable,
         lease_max: LEASE_MAX,
         voters: config.voter_ids(),
@@ -89,7 +114,10 @@ fn setup(config: &Config, disk: &QuorumDisk, group: &Group) -> VoterSetup {
         fence_pair: false,
         has_data: group.has_data(),
         era: config.era(),
-        declared_lost: config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&disk.name)),
+        declared_lost: config
+            .forced
+            .as_ref()
+            .is_some_and(|forced| forced.lost.contains(&disk.name)),
         list_confirmed: false,
         boot: 0,
         booted: Timestamp::default(),
@@ -125,24 +153,43 @@ impl WriteTest {
         let began = Instant::now();
         store.read()?;
         let read = began.elapsed();
-        store.test_write().inspect_err(|error| self.record_failure(error))?;
+        store
+            .test_write()
+            .inspect_err(|error| self.record_failure(error))?;
         self.errno = None;
-        self.samples.push_front(Sample { read, write: began.elapsed().saturating_sub(read) });
+        self.samples.push_front(Sample {
+            read,
+            write: began.elapsed().saturating_sub(read),
+        });
         self.samples.truncate(SAMPLES);
-        let interval = if self.samples.len() < SAMPLES { RETEST_INTERVAL } else { DISK_TEST_INTERVAL };
+        let interval = if self.samples.len() < SAMPLES {
+            RETEST_INTERVAL
+        } else {
+            DISK_TEST_INTERVAL
+        };
         self.due = clock::now().plus(interval).boot;
         Ok(())
     }
 
     fn record_failure(&mut self, error: &io::Error) {
-        self.errno = Some(error.raw_os_error().unwrap_or(nix::libc::EIO).unsigned_abs());
+        self.errno = Some(
+            error
+                .raw_os_error()
+                .unwrap_or(nix::libc::EIO)
+                .unsigned_abs(),
+        );
         self.due = clock::now().plus(RETEST_INTERVAL).boot;
     }
 
     /// Rates the disk for one of `groups` groups. A standby's requests cost only one read, so their round trip does not
     /// show whether it could renew a lease in time.
     fn evidence(&self, timetable: Timetable, groups: usize) -> VoteEvidence {
-        match (self.errno, self.samples.iter().min_by_key(|sample| sample.renewal(groups))) {
+        match (
+            self.errno,
+            self.samples
+                .iter()
+                .min_by_key(|sample| sample.renewal(groups)),
+        ) {
             (Some(errno), _) => VoteEvidence::WriteFailed { errno },
             (None, Some(fastest)) => {
                 let ms = fastest.write.as_millis().try_into().unwrap_or(u32::MAX);
@@ -173,9 +220,11 @@ struct DiskProcess {
 
 impl DiskProcess {
     async fn serve(mut self) -> Result<Exit, Failure> {
-        let mut hangup = signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+        let mut hangup =
+            signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
         let socket = DiskSocket::bind(&disk_socket::voter_path(&self.disk.name));
-        let mut socket = socket.map_err(Exit::CantCreate.context("cannot create the voter's socket"))?;
+        let mut socket =
+            socket.map_err(Exit::CantCreate.context("cannot create the voter's socket"))?;
         let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
         loop {
             while let Some(datagram) = socket.try_receive() {
@@ -185,7 +234,11 @@ impl DiskProcess {
             self.publish();
             // Signals are noticed only while the runtime polls, which a slow disk could otherwise prevent.
             tokio::task::yield_now().await;
-            let due = if self.store.is_some() { self.voter.wake_at(clock::now()) } else { self.next_open };
+            let due = if self.store.is_some() {
+                self.voter.wake_at(clock::now())
+            } else {
+                self.next_open
+            };
             tokio::select! {
                 biased;
                 _ = hangup.recv() => return Err(reload::reexec()),
@@ -198,18 +251,39 @@ impl DiskProcess {
     /// Queues the requests of a datagram. Each of the lease client's follows the members of its resource set.
     fn submit(&mut self, datagram: DiskDatagram) {
         let from = datagram.node;
-        let Some(&Frame { body: FrameBody::Voters(list), .. }) = datagram.frames.first() else { return };
+        let Some(&Frame {
+            body: FrameBody::Voters(list),
+            ..
+        }) = datagram.frames.first()
+        else {
+            return;
+        };
         let mut resources = ResourceSet::new();
         for frame in datagram.frames {
             match frame.body {
-                FrameBody::Resources(ResourceMessage::Member(member)) => _ = resources.insert(member),
+                FrameBody::Resources(ResourceMessage::Member(member)) => {
+                    _ = resources.insert(member)
+                }
                 FrameBody::ToVoter(message) => {
                     let resources = std::mem::take(&mut resources);
-                    self.voter.submit(frame.group, DiskRequest::Client { from, list, resources, message });
+                    self.voter.submit(
+                        frame.group,
+                        DiskRequest::Client {
+                            from,
+                            list,
+                            resources,
+                            message,
+                        },
+                    );
                 }
-                FrameBody::PeerVoter(message) => {
-                    self.voter.submit(frame.group, DiskRequest::Peer { from, list, message })
-                }
+                FrameBody::PeerVoter(message) => self.voter.submit(
+                    frame.group,
+                    DiskRequest::Peer {
+                        from,
+                        list,
+                        message,
+                    },
+                ),
                 FrameBody::Echo(sent) => self.echo = Some(Frame::echo(sent)),
                 _ => {}
             }
@@ -225,7 +299,8 @@ impl DiskProcess {
         }
         let store = match self.store.take() {
             Some(store) => Ok(store),
-            None => ScsiStore::open(&self.disk, &self.config.cluster).map(|it| Box::new(it) as Box<dyn SectorStore>),
+            None => ScsiStore::open(&self.disk, &self.config.cluster)
+                .map(|it| Box::new(it) as Box<dyn SectorStore>),
         };
         match store.and_then(|mut store| self.exchange(store.as_mut(), socket).map(|()| store)) {
             Ok(store) => {
@@ -271,35 +346,74 @@ impl DiskProcess {
             self.voter.start_read();
         }
         if let Some(echo) = self.echo.take() {
-            let datagram = DiskDatagram { disk: self.disk.id, node: self.node, frames: vec![echo] };
+            let datagram = DiskDatagram {
+                disk: self.disk.id,
+                node: self.node,
+                frames: vec![echo],
+            };
             socket.send(Path::new(disk_socket::LEASED), &datagram);
         }
-        if clock::now().boot >= self.write_test.due { self.write_test.run(store) } else { Ok(()) }
+        if clock::now().boot >= self.write_test.due {
+            self.write_test.run(store)
+        } else {
+            Ok(())
+        }
     }
 
     fn send(&mut self, socket: &mut DiskSocket) {
         let disk = self.disk.id;
         let mut replies = Vec::new();
         for (group, message) in self.voter.take_messages() {
-            let Some(configured) = self.config.groups.iter().find(|it| it.id == group) else { continue };
-            let evidence = self.write_test.evidence(configured.timetable, self.config.groups.len());
+            let Some(configured) = self.config.groups.iter().find(|it| it.id == group) else {
+                continue;
+            };
+            let evidence = self
+                .write_test
+                .evidence(configured.timetable, self.config.groups.len());
             match message {
-                DiskMessage::Reply { message, .. } => {
-                    replies.push((evidence, Frame { group, body: FrameBody::FromVoter(message) }))
-                }
+                DiskMessage::Reply { message, .. } => replies.push((
+                    evidence,
+                    Frame {
+                        group,
+                        body: FrameBody::FromVoter(message),
+                    },
+                )),
                 DiskMessage::Reserved { resource, .. } => {
                     replies.push((evidence, ResourceMessage::Reserved(resource).frame(group)))
                 }
                 DiskMessage::Peer { to, list, message } => {
-                    let frames = vec![Frame::voters(list), Frame { group, body: FrameBody::PeerVoter(message) }];
-                    socket.send(Path::new(disk_socket::ARBITER), &DiskDatagram { disk, node: to, frames });
+                    let frames = vec![
+                        Frame::voters(list),
+                        Frame {
+                            group,
+                            body: FrameBody::PeerVoter(message),
+                        },
+                    ];
+                    socket.send(
+                        Path::new(disk_socket::ARBITER),
+                        &DiskDatagram {
+                            disk,
+                            node: to,
+                            frames,
+                        },
+                    );
                 }
             }
         }
-        for chunk in replies.chunk_by(|a, b| a.0 == b.0).flat_map(|alike| alike.chunks(24)) {
+        for chunk in replies
+            .chunk_by(|a, b| a.0 == b.0)
+            .flat_map(|alike| alike.chunks(24))
+        {
             let mut frames = vec![Frame::disk_test(chunk[0].0)];
             frames.extend(chunk.iter().map(|(_, frame)| frame.clone()));
-            socket.send(Path::new(disk_socket::LEASED), &DiskDatagram { disk, node: self.node, frames });
+            socket.send(
+                Path::new(disk_socket::LEASED),
+                &DiskDatagram {
+                    disk,
+                    node: self.node,
+                    frames,
+                },
+            );
         }
     }
 
@@ -322,7 +436,11 @@ impl DiskProcess {
         if self.published.as_ref() != Some(&status) || clock::now().boot >= self.next_publish {
             self.next_publish = clock::now().plus(PUBLISH_INTERVAL).boot;
             let path = disk_socket::status_path(&self.disk.name);
-            if let Err(error) = atomic_file::write(&path, serde_json::json!(status).to_string().as_bytes(), 0o644) {
+            if let Err(error) = atomic_file::write(
+                &path,
+                serde_json::json!(status).to_string().as_bytes(),
+                0o644,
+            ) {
                 tracing::warn!("cannot write {}: {error}", path.display());
             }
             self.published = Some(status);
@@ -331,22 +449,36 @@ impl DiskProcess {
 
     fn voting_state(&self, group: &Group) -> VotingState {
         if let Some(problem) = &self.problem {
-            return VotingState::Refused { refused: problem.clone() };
+            return VotingState::Refused {
+                refused: problem.clone(),
+            };
         }
         let name = |id| self.config.node_name(id).to_owned();
         match self.voter.state(group.id) {
-            None => VotingState::Refused { refused: format!("it has no sector for group {} yet", group.name) },
-            Some((VoterState::Refused, _)) => VotingState::Refused { refused: hotspare_local::OTHER_VOTERS.into() },
-            Some((VoterState::Joining(joining), _)) => {
-                VotingState::Joining { joining: joining.stage(), waits_for: joining.silent().map(name).collect() }
-            }
+            None => VotingState::Refused {
+                refused: format!("it has no sector for group {} yet", group.name),
+            },
+            Some((VoterState::Refused, _)) => VotingState::Refused {
+                refused: hotspare_local::OTHER_VOTERS.into(),
+            },
+            Some((VoterState::Joining(joining), _)) => VotingState::Joining {
+                joining: joining.stage(),
+                waits_for: joining.silent().map(name).collect(),
+            },
             Some((VoterState::Voting(voter), phase)) => {
                 let accepted = voter.register().accepted.map(|(_, value)| value);
                 VotingState::Voting(VoterRecord {
                     epoch: accepted.map_or(0, |value| value.epoch.0),
                     recorded: accepted.map(|value| name(value.holder)),
-                    copies: accepted.iter().flat_map(|value| value.copies.insync.iter()).map(name).collect(),
-                    generation: Some(format!("{:x}", accepted.map_or(0, |value| value.copies.generation))),
+                    copies: accepted
+                        .iter()
+                        .flat_map(|value| value.copies.insync.iter())
+                        .map(name)
+                        .collect(),
+                    generation: Some(format!(
+                        "{:x}",
+                        accepted.map_or(0, |value| value.copies.generation)
+                    )),
                     quarantine: voter.in_quarantine(clock::now()),
                     voter_change: self.config.voter_change.as_ref().map(|_| phase),
                     ..VoterRecord::default()
@@ -363,17 +495,29 @@ mod tests {
     #[test]
     fn the_status_of_a_voter_that_hangs_is_not_reported() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), serde_json::json!(ClusterStatus::default()).to_string()).unwrap();
+        std::fs::write(
+            file.path(),
+            serde_json::json!(ClusterStatus::default()).to_string(),
+        )
+        .unwrap();
         assert!(read_status(file.path()).is_some());
-        file.as_file().set_modified(std::time::SystemTime::now() - STATUS_MAX_AGE * 2).unwrap();
+        file.as_file()
+            .set_modified(std::time::SystemTime::now() - STATUS_MAX_AGE * 2)
+            .unwrap();
         assert!(read_status(file.path()).is_none());
     }
 
     #[test]
     fn a_disk_that_is_too_slow_for_a_renewal_does_not_count() {
         let evidence = |read, write, groups| {
-            let sample = Sample { read: Duration::from_millis(read), write: Duration::from_millis(write) };
-            let test = WriteTest { samples: VecDeque::from([sample]), ..WriteTest::default() };
+            let sample = Sample {
+                read: Duration::from_millis(read),
+                write: Duration::from_millis(write),
+            };
+            let test = WriteTest {
+                samples: VecDeque::from([sample]),
+                ..WriteTest::default()
+            };
             test.evidence(Timetable::new(Duration::from_millis(1800)), groups)
         };
         assert_eq!(evidence(10, 50, 1), VoteEvidence::Written { ms: 50 });

@@ -40,10 +40,17 @@ impl CandidateReports {
     pub fn status(&self, config: &Config, now: Timestamp) -> Vec<ReportedCandidate> {
         let name = |node: &NodeId| config.node_name(*node).to_owned();
         let reports = self.reports.iter().map(|(node, (at, report))| {
-            let votes = config.voters.iter().enumerate().filter(|(n, _)| report.voters >> n & 1 == 1);
+            let votes = config
+                .voters
+                .iter()
+                .enumerate()
+                .filter(|(n, _)| report.voters >> n & 1 == 1);
             // Times in a report are relative to when it was sent.
             let age = now.longest_since(*at);
-            let eligibility = self.eligibility.get(node).filter(|(at, _)| now.longest_since(*at) < REASONS_LIFETIME);
+            let eligibility = self
+                .eligibility
+                .get(node)
+                .filter(|(at, _)| now.longest_since(*at) < REASONS_LIFETIME);
             ReportedCandidate {
                 node: name(node),
                 heard_ms: ms(age),
@@ -52,7 +59,8 @@ impl CandidateReports {
                 voters: votes.map(|(_, name)| name.clone()).collect(),
                 state: report.state.clone(),
                 reasons: eligibility.map(|(_, report)| report.reasons.clone()),
-                evidence: eligibility.and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
+                evidence: eligibility
+                    .and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
                 failed: report.failed.as_ref().map(|failed| UnitFailure {
                     what: failed.what.clone(),
                     ms: ms(failed.ago + age),
@@ -66,7 +74,9 @@ impl CandidateReports {
                 catching_up: report.catching_up.map(|copy| ResyncSummary {
                     node: name(&copy.node),
                     percent: copy.percent,
-                    seconds_left: copy.left.map(|left| left.as_secs().try_into().unwrap_or(u32::MAX)),
+                    seconds_left: copy
+                        .left
+                        .map(|left| left.as_secs().try_into().unwrap_or(u32::MAX)),
                 }),
             }
         });

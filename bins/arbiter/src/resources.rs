@@ -33,13 +33,34 @@ impl ResourceGuard {
     ///
     /// # Errors
     /// Fails if the file exists but is unusable.
-    pub fn open(config: &Config, directory: &Path, now: Timestamp) -> Result<ResourceGuard, Failure> {
+    pub fn open(
+        config: &Config,
+        directory: &Path,
+        now: Timestamp,
+    ) -> Result<ResourceGuard, Failure> {
         let path = directory.join("reservations.json");
         let stored = load(&path)?;
         let owners = stored.iter().map(|&(resource, group, lease)| {
-            (ResourceId(resource), Owner { group: GroupId(group), lease: Duration::from_nanos(lease) })
+            (
+                ResourceId(resource),
+                Owner {
+                    group: GroupId(group),
+                    lease: Duration::from_nanos(lease),
+                },
+            )
         });
-        let entry = |it: &Group| (it.id, (Owner { group: it.id, lease: it.timetable.lease }, it.resources()));
+        let entry = |it: &Group| {
+            (
+                it.id,
+                (
+                    Owner {
+                        group: it.id,
+                        lease: it.timetable.lease,
+                    },
+                    it.resources(),
+                ),
+            )
+        };
         let mut guard = ResourceGuard {
             path,
             reservations: Reservations::restore(now, owners),
@@ -52,7 +73,13 @@ impl ResourceGuard {
     }
 
     /// Records a member of the set `covers`, which this voter has queried.
-    pub fn add_member(&mut self, from: NodeId, group: GroupId, covers: Option<u64>, member: ResourceId) {
+    pub fn add_member(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        covers: Option<u64>,
+        member: ResourceId,
+    ) {
         if let Some((expected, members)) = self.declared.get_mut(&(from, group))
             && covers == Some(*expected)
             && members.len() < MEMBERS_MAX
@@ -92,7 +119,10 @@ impl ResourceGuard {
             Admission::Proceed => {}
             Admission::Persist => self.is_unsaved = true,
             Admission::Refuse(reply) => {
-                replies.push(Frame { group, body: FrameBody::FromVoter(reply) });
+                replies.push(Frame {
+                    group,
+                    body: FrameBody::FromVoter(reply),
+                });
                 return false;
             }
         }
@@ -106,30 +136,51 @@ impl ResourceGuard {
     pub fn persist(&mut self, now: Timestamp) -> Result<(), Failure> {
         if self.is_unsaved {
             let text = serde_json::json!(self.state_to_store(now)).to_string();
-            atomic_file::write(&self.path, text.as_bytes(), 0o600).map_err(
-                Exit::IoErr.context(format!("cannot write {}; the arbiter is exiting", self.path.display())),
-            )?;
+            atomic_file::write(&self.path, text.as_bytes(), 0o600).map_err(Exit::IoErr.context(
+                format!(
+                    "cannot write {}; the arbiter is exiting",
+                    self.path.display()
+                ),
+            ))?;
             self.is_unsaved = false;
         }
         Ok(())
     }
 
     fn state_to_store(&mut self, now: Timestamp) -> Vec<StoredOwner> {
-        let configured = self.configured.values().flat_map(|(owner, all)| all.iter().map(|it| (*it, *owner)));
+        let configured = self
+            .configured
+            .values()
+            .flat_map(|(owner, all)| all.iter().map(|it| (*it, *owner)));
         self.reservations.anticipate(now, configured);
         let owners = self.reservations.owners();
-        owners.map(|(resource, owner)| (resource.0, owner.group.0, hotspare_core::time::nanos(owner.lease))).collect()
+        owners
+            .map(|(resource, owner)| {
+                (
+                    resource.0,
+                    owner.group.0,
+                    hotspare_core::time::nanos(owner.lease),
+                )
+            })
+            .collect()
     }
 }
 
 fn load(path: &Path) -> Result<Vec<StoredOwner>, Failure> {
     match std::fs::read(path) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-            let help = "Delete it, and start hotspare-arbiter when it has been stopped for 66 seconds.";
-            Failure::new(Exit::DataErr, format!("{} is corrupt: {error}\n{help}", path.display()))
+            let help =
+                "Delete it, and start hotspare-arbiter when it has been stopped for 66 seconds.";
+            Failure::new(
+                Exit::DataErr,
+                format!("{} is corrupt: {error}\n{help}", path.display()),
+            )
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(Exit::IoErr.context(format!("cannot read {}", path.display()))(error)),
+        Err(error) => Err(Exit::IoErr
+            .context(format!("cannot read {}", path.display()))(
+            error
+        )),
     }
 }
 
@@ -146,14 +197,34 @@ mod tests {
     }
 
     fn open(directory: &Path, text: &str) -> Result<ResourceGuard, Failure> {
-        ResourceGuard::open(&Config::parse("cluster.kdl", text).unwrap(), directory, at(0))
+        ResourceGuard::open(
+            &Config::parse("cluster.kdl", text).unwrap(),
+            directory,
+            at(0),
+        )
     }
 
     /// Returns the first reply if the renewal is refused.
-    fn renew(guard: &mut ResourceGuard, seconds: u64, group: &str, covers: Option<u64>) -> Option<FrameBody> {
-        let message = ToVoter::Renew { epoch: Epoch(1), incarnation: Incarnation { boot: 1, nonce: 1 }, round: 0 };
+    fn renew(
+        guard: &mut ResourceGuard,
+        seconds: u64,
+        group: &str,
+        covers: Option<u64>,
+    ) -> Option<FrameBody> {
+        let message = ToVoter::Renew {
+            epoch: Epoch(1),
+            incarnation: Incarnation { boot: 1, nonce: 1 },
+            round: 0,
+        };
         let mut replies = Vec::new();
-        let admitted = guard.admit(at(seconds), NODE, GroupId::from_name(group), covers, &message, &mut replies);
+        let admitted = guard.admit(
+            at(seconds),
+            NODE,
+            GroupId::from_name(group),
+            covers,
+            &message,
+            &mut replies,
+        );
         guard.persist(at(seconds)).unwrap();
         (!admitted).then(|| replies.remove(0).body)
     }
@@ -161,27 +232,49 @@ mod tests {
     #[test]
     fn a_renamed_group_waits_for_the_old_lease_after_a_reboot() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(renew(&mut open(directory.path(), TEXT).unwrap(), 0, "default", None), None);
-        let mut guard = open(directory.path(), &TEXT.replace("group \"default\"", "group \"web\"")).unwrap();
-        assert!(matches!(renew(&mut guard, 1, "web", None), Some(FrameBody::Resources(ResourceMessage::Reserved(_)))));
+        assert_eq!(
+            renew(
+                &mut open(directory.path(), TEXT).unwrap(),
+                0,
+                "default",
+                None
+            ),
+            None
+        );
+        let mut guard = open(
+            directory.path(),
+            &TEXT.replace("group \"default\"", "group \"web\""),
+        )
+        .unwrap();
+        assert!(matches!(
+            renew(&mut guard, 1, "web", None),
+            Some(FrameBody::Resources(ResourceMessage::Reserved(_)))
+        ));
         assert_eq!(renew(&mut guard, 2, "web", None), None);
     }
 
     #[test]
     fn the_senders_resources_count_and_not_the_configured_ones() {
         let directory = tempfile::tempdir().unwrap();
-        let text = format!("{TEXT}group \"other\" {{ candidates \"alpha\"; unit \"a.service\"; }}\n");
+        let text =
+            format!("{TEXT}group \"other\" {{ candidates \"alpha\"; unit \"a.service\"; }}\n");
         let mut guard = open(directory.path(), &text).unwrap();
         let members = ["a.service", "nginx.service"].map(ResourceId::from_name);
         let covers = digest(&members.into());
         for member in members {
             let reply = renew(&mut guard, 0, "other", Some(covers));
-            assert_eq!(reply, Some(FrameBody::Resources(ResourceMessage::Query(covers))));
+            assert_eq!(
+                reply,
+                Some(FrameBody::Resources(ResourceMessage::Query(covers)))
+            );
             guard.add_member(NODE, GroupId::from_name("other"), Some(covers), member);
         }
         assert_eq!(renew(&mut guard, 0, "other", Some(covers)), None);
         let reply = renew(&mut guard, 1, "default", None);
-        assert_eq!(reply, Some(FrameBody::Resources(ResourceMessage::Reserved(members[1]))));
+        assert_eq!(
+            reply,
+            Some(FrameBody::Resources(ResourceMessage::Reserved(members[1])))
+        );
     }
 
     #[test]

@@ -12,12 +12,19 @@ use std::path::Path;
 
 /// Returns the node that may hold the lease. A voter in quarantine has forgotten its grants, but not the holder.
 fn possible_holder(record: &VoterRecord) -> Option<&str> {
-    record.holder.as_deref().or(record.recorded.as_deref().filter(|_| record.quarantine))
+    record
+        .holder
+        .as_deref()
+        .or(record.recorded.as_deref().filter(|_| record.quarantine))
 }
 
 /// Lists the reasons why a node whose voter has the status `voter` must not change from `before` to `after`.
 #[must_use]
-pub fn voter_refusals(before: &Config, after: &Config, voter: Option<&ClusterStatus>) -> Vec<String> {
+pub fn voter_refusals(
+    before: &Config,
+    after: &Config,
+    voter: Option<&ClusterStatus>,
+) -> Vec<String> {
     if before.cluster != after.cluster {
         let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
         let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its name\nKeep the name, \
@@ -27,9 +34,16 @@ pub fn voter_refusals(before: &Config, after: &Config, voter: Option<&ClusterSta
         }
         // A rename that has bypassed this check can be undone.
         let recorded = format!(" of cluster {}", after.cluster);
-        let has_new_name =
-            |disk: &str| voter.and_then(|it| it.quorum_disk_problem(disk)).is_some_and(|why| why.ends_with(&recorded));
-        let mut kept = before.quorum_disks.iter().map(|disk| &disk.name).filter(|name| after.runs_voter(name));
+        let has_new_name = |disk: &str| {
+            voter
+                .and_then(|it| it.quorum_disk_problem(disk))
+                .is_some_and(|why| why.ends_with(&recorded))
+        };
+        let mut kept = before
+            .quorum_disks
+            .iter()
+            .map(|disk| &disk.name)
+            .filter(|name| after.runs_voter(name));
         if let Some(disk) = kept.find(|name| !has_new_name(name)) {
             return vec![format!(
                 "cannot rename the cluster: the quorum disk {disk} records its name, so no group could start\nReplace \
@@ -57,8 +71,15 @@ pub fn voter_refusals(before: &Config, after: &Config, voter: Option<&ClusterSta
         ));
     }
     // A register accepts a shorter voter list only from a new override (V5).
-    let forced = after.forced.as_ref().filter(|_| after.era() == before.era());
-    if let Some(name) = before.voters.iter().find(|name| forced.is_some_and(|it| it.is_excluded(name, &it.votes))) {
+    let forced = after
+        .forced
+        .as_ref()
+        .filter(|_| after.era() == before.era());
+    if let Some(name) = before
+        .voters
+        .iter()
+        .find(|name| forced.is_some_and(|it| it.is_excluded(name, &it.votes)))
+    {
         lines.push(format!(
             "cannot withdraw the vote of {name} without a new override: the voters would stop voting\nKeep the \
              `forced` block of the active configuration (on NixOS, as the option `forced`). If {name} is lost, see \
@@ -69,8 +90,17 @@ pub fn voter_refusals(before: &Config, after: &Config, voter: Option<&ClusterSta
     // may be held throughout a key rotation, which keeps the machine.
     for group in before.groups.iter().filter(|group| !group.is_lock()) {
         let holder = voter.and_then(|status| possible_holder(status.group(&group.name)?.record()?));
-        let has_new_key = |name: &&str| before.node(name).zip(after.node(name)).is_some_and(|(a, b)| a.key != b.key);
-        lines.extend(holder.filter(has_new_key).map(|holder| holder_is_replaced(holder, &group.name)));
+        let has_new_key = |name: &&str| {
+            before
+                .node(name)
+                .zip(after.node(name))
+                .is_some_and(|(a, b)| a.key != b.key)
+        };
+        lines.extend(
+            holder
+                .filter(has_new_key)
+                .map(|holder| holder_is_replaced(holder, &group.name)),
+        );
     }
     lines
 }
@@ -85,7 +115,10 @@ pub fn register_refusals(before: &Config, after: &Config, me: &Node, state: &Pat
     let directory = state.join(&after.cluster);
     let owner = store::owner(&me.name, &after.cluster);
     // A quorum override has accepted the loss, but only for the groups that were configured.
-    let last_change = before.voter_change.as_ref().filter(|_| before.era() == after.era());
+    let last_change = before
+        .voter_change
+        .as_ref()
+        .filter(|_| before.era() == after.era());
     let refusal = |group: &Group| {
         let name = &group.name;
         let stored = store::read(&directory, name, &owner)?;
@@ -103,7 +136,8 @@ pub fn register_refusals(before: &Config, after: &Config, me: &Node, state: &Pat
                 store::path(&directory, name).display()
             ));
         }
-        let is_behind = last_change.is_some_and(|change| stored.voters != Some(change.digest_at(ChangeStage::Done)));
+        let is_behind = last_change
+            .is_some_and(|change| stored.voters != Some(change.digest_at(ChangeStage::Done)));
         (is_behind && stage.is_none()).then(|| {
             format!(
                 "cannot change the voter list: this voter has not copied the in-sync set of {name} from the previous \
@@ -137,34 +171,68 @@ mod tests {
 
     /// Returns the configuration at `stage` of change number `generation`. The third vote moves back and forth.
     fn config(generation: u32, stage: &str, has_group: bool) -> Config {
-        let (new, old) =
-            if generation.is_multiple_of(2) { (WITH_WITNESS, WITH_CLOUD) } else { (WITH_CLOUD, WITH_WITNESS) };
+        let (new, old) = if generation.is_multiple_of(2) {
+            (WITH_WITNESS, WITH_CLOUD)
+        } else {
+            (WITH_CLOUD, WITH_WITNESS)
+        };
         let voters = match generation {
             0 => format!("voters {new}"),
-            _ => format!("voters {new} generation={generation}\nprevious-voters {old} stage=\"{stage}\""),
+            _ => format!(
+                "voters {new} generation={generation}\nprevious-voters {old} stage=\"{stage}\""
+            ),
         };
-        let rest = EXAMPLE.lines().filter(|line| !line.starts_with("voters") && !line.starts_with("previous-voters"));
-        let lines: Vec<&str> = rest.chain([voters.as_str(), if has_group { GROUP } else { "" }]).collect();
+        let rest = EXAMPLE
+            .lines()
+            .filter(|line| !line.starts_with("voters") && !line.starts_with("previous-voters"));
+        let lines: Vec<&str> = rest
+            .chain([voters.as_str(), if has_group { GROUP } else { "" }])
+            .collect();
         Config::parse("cluster.kdl", &(lines.join("\n") + "\n")).unwrap()
     }
 
     /// Checks a change on `node`, whose register was last written under `written` for data of this `generation`.
-    fn refusals(node: &str, written: &Config, generation: u64, before: &Config, after: &Config) -> String {
+    fn refusals(
+        node: &str,
+        written: &Config,
+        generation: u64,
+        before: &Config,
+        after: &Config,
+    ) -> String {
         let state = tempfile::tempdir().unwrap();
         let directory = state.path().join(&after.cluster);
         std::fs::create_dir(&directory).unwrap();
         let me = after.node(node).unwrap();
-        assert!(register_refusals(before, after, me, state.path()).is_empty(), "there is no register yet");
+        assert!(
+            register_refusals(before, after, me, state.path()).is_empty(),
+            "there is no register yet"
+        );
         let term = LeaseRecord::lease_term(Epoch(1), me.id, Incarnation { boot: 1, nonce: 1 });
-        let value = LeaseRecord { copies: InSyncSet { generation, ..InSyncSet::initial(1, me.id) }, ..term };
-        let ballot = Ballot { counter: 1, node: me.id, nonce: 0 };
+        let value = LeaseRecord {
+            copies: InSyncSet {
+                generation,
+                ..InSyncSet::initial(1, me.id)
+            },
+            ..term
+        };
+        let ballot = Ballot {
+            counter: 1,
+            node: me.id,
+            nonce: 0,
+        };
         let stored = StoredRegister {
-            register: Register { promised: ballot, accepted: Some((ballot, value)) },
+            register: Register {
+                promised: ballot,
+                accepted: Some((ballot, value)),
+            },
             stage: JoinStage::Joined,
             voters: Some(identity::voter_list(written).digest()),
             ..StoredRegister::default()
         };
-        RegisterFile::open(&directory, "db", &store::owner(node, &after.cluster)).unwrap().write(stored).unwrap();
+        RegisterFile::open(&directory, "db", &store::owner(node, &after.cluster))
+            .unwrap()
+            .write(stored)
+            .unwrap();
         register_refusals(before, after, me, state.path()).join("\n")
     }
 
@@ -172,13 +240,26 @@ mod tests {
     fn a_group_with_data_returns_only_if_it_has_missed_at_most_one_change() {
         let first = config(0, "", true);
         let add = |node: &str, data: u64, generation: u32, stage: &str| {
-            refusals(node, &first, data, &config(generation, stage, false), &config(generation, stage, true))
+            refusals(
+                node,
+                &first,
+                data,
+                &config(generation, stage, false),
+                &config(generation, stage, true),
+            )
         };
         assert_eq!(add("alpha", 9, 0, ""), "");
-        assert_eq!(add("alpha", 9, 1, "done"), "", "the change transfers the set");
+        assert_eq!(
+            add("alpha", 9, 1, "done"),
+            "",
+            "the change transfers the set"
+        );
         assert!(add("alpha", 9, 2, "prepare").contains("db.register"));
         assert!(add("alpha", 9, 2, "done").contains("db.register"));
-        assert!(add("witness", 9, 2, "done").contains("db.register"), "a former voter has returned");
+        assert!(
+            add("witness", 9, 2, "done").contains("db.register"),
+            "a former voter has returned"
+        );
         assert_eq!(add("witness", 9, 3, "done"), "", "it does not vote");
         assert_eq!(add("alpha", 0, 2, "done"), "", "the group has no data");
     }
@@ -187,12 +268,23 @@ mod tests {
     fn a_group_with_data_does_not_return_after_voters_were_declared_lost() {
         let overridden = |has_group: bool| Config {
             voters: vec!["alpha".into(), "beta".into()],
-            forced: Some(hotspare_config::QuorumOverride::next(None, &["witness".into()], "fire")),
+            forced: Some(hotspare_config::QuorumOverride::next(
+                None,
+                &["witness".into()],
+                "fire",
+            )),
             ..config(0, "", has_group)
         };
         let first = config(0, "", true);
-        assert!(refusals("alpha", &first, 9, &overridden(false), &overridden(true)).contains("db.register"));
-        assert_eq!(refusals("alpha", &first, 9, &first, &overridden(true)), "", "the override itself");
+        assert!(
+            refusals("alpha", &first, 9, &overridden(false), &overridden(true))
+                .contains("db.register")
+        );
+        assert_eq!(
+            refusals("alpha", &first, 9, &first, &overridden(true)),
+            "",
+            "the override itself"
+        );
     }
 
     #[test]
@@ -205,7 +297,9 @@ mod tests {
             assert!(voter_refusals(&voting, &earlier, None)[0].contains("the vote of beta"));
             assert!(voter_refusals(&earlier, &voting, None).is_empty());
         }
-        assert!(voter_refusals(&voting, &parse(&lost.replace("count=1", "count=2")), None).is_empty());
+        assert!(
+            voter_refusals(&voting, &parse(&lost.replace("count=1", "count=2")), None).is_empty()
+        );
     }
 
     #[test]
@@ -217,8 +311,16 @@ mod tests {
             assert!(refusals("alpha", unfinished, 9, &done, &next).contains("has not copied"));
         }
         assert_eq!(refusals("alpha", &done, 9, &done, &next), "");
-        assert_eq!(refusals("witness", &first, 9, &done, &next), "", "a former voter copies from the others");
-        assert_eq!(refusals("alpha", &first, 9, &config(1, "prepare", true), &first), "", "a cancelled change");
+        assert_eq!(
+            refusals("witness", &first, 9, &done, &next),
+            "",
+            "a former voter copies from the others"
+        );
+        assert_eq!(
+            refusals("alpha", &first, 9, &config(1, "prepare", true), &first),
+            "",
+            "a cancelled change"
+        );
     }
 
     #[test]
@@ -226,14 +328,36 @@ mod tests {
         let text = include_str!("../../../kdl-examples/quorum-disk.kdl");
         let renamed = text.replace("cluster \"demo\"", "cluster \"shop\"");
         let parse = |text: &str| Config::parse("cluster.kdl", text).unwrap();
-        assert!(voter_refusals(&parse(text), &parse(&renamed), None)[0].contains("records its name"));
-        assert!(voter_refusals(&parse(text), &parse(&renamed.replace("disk-3f9a1c2e", "disk-1")), None).is_empty());
+        assert!(
+            voter_refusals(&parse(text), &parse(&renamed), None)[0].contains("records its name")
+        );
+        assert!(
+            voter_refusals(
+                &parse(text),
+                &parse(&renamed.replace("disk-3f9a1c2e", "disk-1")),
+                None
+            )
+            .is_empty()
+        );
 
         let refused = "cannot use /dev/sdx: it is quorum disk disk-3f9a1c2e of cluster demo".into();
         let state = hotspare_local::status::voter::VotingState::Refused { refused };
-        let group = VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-        let disk = ClusterStatus { node: "disk-3f9a1c2e".into(), groups: vec![group], ..ClusterStatus::default() };
-        let voter = ClusterStatus { quorum_disks: vec![disk], ..ClusterStatus::default() };
+        let group = VoterGroup {
+            name: "default".into(),
+            state,
+            reports: vec![],
+            served_ms: None,
+            reachability: None,
+        };
+        let disk = ClusterStatus {
+            node: "disk-3f9a1c2e".into(),
+            groups: vec![group],
+            ..ClusterStatus::default()
+        };
+        let voter = ClusterStatus {
+            quorum_disks: vec![disk],
+            ..ClusterStatus::default()
+        };
         assert!(voter_refusals(&parse(&renamed), &parse(text), Some(&voter)).is_empty());
     }
 }

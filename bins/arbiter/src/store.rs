@@ -51,10 +51,20 @@ impl RegisterFile {
     pub fn open(directory: &Path, group: &str, owner: &str) -> Result<RegisterFile, RegisterError> {
         let path = path(directory, group);
         let owner = owner_digest(owner, group);
-        let io = |source| RegisterError::Io { path: path.clone(), source };
-        let modified = std::fs::metadata(&path).and_then(|file| file.modified()).ok();
-        let mut store =
-            RegisterFile { path: path.clone(), modified, owner, sequence: 0, stored: StoredRegister::default() };
+        let io = |source| RegisterError::Io {
+            path: path.clone(),
+            source,
+        };
+        let modified = std::fs::metadata(&path)
+            .and_then(|file| file.modified())
+            .ok();
+        let mut store = RegisterFile {
+            path: path.clone(),
+            modified,
+            owner,
+            sequence: 0,
+            stored: StoredRegister::default(),
+        };
         let bytes = match std::fs::read(&path) {
             Ok(bytes) if !is_unfinished(&bytes, owner) => bytes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
@@ -63,11 +73,12 @@ impl RegisterFile {
                 return Ok(store);
             }
         };
-        (store.sequence, store.stored) = register::read(&bytes, owner).map_err(|wrong| match wrong {
-            InvalidRegister::Damaged(what) => RegisterError::Damaged { path, what },
-            InvalidRegister::OtherVersion(found) => RegisterError::OtherVersion { path, found },
-            InvalidRegister::Foreign => RegisterError::Foreign { path },
-        })?;
+        (store.sequence, store.stored) =
+            register::read(&bytes, owner).map_err(|wrong| match wrong {
+                InvalidRegister::Damaged(what) => RegisterError::Damaged { path, what },
+                InvalidRegister::OtherVersion(found) => RegisterError::OtherVersion { path, found },
+                InvalidRegister::Foreign => RegisterError::Foreign { path },
+            })?;
         Ok(store)
     }
 
@@ -115,7 +126,9 @@ fn owner_digest(owner: &str, group: &str) -> u64 {
 /// Reads the register of `group` without creating it. Returns `None` if there is none that a voter could use.
 pub fn read(directory: &Path, group: &str, owner: &str) -> Option<StoredRegister> {
     let bytes = std::fs::read(path(directory, group)).ok()?;
-    register::read(&bytes, owner_digest(owner, group)).ok().map(|(_, stored)| stored)
+    register::read(&bytes, owner_digest(owner, group))
+        .ok()
+        .map(|(_, stored)| stored)
 }
 
 /// Detects a register that the first release left half-created on a full disk. It never held a promise.
@@ -136,9 +149,16 @@ mod tests {
     use std::time::Duration;
 
     fn stored(counter: u64) -> StoredRegister {
-        let promised = Ballot { counter, node: NodeId(1), nonce: 3 };
+        let promised = Ballot {
+            counter,
+            node: NodeId(1),
+            nonce: 3,
+        };
         StoredRegister {
-            register: Register { promised, accepted: None },
+            register: Register {
+                promised,
+                accepted: None,
+            },
             boot: 7,
             lease: Duration::from_secs(2),
             stage: JoinStage::Joined,
@@ -158,7 +178,12 @@ mod tests {
     fn the_register_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         written(directory.path());
-        assert_eq!(RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored, stored(2));
+        assert_eq!(
+            RegisterFile::open(directory.path(), "default", "alpha\0demo")
+                .unwrap()
+                .stored,
+            stored(2)
+        );
     }
 
     #[test]
@@ -170,14 +195,22 @@ mod tests {
         store.write(stored(3)).unwrap();
         let after = std::fs::read(&path).unwrap();
         let place = (0..2)
-            .find(|slot| before[slot * SLOT..(slot + 1) * SLOT] != after[slot * SLOT..(slot + 1) * SLOT])
+            .find(|slot| {
+                before[slot * SLOT..(slot + 1) * SLOT] != after[slot * SLOT..(slot + 1) * SLOT]
+            })
             .unwrap();
         for cut in 0..SLOT {
             let mut torn = before.clone();
-            torn[place * SLOT..place * SLOT + cut].copy_from_slice(&after[place * SLOT..place * SLOT + cut]);
+            torn[place * SLOT..place * SLOT + cut]
+                .copy_from_slice(&after[place * SLOT..place * SLOT + cut]);
             std::fs::write(&path, &torn).unwrap();
-            let found = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored;
-            assert!(found == stored(2) || found == stored(3), "cut at {cut}: {found:?}");
+            let found = RegisterFile::open(directory.path(), "default", "alpha\0demo")
+                .unwrap()
+                .stored;
+            assert!(
+                found == stored(2) || found == stored(3),
+                "cut at {cut}: {found:?}"
+            );
         }
     }
 
@@ -192,7 +225,9 @@ mod tests {
             std::fs::write(&path, &rotten).unwrap();
             // The checksum is verified before the version and the owner.
             assert_eq!(
-                RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored,
+                RegisterFile::open(directory.path(), "default", "alpha\0demo")
+                    .unwrap()
+                    .stored,
                 stored(2),
                 "byte {at}"
             );
@@ -206,7 +241,10 @@ mod tests {
         let good = std::fs::read(&path).unwrap();
         let refused = |bytes: &[u8], owner: &str| {
             std::fs::write(&path, bytes).unwrap();
-            RegisterFile::open(directory.path(), "default", owner).err().expect("refused").to_string()
+            RegisterFile::open(directory.path(), "default", owner)
+                .err()
+                .expect("refused")
+                .to_string()
         };
         assert!(refused(&good[..700], "alpha\0demo").contains("wrong file size"));
         for slot in [0, SLOT] {
@@ -228,9 +266,15 @@ mod tests {
     #[test]
     fn creation_is_atomic() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, fresh) = (directory.path().join("default.register"), directory.path().join("default.register.new"));
+        let (path, fresh) = (
+            directory.path().join("default.register"),
+            directory.path().join("default.register.new"),
+        );
         std::fs::create_dir(&fresh).unwrap(); // Makes the write fail like a full disk.
-        assert!(RegisterFile::open(directory.path(), "default", "alpha\0demo").is_err() && !path.exists());
+        assert!(
+            RegisterFile::open(directory.path(), "default", "alpha\0demo").is_err()
+                && !path.exists()
+        );
         std::fs::remove_dir(&fresh).unwrap();
         let whole = RegisterFile::open(directory.path(), "default", "alpha\0demo")
             .map(|_| std::fs::read(&path).unwrap())
@@ -240,7 +284,10 @@ mod tests {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();
             std::fs::write(&path, [vec![], vec![0; 2 * SLOT], half][written].as_slice()).unwrap();
             let again = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap();
-            assert_eq!((again.stored, std::fs::read(&path).unwrap()), (StoredRegister::default(), whole.clone()));
+            assert_eq!(
+                (again.stored, std::fs::read(&path).unwrap()),
+                (StoredRegister::default(), whole.clone())
+            );
         }
     }
 }

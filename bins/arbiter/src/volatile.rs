@@ -25,7 +25,11 @@ pub struct VolatileStore {
 impl VolatileStore {
     #[must_use]
     pub fn new(path: PathBuf, scope: StateScope) -> VolatileStore {
-        VolatileStore { path, scope, write_failed: Cell::new(false) }
+        VolatileStore {
+            path,
+            scope,
+            write_failed: Cell::new(false),
+        }
     }
 
     /// Replaces the file atomically, without syncing.
@@ -33,11 +37,14 @@ impl VolatileStore {
         let fresh = self.path.with_extension("new");
         let path = self.path.display();
         let text = serialize(self.scope, memory);
-        let write = || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
+        let write =
+            || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
         // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.
         let written = write().or_else(|_| std::fs::remove_file(&self.path).and_then(|()| write()));
         match written {
-            Ok(()) if self.write_failed.replace(false) => tracing::info!("{path} is writable again"),
+            Ok(()) if self.write_failed.replace(false) => {
+                tracing::info!("{path} is writable again")
+            }
             Ok(()) => {}
             Err(error) => {
                 // Without the file, a restarted arbiter waits for a full lease, which is safe. A stale file is not.
@@ -59,12 +66,32 @@ impl VolatileStore {
             return None;
         }
         let value = |[epoch, holder, boot, nonce]: [Decimal; 4]| {
-            LeaseRecord::lease_term(Epoch(epoch.0), NodeId(holder.0), Incarnation { boot: boot.0, nonce: nonce.0 })
+            LeaseRecord::lease_term(
+                Epoch(epoch.0),
+                NodeId(holder.0),
+                Incarnation {
+                    boot: boot.0,
+                    nonce: nonce.0,
+                },
+            )
         };
-        let stamp = |[boot, raw]: [Decimal; 2]| Timestamp { boot: boot.0, raw: raw.0 };
+        let stamp = |[boot, raw]: [Decimal; 2]| Timestamp {
+            boot: boot.0,
+            raw: raw.0,
+        };
         let grant = stored.grant.map(|grant| {
-            let LeaseRecord { epoch, holder, incarnation, .. } = value(grant.value);
-            Grant { holder, incarnation, epoch, until: stamp(grant.until) }
+            let LeaseRecord {
+                epoch,
+                holder,
+                incarnation,
+                ..
+            } = value(grant.value);
+            Grant {
+                holder,
+                incarnation,
+                epoch,
+                until: stamp(grant.until),
+            }
         });
         Some(VolatileState {
             grant,
@@ -118,12 +145,27 @@ struct StoredGrant {
 }
 
 fn serialize(scope: StateScope, memory: &VolatileState) -> String {
-    let value = |it: LeaseRecord| [it.epoch.0, it.holder.0, it.incarnation.boot, it.incarnation.nonce].map(Decimal);
+    let value = |it: LeaseRecord| {
+        [
+            it.epoch.0,
+            it.holder.0,
+            it.incarnation.boot,
+            it.incarnation.nonce,
+        ]
+        .map(Decimal)
+    };
     let stamp = |it: Timestamp| [it.boot, it.raw].map(Decimal);
-    let grant = memory.grant.map(|Grant { holder, incarnation, epoch, until }| StoredGrant {
-        until: stamp(until),
-        value: value(LeaseRecord::lease_term(epoch, holder, incarnation)),
-    });
+    let grant = memory.grant.map(
+        |Grant {
+             holder,
+             incarnation,
+             epoch,
+             until,
+         }| StoredGrant {
+            until: stamp(until),
+            value: value(LeaseRecord::lease_term(epoch, holder, incarnation)),
+        },
+    );
     let stored = StoredState {
         boot: Decimal(scope.boot),
         credit: memory.credit,
@@ -145,10 +187,21 @@ mod tests {
     fn state_survives_a_restart_but_not_a_reboot() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.json");
-        let incarnation = Incarnation { boot: u64::MAX, nonce: u64::MAX - 1 };
+        let incarnation = Incarnation {
+            boot: u64::MAX,
+            nonce: u64::MAX - 1,
+        };
         let value = LeaseRecord::lease_term(Epoch(3), NodeId(u64::MAX - 2), incarnation);
-        let until = Timestamp { boot: u64::MAX - 3, raw: 5 };
-        let grant = Grant { holder: value.holder, incarnation, epoch: value.epoch, until };
+        let until = Timestamp {
+            boot: u64::MAX - 3,
+            raw: 5,
+        };
+        let grant = Grant {
+            holder: value.holder,
+            incarnation,
+            epoch: value.epoch,
+            until,
+        };
         let memory = VolatileState {
             grant: Some(grant),
             released: Some(value),
@@ -157,7 +210,8 @@ mod tests {
             credit: true,
             peer_boot: u64::MAX - 4,
         };
-        let volatile = |(boot, voters)| VolatileStore::new(path.clone(), StateScope { boot, voters });
+        let volatile =
+            |(boot, voters)| VolatileStore::new(path.clone(), StateScope { boot, voters });
         volatile((9, 1)).save(&memory);
         // The format is fixed because the next release reads it after an upgrade.
         let value = r#"["3","18446744073709551613","18446744073709551615","18446744073709551614"]"#;
@@ -169,7 +223,11 @@ mod tests {
         assert_eq!(volatile((9, 1)).load(), Some(memory));
         assert_eq!(volatile((10, 1)).load(), None);
         assert_eq!(volatile((9, 2)).load(), None);
-        std::fs::write(&path, r#"{"boot":"9","grant":null,"quarantine":null,"released":null,"voters":"1"}"#).unwrap();
+        std::fs::write(
+            &path,
+            r#"{"boot":"9","grant":null,"quarantine":null,"released":null,"voters":"1"}"#,
+        )
+        .unwrap();
         assert_eq!(volatile((9, 1)).load(), Some(VolatileState::default()));
         std::fs::write(&path, "{").unwrap();
         assert_eq!(volatile((9, 1)).load(), None);

@@ -65,10 +65,14 @@ pub fn main() -> ExitCode {
 fn status(file: &Path) -> Result<ClusterStatus, Failure> {
     let cluster = hotspare_config::load(file)?.cluster;
     let status = voter::query(&cluster, Duration::from_secs(2)).map_err(|error| error.to_string());
-    let status = status.and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")));
+    let status =
+        status.and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")));
     status.map_err(|why| {
         let help = "Check that `hotspare witness` runs, and read its output.";
-        Failure::new(Exit::Unavailable, format!("cannot query the voter: {why}\n{help}"))
+        Failure::new(
+            Exit::Unavailable,
+            format!("cannot query the voter: {why}\n{help}"),
+        )
     })
 }
 
@@ -94,7 +98,12 @@ impl Lock {
         let path = Path::new(RUNTIME).join(format!("{self:?}.lock").to_lowercase());
         let failed = || Exit::CantCreate.context(format!("cannot lock {}", path.display()));
         hotspare_daemon::atomic_file::create_directory(Path::new(RUNTIME)).map_err(failed())?;
-        let file = File::options().append(true).create(true).mode(0o600).open(&path).map_err(failed())?;
+        let file = File::options()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(failed())?;
         match file.try_lock() {
             Ok(()) => Ok(Some(file)),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -104,7 +113,10 @@ impl Lock {
 }
 
 /// Repeats `attempt` until it returns a value or `timeout` has passed.
-fn poll<T>(timeout: Duration, attempt: impl Fn() -> Result<Option<T>, Failure>) -> Result<Option<T>, Failure> {
+fn poll<T>(
+    timeout: Duration,
+    attempt: impl Fn() -> Result<Option<T>, Failure>,
+) -> Result<Option<T>, Failure> {
     let deadline = Instant::now() + timeout;
     loop {
         match attempt()? {
@@ -117,23 +129,40 @@ fn poll<T>(timeout: Duration, attempt: impl Fn() -> Result<Option<T>, Failure>) 
 /// Refuses a directory whose writes a reboot would undo.
 fn ensure_durable(directory: &Path) -> Result<(), Failure> {
     let shown = directory.display();
-    let is_in_memory = |path: &Path| statfs(path).map(|it| [TMPFS_MAGIC, RAMFS_MAGIC].contains(&it.filesystem_type()));
+    let is_in_memory = |path: &Path| {
+        statfs(path).map(|it| [TMPFS_MAGIC, RAMFS_MAGIC].contains(&it.filesystem_type()))
+    };
     let is_volatile = || -> std::io::Result<bool> {
         let mounts = std::fs::read("/proc/self/mounts")?;
-        let upper = upper_layer(&String::from_utf8_lossy(&mounts), &directory.canonicalize()?);
+        let upper = upper_layer(
+            &String::from_utf8_lossy(&mounts),
+            &directory.canonicalize()?,
+        );
         // In a container, the upper layer is not visible.
         Ok(is_in_memory(directory)? || upper.is_some_and(|upper| is_in_memory(&upper) == Ok(true)))
     };
-    if is_volatile().map_err(Exit::IoErr.context(format!("cannot find the file system of {shown}")))? {
+    if is_volatile()
+        .map_err(Exit::IoErr.context(format!("cannot find the file system of {shown}")))?
+    {
         let help = format!("Make {DIRECTORY} a symbolic link to a directory on a disk.");
-        return Err(Failure::new(Exit::Config, format!("cannot store votes in {shown}: it is in memory\n{help}")));
+        return Err(Failure::new(
+            Exit::Config,
+            format!("cannot store votes in {shown}: it is in memory\n{help}"),
+        ));
     }
     Ok(())
 }
 
 /// Returns the directory that receives the writes to `path`, if that is on an overlay file system.
 fn upper_layer(mounts: &str, path: &Path) -> Option<PathBuf> {
-    let lines = mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-    let mount = lines.filter(|it| it.len() > 3 && path.starts_with(it[1])).max_by_key(|it| it[1].len())?;
-    mount[3].split(',').find_map(|option| option.strip_prefix("upperdir=")).map(PathBuf::from)
+    let lines = mounts
+        .lines()
+        .map(|line| line.split(' ').collect::<Vec<_>>());
+    let mount = lines
+        .filter(|it| it.len() > 3 && path.starts_with(it[1]))
+        .max_by_key(|it| it[1].len())?;
+    mount[3]
+        .split(',')
+        .find_map(|option| option.strip_prefix("upperdir="))
+        .map(PathBuf::from)
 }

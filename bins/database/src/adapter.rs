@@ -23,7 +23,10 @@ pub fn finding(text: impl Into<String>) -> Reason {
 pub fn last_resort(role: Role, text: String) -> Reason {
     match role {
         Role::Primary => finding(text),
-        _ => Reason { effect: EligibilityImpact::LastResort, ..finding(text) },
+        _ => Reason {
+            effect: EligibilityImpact::LastResort,
+            ..finding(text)
+        },
     }
 }
 
@@ -73,8 +76,9 @@ pub struct Observation {
 impl Observation {
     /// U7: returns whether the data is at least as recent as the stamp that the voters have recorded.
     pub fn has_stamp(&self, record: &ReplicaRecord) -> bool {
-        let covers =
-            |stamp: &Stamp| Some(&stamp.generation) == record.generation.as_ref() && stamp.number >= record.stamp;
+        let covers = |stamp: &Stamp| {
+            Some(&stamp.generation) == record.generation.as_ref() && stamp.number >= record.stamp
+        };
         record.stamp == 0 || self.stamp.as_ref().is_some_and(covers)
     }
 }
@@ -142,7 +146,12 @@ pub trait Adapter {
         Ok(())
     }
     /// Logs in to `primary`, and returns its settings. Those that it does not tell have their value from `own`.
-    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings>;
+    fn settings_of(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        own: &Settings,
+    ) -> Result<Settings>;
 
     /// Removes whatever keeps the database from applying the log that it has received.
     fn resume_apply(&mut self) -> Result<()>;
@@ -197,7 +206,11 @@ pub trait Adapter {
     /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
     /// Returns what a consumer of the primary's log would lose if this standby were promoted now.
-    fn missing_for_consumers(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result<Option<Reason>> {
+    fn missing_for_consumers(
+        &mut self,
+        _cluster: &Cluster,
+        _primary: &Peer,
+    ) -> Result<Option<Reason>> {
         Ok(None)
     }
     fn can_rewind(&self) -> bool {
@@ -208,7 +221,12 @@ pub trait Adapter {
         Err(error("this database cannot be rewound"))
     }
     /// Replaces the data with a copy of the primary's, while the server is stopped. The old data is kept.
-    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()>;
+    fn clone_from(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<()>;
 }
 
 #[cfg(test)]
@@ -217,15 +235,30 @@ mod tests {
 
     #[test]
     fn only_a_recent_stamp_of_the_same_generation_counts() {
-        let record = ReplicaRecord { generation: Some("ab".into()), stamp: 7, ..ReplicaRecord::default() };
+        let record = ReplicaRecord {
+            generation: Some("ab".into()),
+            stamp: 7,
+            ..ReplicaRecord::default()
+        };
         let with = |stamp: Option<(&str, u64)>| Observation {
-            stamp: stamp.map(|(generation, number)| Stamp { generation: generation.into(), number }),
+            stamp: stamp.map(|(generation, number)| Stamp {
+                generation: generation.into(),
+                number,
+            }),
             ..Observation::default()
         };
-        assert!(with(Some(("ab", 7))).has_stamp(&record) && with(Some(("ab", 8))).has_stamp(&record));
+        assert!(
+            with(Some(("ab", 7))).has_stamp(&record) && with(Some(("ab", 8))).has_stamp(&record)
+        );
         assert!(!with(Some(("ab", 6))).has_stamp(&record), "restored");
-        assert!(!with(Some(("cd", 9))).has_stamp(&record), "an abandoned generation");
+        assert!(
+            !with(Some(("cd", 9))).has_stamp(&record),
+            "an abandoned generation"
+        );
         assert!(!with(None).has_stamp(&record), "emptied");
-        assert!(with(None).has_stamp(&ReplicaRecord { stamp: 0, ..record }), "before the first stamp");
+        assert!(
+            with(None).has_stamp(&ReplicaRecord { stamp: 0, ..record }),
+            "before the first stamp"
+        );
     }
 }

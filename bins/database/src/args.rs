@@ -14,7 +14,11 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Make the next start of the database read-only (ExecStartPre= of the replica unit).
-    Prepare { group: String, adapter: String, unit: String },
+    Prepare {
+        group: String,
+        adapter: String,
+        unit: String,
+    },
     /// End the commits of a MariaDB primary before it is stopped (ExecStop= of the replica unit).
     Quiesce { group: String, unit: String },
     /// Promote the database and maintain the in-sync set (cluster-promote.service).

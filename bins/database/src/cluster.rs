@@ -60,7 +60,10 @@ impl Cluster {
     pub fn load(name: &str) -> Result<Option<Cluster>> {
         let (path, digest) = (Path::new(PATH), active_digest());
         let text = active_config::text(path, digest.as_deref());
-        let config = match text.ok().and_then(|text| hotspare_config::load_from(path, &text).ok()) {
+        let config = match text
+            .ok()
+            .and_then(|text| hotspare_config::load_from(path, &text).ok())
+        {
             Some(config) => config,
             None => active_config::load(path)?,
         };
@@ -69,16 +72,30 @@ impl Cluster {
         group.map_or(Ok(None), |group| Cluster::new(&config, me, group, digest))
     }
 
-    fn new(config: &Config, me: &Node, group: &Group, digest: Option<String>) -> Result<Option<Cluster>> {
-        let Some((replica, adapter)) = group.replica.as_ref().and_then(|it| Some((it, it.adapter.clone()?))) else {
+    fn new(
+        config: &Config,
+        me: &Node,
+        group: &Group,
+        digest: Option<String>,
+    ) -> Result<Option<Cluster>> {
+        let Some((replica, adapter)) = group
+            .replica
+            .as_ref()
+            .and_then(|it| Some((it, it.adapter.clone()?)))
+        else {
             return Ok(None);
         };
         let key = identity::load_key(config, me)?;
         let purpose = format!("replication of {}/{}", config.cluster, group.name);
-        let nodes: Vec<&Node> = group.candidates.iter().filter_map(|name| config.node(name)).collect();
+        let nodes: Vec<&Node> = group
+            .candidates
+            .iter()
+            .filter_map(|name| config.node(name))
+            .collect();
         let peer = |node: &&Node| {
             let secret = key.shared_secret(&node.key, &purpose);
-            let secret = secret.ok_or_else(|| error(format!("the key of {} is invalid", node.name)))?;
+            let secret =
+                secret.ok_or_else(|| error(format!("the key of {} is invalid", node.name)))?;
             Ok(Peer {
                 name: node.name.clone(),
                 id: node.id.0,
@@ -88,17 +105,29 @@ impl Cluster {
                 password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
             })
         };
-        let pairs = nodes.iter().enumerate().flat_map(|(n, one)| nodes[..n].iter().map(|other| account(one, other)));
+        let pairs = nodes
+            .iter()
+            .enumerate()
+            .flat_map(|(n, one)| nodes[..n].iter().map(|other| account(one, other)));
         Ok(Some(Cluster {
             group: group.name.clone(),
             me: me.name.clone(),
             id: me.id.0,
-            peers: nodes.iter().filter(|node| node.id != me.id).map(peer).collect::<Result<_>>()?,
+            peers: nodes
+                .iter()
+                .filter(|node| node.id != me.id)
+                .map(peer)
+                .collect::<Result<_>>()?,
             accounts: pairs.collect(),
             unit: Unit(replica.unit.clone()),
             strict: replica.strict,
             lease: group.timetable.lease,
-            addresses: group.addresses.iter().filter(|_| group.units.is_empty()).map(|it| it.net.ip()).collect(),
+            addresses: group
+                .addresses
+                .iter()
+                .filter(|_| group.units.is_empty())
+                .map(|it| it.net.ip())
+                .collect(),
             key,
             adapter,
             digest,
@@ -126,29 +155,47 @@ impl Cluster {
 
     /// Returns whether another node is known to be in sync and ready to take over.
     pub fn has_successor(&self) -> bool {
-        let Ok(ControlReply::Status(status)) = connect().and_then(|mut it| it.call(&ControlRequest::Status)) else {
+        let Ok(ControlReply::Status(status)) =
+            connect().and_then(|mut it| it.call(&ControlRequest::Status))
+        else {
             return false;
         };
-        status.groups.iter().filter(|group| group.name == self.group).any(|group| {
-            group.candidates.iter().any(|it| it.ready && it.name != self.me && group.copies.contains(&it.name))
-        })
+        status
+            .groups
+            .iter()
+            .filter(|group| group.name == self.group)
+            .any(|group| {
+                group
+                    .candidates
+                    .iter()
+                    .any(|it| it.ready && it.name != self.me && group.copies.contains(&it.name))
+            })
     }
 
     /// Reports the database as failed, which makes the group fail over.
     pub fn give_up(&self) -> Result<()> {
-        let request = ControlRequest::GiveUp { group: self.group.clone(), what: self.unit.0.clone() };
+        let request = ControlRequest::GiveUp {
+            group: self.group.clone(),
+            what: self.unit.0.clone(),
+        };
         let reply = connect().and_then(|mut client| client.call(&request));
-        reply.map(drop).map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+        reply
+            .map(drop)
+            .map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
     }
 }
 
 pub fn gate_is_open(group: &str) -> bool {
-    Path::new(hotspare_local::GATES).join(format!("{group}.open")).exists()
+    Path::new(hotspare_local::GATES)
+        .join(format!("{group}.open"))
+        .exists()
 }
 
 /// Returns whether the gate covers the replica unit, which it does from before a promotion until the stop proof (U2).
 pub fn may_be_writable(group: &str) -> bool {
-    Path::new(hotspare_local::GATES).join(format!("{group}.replica")).exists()
+    Path::new(hotspare_local::GATES)
+        .join(format!("{group}.replica"))
+        .exists()
 }
 
 fn connect() -> std::result::Result<Client, ControlError> {
@@ -164,14 +211,20 @@ pub struct Reporter {
 
 impl Reporter {
     pub fn new(group: &str) -> Reporter {
-        Reporter { group: group.into(), client: None }
+        Reporter {
+            group: group.into(),
+            client: None,
+        }
     }
 
     /// A report is lost if the lease client restarts, so callers repeat it.
     pub fn send(&mut self, reasons: Vec<Reason>) {
         let client = self.client.take();
         if !reasons.is_empty() {
-            let request = ControlRequest::Reasons { group: self.group.clone(), reasons };
+            let request = ControlRequest::Reasons {
+                group: self.group.clone(),
+                reasons,
+            };
             let send = |mut client: Client| client.call(&request).ok().map(|_| client);
             self.client = client.and_then(send).or_else(|| send(connect().ok()?));
         }
@@ -186,7 +239,10 @@ pub struct LeaseClient {
 
 impl LeaseClient {
     pub fn new(group: &str) -> LeaseClient {
-        LeaseClient { group: group.into(), client: None }
+        LeaseClient {
+            group: group.into(),
+            client: None,
+        }
     }
 
     /// Runs `request` on the connection.
@@ -206,6 +262,7 @@ impl LeaseClient {
     }
 
     pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord> {
-        self.with(|client| client.call(action)).map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+        self.with(|client| client.call(action))
+            .map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
     }
 }

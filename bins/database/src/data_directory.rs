@@ -32,7 +32,10 @@ impl DataDirectory<'_> {
             (false, false) => "contains no database",
             (false, true) => return Ok(()),
         };
-        Err(error(format!("{} {cause}\nIt will be cloned when another node is primary.", self.path.display())))
+        Err(error(format!(
+            "{} {cause}\nIt will be cloned when another node is primary.",
+            self.path.display()
+        )))
     }
 
     /// Runs `repair`. Unless it succeeds, the directory remains marked as inconsistent.
@@ -55,21 +58,32 @@ impl DataDirectory<'_> {
     /// Moves the data aside, and a complete clone into its place. Returns where the data is kept, if there was any.
     pub fn swap_in_clone(&self) -> Result<Option<PathBuf>> {
         let owner = self.parent_owner;
-        let old = self.has_database().then(|| place_for_old_data(owner, |name| self.sibling(name))).transpose()?;
+        let old = self
+            .has_database()
+            .then(|| place_for_old_data(owner, |name| self.sibling(name)))
+            .transpose()?;
         match &old {
             Some(old) => rename(owner, self.path, old)?,
             None => owner.remove(self.path)?,
         }
-        owner.access(&self.sibling("clone"), |fresh| std::fs::rename(fresh, self.path))?;
+        owner.access(&self.sibling("clone"), |fresh| {
+            std::fs::rename(fresh, self.path)
+        })?;
         hotspare_daemon::selinux::restore_labels(self.path);
-        owner.sync(self.path.parent().unwrap_or(self.path)).map(|()| old)
+        owner
+            .sync(self.path.parent().unwrap_or(self.path))
+            .map(|()| old)
     }
 
     /// Returns why a clone could not replace the directory.
     pub fn clone_problem(&self) -> Option<String> {
         let path = self.path;
         let shown = path.display();
-        let device = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| found.dev());
+        let device = |path: &Path| {
+            std::fs::symlink_metadata(path)
+                .ok()
+                .map(|found| found.dev())
+        };
         if path.is_symlink() || (path.exists() && device(path) != path.parent().and_then(device)) {
             return Some(format!(
                 "{shown} is a mount point or a link, so a clone cannot replace it; move the data into a subdirectory"
@@ -84,8 +98,15 @@ impl DataDirectory<'_> {
 
 pub fn free_bytes(directory: &Path) -> Result<u64> {
     let found = nix::sys::statvfs::statvfs(directory);
-    let found = found.map_err(Exit::IoErr.context(format!("cannot read the free space of {}", directory.display())))?;
-    Ok((u128::from(found.blocks_available()) * u128::from(found.fragment_size())).try_into().unwrap_or(u64::MAX))
+    let found = found.map_err(Exit::IoErr.context(format!(
+        "cannot read the free space of {}",
+        directory.display()
+    )))?;
+    Ok(
+        (u128::from(found.blocks_available()) * u128::from(found.fragment_size()))
+            .try_into()
+            .unwrap_or(u64::MAX),
+    )
 }
 
 pub fn is_full(directory: &Path) -> Result<bool> {
@@ -96,7 +117,11 @@ pub fn is_full(directory: &Path) -> Result<bool> {
 pub fn ensure_space(needs: &[(&Path, u64)]) -> Result<()> {
     let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
     for (directory, _) in needs {
-        let needed: u64 = needs.iter().filter(|(other, _)| device(other) == device(directory)).map(|it| it.1).sum();
+        let needed: u64 = needs
+            .iter()
+            .filter(|(other, _)| device(other) == device(directory))
+            .map(|it| it.1)
+            .sum();
         let free = free_bytes(directory)?;
         if free < needed {
             return Err(error(format!(
@@ -113,7 +138,11 @@ pub fn ensure_space(needs: &[(&Path, u64)]) -> Result<()> {
 /// Frees and returns the path for data that is being replaced. The data from before the first clone may exist nowhere
 /// else, so it is never removed.
 pub fn place_for_old_data(owner: &Owner, path: impl Fn(&str) -> PathBuf) -> Result<PathBuf> {
-    let old = path(if path("original").exists() { "old" } else { "original" });
+    let old = path(if path("original").exists() {
+        "old"
+    } else {
+        "original"
+    });
     owner.remove(&old)?;
     eprintln!("keeping the previous data in {}", old.display());
     Ok(old)

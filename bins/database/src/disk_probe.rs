@@ -21,10 +21,16 @@ pub struct DiskProbe {
 impl DiskProbe {
     /// Waits for a test write in each directory. A write that has timed out before is awaited again.
     pub fn check(&mut self, directories: Vec<PathBuf>, timeout: Duration) -> Result<()> {
-        let names = directories.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" or ");
+        let names = directories
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect::<Vec<_>>()
+            .join(" or ");
         let pending = self.pending.take().unwrap_or_else(|| {
             let (sender, receiver) = channel();
-            std::thread::spawn(move || sender.send(directories.iter().try_for_each(|path| write_in(path))));
+            std::thread::spawn(move || {
+                sender.send(directories.iter().try_for_each(|path| write_in(path)))
+            });
             receiver
         });
         match pending.recv_timeout(timeout) {
@@ -32,7 +38,9 @@ impl DiskProbe {
             Err(RecvTimeoutError::Disconnected) => Err(error(format!("cannot test {names}"))),
             Err(RecvTimeoutError::Timeout) => {
                 self.pending = Some(pending);
-                Err(error(format!("writes to {names} do not complete (check the disk, and whether it is frozen)")))
+                Err(error(format!(
+                    "writes to {names} do not complete (check the disk, and whether it is frozen)"
+                )))
             }
         }
     }
@@ -41,11 +49,19 @@ impl DiskProbe {
 /// Fails only for a broken file system. A missing directory and a full disk have checks of their own.
 fn write_in(directory: &Path) -> Result<()> {
     let path = directory.join(FILE);
-    let Ok(owner) = Owner::of_parent(&path) else { return Ok(()) };
+    let Ok(owner) = Owner::of_parent(&path) else {
+        return Ok(());
+    };
     owner.access(&path, |path| {
-        let written = std::fs::File::create(path).and_then(|mut file| file.write_all(b"\n").and(file.sync_data()));
+        let written = std::fs::File::create(path)
+            .and_then(|mut file| file.write_all(b"\n").and(file.sync_data()));
         let _ = std::fs::remove_file(path);
-        match written.as_ref().err().and_then(std::io::Error::raw_os_error).map(Errno::from_raw) {
+        match written
+            .as_ref()
+            .err()
+            .and_then(std::io::Error::raw_os_error)
+            .map(Errno::from_raw)
+        {
             Some(Errno::EIO | Errno::EROFS) => written,
             _ => Ok(()),
         }
@@ -61,12 +77,17 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("hotspare-probe-{}", std::process::id()));
         std::fs::create_dir(&directory).unwrap();
         let mut probe = DiskProbe::default();
-        let mut check = |millis| probe.check(vec![directory.clone()], Duration::from_millis(millis));
+        let mut check =
+            |millis| probe.check(vec![directory.clone()], Duration::from_millis(millis));
         // Opening a pipe blocks until it has a reader.
         nix::unistd::mkfifo(&directory.join(FILE), nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert!(check(20).unwrap_err().message.contains("do not complete"));
         assert!(check(20).is_err());
-        assert_eq!(std::fs::read(directory.join(FILE)).unwrap(), b"\n", "only one write was started");
+        assert_eq!(
+            std::fs::read(directory.join(FILE)).unwrap(),
+            b"\n",
+            "only one write was started"
+        );
         assert!(check(60_000).is_ok() && check(60_000).is_ok());
         std::fs::remove_dir(&directory).expect("the probe leaves no file");
     }

@@ -55,16 +55,22 @@ pub fn main() -> ExitCode {
 
 fn execute(command: Command) -> Result<()> {
     match command {
-        Command::Prepare { group, adapter, unit } => {
+        Command::Prepare {
+            group,
+            adapter,
+            unit,
+        } => {
             if standby::repair_file(&group).exists() {
-                return Err(error(format!("cannot start {unit}: its data is being repaired (hotspare status)")));
+                return Err(error(format!(
+                    "cannot start {unit}: its data is being repaired (hotspare status)"
+                )));
             }
             select::open(&adapter, &unit)?.prepare_start(cluster::gate_is_open(&group))
         }
         Command::Quiesce { group, unit } => mariadb::quiesce(&group, &unit),
-        Command::Promote { group } => {
-            primary::run(Cluster::load(&group)?.ok_or_else(|| error(format!("group {group} has no adapter")))?)
-        }
+        Command::Promote { group } => primary::run(
+            Cluster::load(&group)?.ok_or_else(|| error(format!("group {group} has no adapter")))?,
+        ),
         Command::Follow { group } => {
             while let Some(cluster) = Cluster::load(&group)? {
                 let monitored = cluster.clone();
@@ -82,10 +88,18 @@ fn execute(command: Command) -> Result<()> {
             let mut inspection = listeners::inspect(adapter.as_mut())?;
             if !select::is_dual_stack(name) {
                 let (setting, addresses) = adapter.bind_setting()?;
-                inspection.notes.extend(listeners::ipv6_only_note(setting, &addresses));
+                inspection
+                    .notes
+                    .extend(listeners::ipv6_only_note(setting, &addresses));
             }
-            let inspection = hotspare_local::replica::Inspection { adapter: name.into(), ..inspection };
-            say!("{}", serde_json::to_string(&inspection).expect("serialization cannot fail"));
+            let inspection = hotspare_local::replica::Inspection {
+                adapter: name.into(),
+                ..inspection
+            };
+            say!(
+                "{}",
+                serde_json::to_string(&inspection).expect("serialization cannot fail")
+            );
             Ok(())
         }
         Command::Release { unit } => release(&Unit(unit)),

@@ -12,14 +12,19 @@ pub fn inspect(adapter: &mut dyn Adapter) -> Result<Inspection> {
     let mut inspection = adapter.inspect()?;
     let (setting, addresses) = adapter.bind_setting()?;
     if !allows_floating_address(&addresses) {
-        inspection.problems.push(format!("{setting} is '{addresses}', which lacks the service address; set it to '*'"));
+        inspection.problems.push(format!(
+            "{setting} is '{addresses}', which lacks the service address; set it to '*'"
+        ));
     }
     Ok(inspection)
 }
 
 /// Returns a note for `hotspare setup` if a server that sets `IPV6_V6ONLY` has no wildcard for IPv4.
 pub fn ipv6_only_note(setting: &str, list: &str) -> Option<String> {
-    let has = |wildcards: [&str; 2]| list.split([',', ' ']).any(|it| wildcards.contains(&it.trim_start_matches('-')));
+    let has = |wildcards: [&str; 2]| {
+        list.split([',', ' '])
+            .any(|it| wildcards.contains(&it.trim_start_matches('-')))
+    };
     (has(["::", "::*"]) && !has(["*", "0.0.0.0"])).then(|| {
         format!("{setting} is '{list}', so clients cannot connect to an IPv4 service address. For one, set it to '*'.")
     })
@@ -27,9 +32,13 @@ pub fn ipv6_only_note(setting: &str, list: &str) -> Option<String> {
 
 /// Returns whether a server that binds these addresses can accept connections to an address that is added later.
 fn allows_floating_address(list: &str) -> bool {
-    let addresses = || list.split([',', ' ']).map(|word| word.trim_start_matches('-'));
+    let addresses = || {
+        list.split([',', ' '])
+            .map(|word| word.trim_start_matches('-'))
+    };
     let binds_absent = |family| {
-        std::fs::read_to_string(format!("/proc/sys/net/{family}/ip_nonlocal_bind")).is_ok_and(|on| on.trim() == "1")
+        std::fs::read_to_string(format!("/proc/sys/net/{family}/ip_nonlocal_bind"))
+            .is_ok_and(|on| on.trim() == "1")
     };
     addresses().any(|address| matches!(address, "*" | "0.0.0.0" | "::" | "::*"))
         || (addresses().any(|address| !matches!(address, "" | "localhost" | "127.0.0.1" | "::1"))
@@ -39,10 +48,19 @@ fn allows_floating_address(list: &str) -> bool {
 /// Returns those of `addresses` on whose `port` nothing listens. With `dual_stack`, a socket on `::` accepts IPv4 too.
 pub fn unserved(addresses: &[IpAddr], port: u16, dual_stack: bool) -> Result<Vec<IpAddr>> {
     let mut bound = Vec::new();
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter(|table| std::path::Path::new(table).exists()) {
-        let file = std::fs::File::open(table).map_err(Exit::IoErr.context(format!("cannot read {table}")))?;
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"]
+        .into_iter()
+        .filter(|table| std::path::Path::new(table).exists())
+    {
+        let file = std::fs::File::open(table)
+            .map_err(Exit::IoErr.context(format!("cannot read {table}")))?;
         // The listening sockets come first.
-        bound.extend(BufReader::new(file).lines().skip(1).map_while(|line| listener(&line.ok()?)));
+        bound.extend(
+            BufReader::new(file)
+                .lines()
+                .skip(1)
+                .map_while(|line| listener(&line.ok()?)),
+        );
     }
     bound.retain(|socket| socket.port() == port);
     Ok(addresses
@@ -54,19 +72,35 @@ pub fn unserved(addresses: &[IpAddr], port: u16, dual_stack: bool) -> Result<Vec
 
 fn covers(bound: IpAddr, address: IpAddr, dual_stack: bool) -> bool {
     bound == address
-        || (bound.is_unspecified() && (bound.is_ipv6() == address.is_ipv6() || (bound.is_ipv6() && dual_stack)))
+        || (bound.is_unspecified()
+            && (bound.is_ipv6() == address.is_ipv6() || (bound.is_ipv6() && dual_stack)))
 }
 
 fn listener(line: &str) -> Option<SocketAddr> {
-    let [_, local, _, "0A", ..] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+    let [_, local, _, "0A", ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let (address, port) = local.split_once(':')?;
-    let word = |at| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    let bytes = (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
+    let word = |at| {
+        Some(
+            u32::from_str_radix(address.get(at..at + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        )
+    };
+    let bytes = (0..address.len())
+        .step_by(8)
+        .map(word)
+        .collect::<Option<Vec<_>>>()?
+        .concat();
     let address = match <[u8; 4]>::try_from(bytes) {
         Ok(bytes) => IpAddr::from(bytes),
         Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
     };
-    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
+    Some(SocketAddr::new(
+        address,
+        u16::from_str_radix(port, 16).ok()?,
+    ))
 }
 
 #[cfg(test)]
@@ -75,9 +109,13 @@ mod tests {
 
     #[test]
     fn only_an_ipv6_wildcard_without_an_ipv4_one_gets_a_note() {
-        for (list, has_note) in
-            [("::", true), ("127.0.0.1 -::*", true), ("0.0.0.0, ::", false), ("* -::*", false), ("::1", false)]
-        {
+        for (list, has_note) in [
+            ("::", true),
+            ("127.0.0.1 -::*", true),
+            ("0.0.0.0, ::", false),
+            ("* -::*", false),
+            ("::1", false),
+        ] {
             assert_eq!(ipv6_only_note("bind", list).is_some(), has_note, "{list}");
         }
     }
@@ -85,11 +123,19 @@ mod tests {
     #[test]
     fn a_socket_serves_only_its_own_address_unless_it_is_a_wildcard() {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let [own, other, any, ipv6] = ["127.0.0.1", "192.0.2.1", "0.0.0.0", "::1"].map(|it| it.parse().unwrap());
-        assert_eq!(unserved(&[own, other], socket.local_addr().unwrap().port(), false).unwrap(), [other]);
+        let [own, other, any, ipv6] =
+            ["127.0.0.1", "192.0.2.1", "0.0.0.0", "::1"].map(|it| it.parse().unwrap());
+        assert_eq!(
+            unserved(&[own, other], socket.local_addr().unwrap().port(), false).unwrap(),
+            [other]
+        );
         assert!(covers(any, other, false) && !covers(any, ipv6, true));
         let any_ipv6 = "::".parse().unwrap();
-        assert!(covers(any_ipv6, ipv6, false) && covers(any_ipv6, other, true) && !covers(any_ipv6, other, false));
+        assert!(
+            covers(any_ipv6, ipv6, false)
+                && covers(any_ipv6, other, true)
+                && !covers(any_ipv6, other, false)
+        );
         assert!(allows_floating_address("* -::*") && !allows_floating_address("localhost, ::1"));
     }
 }

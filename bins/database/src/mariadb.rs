@@ -22,7 +22,9 @@ mod stamps;
 mod standby_state;
 mod variables;
 
-use crate::adapter::{Adapter, Observation, Replication, Role, Settings, Stamp, Wait, finding, last_resort};
+use crate::adapter::{
+    Adapter, Observation, Replication, Role, Settings, Stamp, Wait, finding, last_resort,
+};
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::is_full;
 use crate::watcher::Watcher;
@@ -111,9 +113,13 @@ impl Mariadb {
                 self.connection_id
             );
             let other = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT);
-            other.and_then(|mut other| other.query(&sql)).is_ok_and(|found| found.is_on("waits"))
+            other
+                .and_then(|mut other| other.query(&sql))
+                .is_ok_and(|found| found.is_on("waits"))
         };
-        client.query_patiently(sql, &mut waits_for_lock).inspect_err(|_| (self.client, self.serving) = (None, None))
+        client
+            .query_patiently(sql, &mut waits_for_lock)
+            .inspect_err(|_| (self.client, self.serving) = (None, None))
     }
 
     /// `logged` is read first, so that a transaction in it is never newer than what has been received.
@@ -129,11 +135,16 @@ impl Mariadb {
     fn origin(&self) -> Result<Origin> {
         let text = self.instance.owner.read(&self.instance.data.join(ORIGIN))?;
         let known = [Origin::Standby, Origin::Primary, Origin::Incomplete];
-        Ok(known.into_iter().find(|it| it.as_str() == text).unwrap_or(Origin::Standalone))
+        Ok(known
+            .into_iter()
+            .find(|it| it.as_str() == text)
+            .unwrap_or(Origin::Standalone))
     }
 
     fn set_origin(&self, origin: Origin) -> Result<()> {
-        self.instance.owner.write(&self.instance.data.join(ORIGIN), origin.as_str())
+        self.instance
+            .owner
+            .write(&self.instance.data.join(ORIGIN), origin.as_str())
     }
 
     /// Stops a standby whose data differs from receiving the log for good, and returns the resulting origin.
@@ -155,7 +166,8 @@ impl Mariadb {
 
     /// Returns why a standby's data differs. An administrator can remove the evidence without repairing the data.
     fn divergence(&mut self, state: &Values) -> Result<Option<String>> {
-        if (state.is_on("Slave_IO_Running") && (follow::has_own_write(state) || follow::has_foreign_write(state)))
+        if (state.is_on("Slave_IO_Running")
+            && (follow::has_own_write(state) || follow::has_foreign_write(state)))
             || state.number("Last_SQL_Errno") == ER_GTID_STRICT_OUT_OF_ORDER
             || self.may_skip_backlog(state)?
         {
@@ -167,30 +179,43 @@ impl Mariadb {
 
     /// A local write takes the next GTID, so the received transaction with that number would count as applied.
     fn may_skip_backlog(&self, state: &Values) -> Result<bool> {
-        let is_behind = !Position::parse(state.text("replicated")).covers(&Position::parse(state.text("Gtid_IO_Pos")));
+        let is_behind = !Position::parse(state.text("replicated"))
+            .covers(&Position::parse(state.text("Gtid_IO_Pos")));
         Ok(follow::has_own_write(state) && (is_behind || !saved::list(&self.instance)?.is_empty()))
     }
 
     /// Marks a crashed primary for a clone if it was written to since its recovery, and returns whether it was.
     fn mark_if_displaced(&self, state: &Values) -> Result<bool> {
-        if self.origin()? != Origin::Primary || !saved::has_displaced_commit(&self.instance, &applied(state))? {
+        if self.origin()? != Origin::Primary
+            || !saved::has_displaced_commit(&self.instance, &applied(state))?
+        {
             return Ok(false);
         }
-        eprintln!("a local session has written to it since its crash, so this server needs a clone");
+        eprintln!(
+            "a local session has written to it since its crash, so this server needs a clone"
+        );
         self.set_origin(Origin::Incomplete).map(|()| true)
     }
 
     fn serving(&mut self) -> Result<&mut Serving> {
-        self.serving.as_mut().ok_or_else(|| error("the connection to MariaDB was lost"))
+        self.serving
+            .as_mut()
+            .ok_or_else(|| error("the connection to MariaDB was lost"))
     }
 
     fn check_pending_stamp(&mut self) -> Result<()> {
         let waits = self.query(stamps::SELECT_WAITS)?;
-        self.serving.as_mut().map_or(Ok(()), |serving| serving.stamps.check_progress(&self.instance, &waits))
+        self.serving.as_mut().map_or(Ok(()), |serving| {
+            serving.stamps.check_progress(&self.instance, &waits)
+        })
     }
 
     fn request_wait(&mut self, wait: &Wait) -> Result<()> {
-        self.query(&format!("SET GLOBAL rpl_semi_sync_master_enabled = {};", u8::from(*wait != Wait::None))).map(drop)
+        self.query(&format!(
+            "SET GLOBAL rpl_semi_sync_master_enabled = {};",
+            u8::from(*wait != Wait::None)
+        ))
+        .map(drop)
     }
 
     /// Creates an account with the peer's name and password, unless it exists.
@@ -205,7 +230,10 @@ impl Mariadb {
             peer.account
         ))?;
         let hash = found.text("hash");
-        if found.text("current") == hash && found.text("events") == "N" && found.text("processes") == "Y" {
+        if found.text("current") == hash
+            && found.text("events") == "N"
+            && found.text("processes") == "Y"
+        {
             return Ok(());
         }
         let account = format!("'{}'@'{host}'", peer.account);
@@ -218,7 +246,9 @@ impl Mariadb {
 
     /// Applies the received transactions that the SQL thread will not. Returns false if it still has work to do.
     fn apply_received(&mut self) -> Result<bool> {
-        let Some(_lock) = saved::try_lock(&self.instance)? else { return Ok(false) };
+        let Some(_lock) = saved::try_lock(&self.instance)? else {
+            return Ok(false);
+        };
         let state = self.state()?;
         let origin = self.origin()?;
         let follows = origin == Origin::Standby;
@@ -226,7 +256,10 @@ impl Mariadb {
             || (follows && self.may_skip_backlog(&state)?)
             || self.mark_if_displaced(&state)?
         {
-            return Err(error(format!("cannot use the data of {}: {INCOMPLETE}", self.instance.unit.0)));
+            return Err(error(format!(
+                "cannot use the data of {}: {INCOMPLETE}",
+                self.instance.unit.0
+            )));
         }
         if follows && has_relay_backlog(&state) {
             if state.is_on("Slave_SQL_Running") {
@@ -240,7 +273,10 @@ impl Mariadb {
         if !saved::list(&self.instance)?.is_empty() {
             self.query("SET GLOBAL max_allowed_packet = 1073741824;")?;
             let replayed = saved::replay(&self.instance, applied(&state));
-            self.query(&format!("SET GLOBAL max_allowed_packet = {};", state.number("packet")))?;
+            self.query(&format!(
+                "SET GLOBAL max_allowed_packet = {};",
+                state.number("packet")
+            ))?;
             replayed.and_then(|()| saved::discard(&self.instance))?;
         }
         Ok(true)
@@ -254,7 +290,11 @@ impl Adapter for Mariadb {
         if !instance.data.join(ORIGIN).exists() {
             if instance.data.join("master.info").exists() {
                 let was_filtered = instance.data.join(FILTERED).exists();
-                self.set_origin(if was_filtered { Origin::Incomplete } else { Origin::Standby })?;
+                self.set_origin(if was_filtered {
+                    Origin::Incomplete
+                } else {
+                    Origin::Standby
+                })?;
             } else {
                 instance.import_binary_log()?;
                 self.set_origin(Origin::Standalone)?;
@@ -288,14 +328,30 @@ impl Adapter for Mariadb {
         }
         let (path, instance) = (Instance::option_file()?, &self.instance);
         crate::process::Owner::of_parent(&path)?.remove(&path)?;
-        let files = [ORIGIN, "master.info", "relay-log.info", "hotspare-bin.index", "hotspare-bin.state"];
-        files.iter().try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
+        let files = [
+            ORIGIN,
+            "master.info",
+            "relay-log.info",
+            "hotspare-bin.index",
+            "hotspare-bin.state",
+        ];
+        files
+            .iter()
+            .try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
         // The user's backups need the binary log.
         for log in instance.logs(instance::BINARY_LOG)? {
-            let kept = instance.data.join("released-bin").with_extension(log.extension().unwrap_or_default());
-            instance.owner.access(&log, |log| std::fs::rename(log, kept))?;
+            let kept = instance
+                .data
+                .join("released-bin")
+                .with_extension(log.extension().unwrap_or_default());
+            instance
+                .owner
+                .access(&log, |log| std::fs::rename(log, kept))?;
         }
-        eprintln!("keeping the binary log as {}/released-bin.*", instance.data.display());
+        eprintln!(
+            "keeping the binary log as {}/released-bin.*",
+            instance.data.display()
+        );
         Ok(())
     }
 
@@ -306,14 +362,20 @@ impl Adapter for Mariadb {
     fn bind_setting(&self) -> Result<(&'static str, String)> {
         Ok((
             "bind-address",
-            Some(self.instance.option("bind-address")).filter(|it| !it.is_empty()).unwrap_or("*").into(),
+            Some(self.instance.option("bind-address"))
+                .filter(|it| !it.is_empty())
+                .unwrap_or("*")
+                .into(),
         ))
     }
 
     fn log_in(&mut self) -> Result<u16> {
         self.client = None;
         let found = self.query("SELECT @@port AS port;")?;
-        found.text("port").parse().map_err(Exit::Protocol.context("MariaDB returned an invalid port"))
+        found
+            .text("port")
+            .parse()
+            .map_err(Exit::Protocol.context("MariaDB returned an invalid port"))
     }
 
     fn log_out(&mut self) {
@@ -333,27 +395,43 @@ impl Adapter for Mariadb {
         let mut found = Vec::new();
         // A promotion needs several sessions, and only one connection is reserved.
         if state.number("Threads_connected") >= state.number("connections") {
-            found.push(last_resort(role, "all connections are in use (close some, or raise max_connections)".into()));
+            found.push(last_resort(
+                role,
+                "all connections are in use (close some, or raise max_connections)".into(),
+            ));
         }
         if !state.is_on("durable") {
-            found.push(finding("commits are not durable (set sync_binlog and innodb_flush_log_at_trx_commit to 1)"));
+            found.push(finding(
+                "commits are not durable (set sync_binlog and innodb_flush_log_at_trx_commit to 1)",
+            ));
         }
         if state.text("format") != "ROW" {
-            found.push(finding("a standby can compute other values than its primary (set binlog_format to ROW)"));
+            found.push(finding(
+                "a standby can compute other values than its primary (set binlog_format to ROW)",
+            ));
         }
         found.extend(follow::apply_obstacle(&self.state()?).map(finding));
         let running = self.query(options::SELECT_MISCONFIGURED)?;
         let names = running.text("misconfigured");
         if !names.is_empty() {
-            found.push(finding(format!("MariaDB runs with another {names} than zz-hotspare.cnf sets (restart it)")));
+            found.push(finding(format!(
+                "MariaDB runs with another {names} than zz-hotspare.cnf sets (restart it)"
+            )));
         }
         Ok(found)
     }
 
-    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
+    fn settings_of(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        own: &Settings,
+    ) -> Result<Settings> {
         let credentials = self.instance.credentials(cluster, primary)?;
-        let read =
-            |link| Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?.query(variables::SELECT);
+        let read = |link| {
+            Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?
+                .query(variables::SELECT)
+        };
         let mut found = Err(error("it has no link"));
         for link in &primary.links {
             found = found.or_else(|_| read(*link));
@@ -382,7 +460,9 @@ impl Adapter for Mariadb {
         }
         let damage = match (origin, state.number("Last_SQL_Errno")) {
             (Origin::Incomplete, _) => Some(INCOMPLETE.into()),
-            (Origin::Standby, code @ 1..) => Some(format!("it cannot apply its log (MariaDB error {code})")),
+            (Origin::Standby, code @ 1..) => {
+                Some(format!("it cannot apply its log (MariaDB error {code})"))
+            }
             _ => None,
         };
         let streams = follows && state.is_on("Slave_IO_Running") && damage.is_none();
@@ -391,7 +471,8 @@ impl Adapter for Mariadb {
             writable: !state.is_on("read_only"),
             stamp,
             applied: applied(&state).count(),
-            backlog: (follows && has_relay_backlog(&state)) || !saved::list(&self.instance)?.is_empty(),
+            backlog: (follows && has_relay_backlog(&state))
+                || !saved::list(&self.instance)?.is_empty(),
             applying: follows && has_relay_backlog(&state) && state.is_applying(),
             needs_restart: false,
             stream: streams.then(|| state.text("Master_Host").to_owned()),
@@ -431,19 +512,28 @@ impl Adapter for Mariadb {
         if self.query(SELECT_STAMP)?.stamp().is_none() && self.state()?.is_on("read_only") {
             // `IF NOT EXISTS` is not logged for a table that exists.
             let create = CREATE_STAMP_TABLE.replace("TABLE IF NOT EXISTS", "OR REPLACE TABLE");
-            self.query(&format!("SET sql_log_bin = 1; {create} SET sql_log_bin = 0;"))?;
+            self.query(&format!(
+                "SET sql_log_bin = 1; {create} SET sql_log_bin = 0;"
+            ))?;
         }
         self.query(&options::restore_wait_options())?;
         self.request_wait(wait)?;
         self.query("SET GLOBAL read_only = OFF;")?;
-        self.serving = Some(Serving { wait: wait.clone(), standby: None, stamps: Stamps::open(&self.instance)? });
+        self.serving = Some(Serving {
+            wait: wait.clone(),
+            standby: None,
+            stamps: Stamps::open(&self.instance)?,
+        });
         Ok(true)
     }
 
     fn admit(&mut self, cluster: &Cluster) -> Result<()> {
         self.query("STOP SLAVE; RESET SLAVE ALL;")?;
         self.maintain(cluster)?;
-        let standby = cluster.peers.first().map(|peer| standby_state::watch(&self.instance, cluster, peer));
+        let standby = cluster
+            .peers
+            .first()
+            .map(|peer| standby_state::watch(&self.instance, cluster, peer));
         self.serving()?.standby = standby.transpose()?;
         Ok(())
     }
@@ -455,26 +545,45 @@ impl Adapter for Mariadb {
     }
 
     fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
-        let write =
-            |replicated| format!("REPLACE mysql.hotspare_stamp VALUES ({replicated}, '{generation}', {number});");
-        if let Serving { wait: Wait::All(_), stamps, .. } = self.serving()? {
+        let write = |replicated| {
+            format!("REPLACE mysql.hotspare_stamp VALUES ({replicated}, '{generation}', {number});")
+        };
+        if let Serving {
+            wait: Wait::All(_),
+            stamps,
+            ..
+        } = self.serving()?
+        {
             stamps.send(&write(true));
         } else {
             // Only the first stamp of a generation deletes, because a waiting stamp holds the lock on the other row.
-            let abandoned = self.query(SELECT_STAMP)?.stamp().is_some_and(|stamp| stamp.generation != *generation);
-            let delete = if abandoned { "DELETE FROM mysql.hotspare_stamp;" } else { "" };
+            let abandoned = self
+                .query(SELECT_STAMP)?
+                .stamp()
+                .is_some_and(|stamp| stamp.generation != *generation);
+            let delete = if abandoned {
+                "DELETE FROM mysql.hotspare_stamp;"
+            } else {
+                ""
+            };
             self.query(&format!("BEGIN; {delete} {} COMMIT;", write(false)))?;
         }
         Ok(applied(&self.state()?).count())
     }
 
     fn has_pending_stamp(&self) -> bool {
-        self.serving.as_ref().is_some_and(|serving| serving.stamps.is_pending())
+        self.serving
+            .as_ref()
+            .is_some_and(|serving| serving.stamps.is_pending())
     }
 
     /// A stamp would tell the standby that it has been removed from the in-sync set; see `find_link`.
     fn test_write(&mut self, _: &Stamp) -> Result<()> {
-        if self.serving.as_mut().is_some_and(|it| it.stamps.poll().is_ok() && it.stamps.is_pending()) {
+        if self
+            .serving
+            .as_mut()
+            .is_some_and(|it| it.stamps.poll().is_ok() && it.stamps.is_pending())
+        {
             self.check_pending_stamp()?;
         }
         self.query(stamps::TEST_WRITE).map(drop)
@@ -487,17 +596,29 @@ impl Adapter for Mariadb {
              AND @@rpl_semi_sync_master_wait_point = 'AFTER_SYNC' AS patient; {SELECT_STAMP} \
              SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_%'; SHOW GLOBAL STATUS LIKE 'Binlog_snapshot_%';"
         ))?;
-        let Some(Serving { wait, standby, stamps }) = &mut self.serving else {
+        let Some(Serving {
+            wait,
+            standby,
+            stamps,
+        }) = &mut self.serving
+        else {
             return Err(error("the connection to MariaDB was lost"));
         };
         let waits = state.is_on("Rpl_semi_sync_master_status");
         if waits != (*wait != Wait::None) || !state.is_on("patient") || state.is_on("read_only") {
-            return Err(error("another program has changed read_only or the semi-synchronous settings"));
+            return Err(error(
+                "another program has changed read_only or the semi-synchronous settings",
+            ));
         }
         stamps.poll()?;
         let needs_check = stamps.needs_check();
-        let mut replication = Replication { position: applied(&state).count(), ..Replication::default() };
-        let Some(standby) = standby else { return Ok(replication) };
+        let mut replication = Replication {
+            position: applied(&state).count(),
+            ..Replication::default()
+        };
+        let Some(standby) = standby else {
+            return Ok(replication);
+        };
         let (node, answer) = (standby.node.clone(), standby.latest());
         if let Some(answer) = answer {
             let mut connection = standby_state::connection(&self.instance, &node, &state, &answer);
@@ -522,7 +643,13 @@ impl Adapter for Mariadb {
                  WHERE user LIKE 'hotspare%' AND info LIKE 'SELECT % AS {},%';",
                 clone::REQUEST
             ))?;
-            replication.clones.extend(clone.text("percent").parse().ok().map(|percent| (node, percent)));
+            replication.clones.extend(
+                clone
+                    .text("percent")
+                    .parse()
+                    .ok()
+                    .map(|percent| (node, percent)),
+            );
         }
         if needs_check {
             self.check_pending_stamp()?;
@@ -531,24 +658,36 @@ impl Adapter for Mariadb {
     }
 
     fn serve_clone(&mut self, cluster: &Cluster) -> Result<()> {
-        let Some(standby) = cluster.peers.first().cloned() else { return Ok(()) };
-        let id = self.query(&format!("SELECT IS_USED_LOCK('{}') AS id;", clone::REQUEST))?.number("id");
+        let Some(standby) = cluster.peers.first().cloned() else {
+            return Ok(());
+        };
+        let id = self
+            .query(&format!("SELECT IS_USED_LOCK('{}') AS id;", clone::REQUEST))?
+            .number("id");
         if id == 0 || self.donated == (self.sessions, id) {
             return Ok(());
         }
         self.donated = (self.sessions, id);
-        let holder =
-            self.query(&format!("SELECT user AS name FROM information_schema.processlist WHERE id = {id};"))?;
+        let holder = self.query(&format!(
+            "SELECT user AS name FROM information_schema.processlist WHERE id = {id};"
+        ))?;
         if holder.text("name") != standby.account {
             return Ok(());
         }
-        self.grant(&standby, "localhost", "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR")?;
+        self.grant(
+            &standby,
+            "localhost",
+            "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR",
+        )?;
         let instance = Instance::locate(&self.instance.unit.0)?;
         let cluster = cluster.clone();
         eprintln!("sending a backup to {}", standby.name);
         std::thread::spawn(move || {
             if let Err(failure) = donor::send(&instance, &cluster, &standby) {
-                eprintln!("cannot send a backup to {}: {}", standby.name, failure.message);
+                eprintln!(
+                    "cannot send a backup to {}: {}",
+                    standby.name, failure.message
+                );
             }
         });
         Ok(())
@@ -563,7 +702,8 @@ impl Adapter for Mariadb {
         for peer in &cluster.peers {
             accounts.push(format!("\"'{}'@'localhost'\"", peer.account));
             for link in &peer.links {
-                let privileges = "REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, PROCESS, SELECT";
+                let privileges =
+                    "REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, PROCESS, SELECT";
                 self.grant(peer, &link.to_string(), privileges)?;
                 accounts.push(format!("\"'{}'@'{link}'\"", peer.account));
             }
@@ -572,7 +712,10 @@ impl Adapter for Mariadb {
             "SELECT GROUP_CONCAT('DROP USER IF EXISTS ', name, ';' SEPARATOR ' ') AS drops FROM \
              (SELECT CONCAT(QUOTE(user), '@', QUOTE(host)) AS name FROM mysql.global_priv \
              WHERE user RLIKE '^hotspare_[0-9a-f]{{16}}$') AS own WHERE name NOT IN (''{});",
-            accounts.iter().map(|account| format!(", {account}")).collect::<String>()
+            accounts
+                .iter()
+                .map(|account| format!(", {account}"))
+                .collect::<String>()
         ))?;
         self.query(stale.text("drops"))?;
         self.admitted = Some(self.sessions);
@@ -587,7 +730,12 @@ impl Adapter for Mariadb {
         self.replicate_from(cluster, primary)
     }
 
-    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+    fn clone_from(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<()> {
         self.client = None;
         let (link, _) = self.find_link(cluster, primary)?;
         let cloned = clone::clone(&self.instance, cluster, primary, link, progress);

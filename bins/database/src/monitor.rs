@@ -47,14 +47,20 @@ pub fn run(cluster: &Cluster) {
             return;
         }
         let Ok(found) = round else {
-            let stuck = finding(format!("the checks of {} do not finish (see its log, and its disks)", cluster.unit.0));
+            let stuck = finding(format!(
+                "the checks of {} do not finish (see its log, and its disks)",
+                cluster.unit.0
+            ));
             reporter.send(previous.iter().cloned().chain([stuck]).collect());
             std::thread::sleep(INTERVAL);
             continue;
         };
         // A restart or a role change makes a check fail once.
-        let is_repeated =
-            |reason: &&Reason| previous.iter().any(|earlier: &Reason| is_same_problem(&earlier.text, &reason.text));
+        let is_repeated = |reason: &&Reason| {
+            previous
+                .iter()
+                .any(|earlier: &Reason| is_same_problem(&earlier.text, &reason.text))
+        };
         reporter.send(found.iter().filter(is_repeated).cloned().collect());
         previous = found;
     }
@@ -75,8 +81,12 @@ fn run_rounds(cluster: &Cluster, findings: &Sender<Vec<Reason>>) {
         if let Some(monitor) = &mut monitor {
             monitor.adapter.log_out();
         }
-        let found = round
-            .unwrap_or_else(|failure| vec![finding(format!("cannot inspect {}: {}", cluster.unit.0, failure.message))]);
+        let found = round.unwrap_or_else(|failure| {
+            vec![finding(format!(
+                "cannot inspect {}: {}",
+                cluster.unit.0, failure.message
+            ))]
+        });
         if findings.send(found).is_err() {
             return;
         }
@@ -85,7 +95,11 @@ fn run_rounds(cluster: &Cluster, findings: &Sender<Vec<Reason>>) {
 
 /// Builds the finding for a server that clients cannot use.
 fn not_serving(role: Role, text: String) -> Reason {
-    if matches!(role, Role::Primary) { Reason::new(Cause::NotServing, text) } else { last_resort(role, text) }
+    if matches!(role, Role::Primary) {
+        Reason::new(Cause::NotServing, text)
+    } else {
+        last_resort(role, text)
+    }
 }
 
 impl Monitor<'_> {
@@ -112,12 +126,20 @@ impl Monitor<'_> {
         if !record.running || cluster.unit.state()? != "active" {
             return Ok(full.ok().flatten().map(finding).into_iter().collect());
         }
-        let role = match record.holder.as_deref().and_then(|holder| cluster.peer(holder)) {
+        let role = match record
+            .holder
+            .as_deref()
+            .and_then(|holder| cluster.peer(holder))
+        {
             _ if record.primary => Role::Primary,
             Some(primary) if record.in_sync.contains(&cluster.me) => Role::InSync(primary),
             _ => Role::Detached,
         };
-        let stalled = self.disk.check(self.adapter.directories()?, LOGIN_TIMEOUT).err().map(|it| it.message);
+        let stalled = self
+            .disk
+            .check(self.adapter.directories()?, LOGIN_TIMEOUT)
+            .err()
+            .map(|it| it.message);
         let began = Instant::now();
         // The login also notices a data directory that has moved.
         let login = self.adapter.log_in();
@@ -129,12 +151,16 @@ impl Monitor<'_> {
                 format!("{unit} does not answer new connections (restart it)")
             }
             (None, Err(failure)) => {
-                let text = format!("a promotion could not log in to {unit}: {}", failure.message);
+                let text = format!(
+                    "a promotion could not log in to {unit}: {}",
+                    failure.message
+                );
                 return Ok(vec![last_resort(role, text)]);
             }
         };
         self.unusable_rounds = unusable_rounds + 1;
-        if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor() {
+        if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor()
+        {
             eprintln!("failing over: {problem}");
             cluster.give_up()?;
         }
@@ -144,7 +170,10 @@ impl Monitor<'_> {
     fn find_full_disk(&self) -> Result<Option<String>> {
         for directory in self.adapter.directories()? {
             if is_full(&directory)? {
-                return Ok(Some(format!("the file system of {} is full (make room)", directory.display())));
+                return Ok(Some(format!(
+                    "the file system of {} is full (make room)",
+                    directory.display()
+                )));
             }
         }
         Ok(None)
@@ -153,16 +182,30 @@ impl Monitor<'_> {
     fn examine(&mut self, role: Role, port: u16) -> Result<Vec<Reason>> {
         let cluster = self.cluster;
         let mut found = self.adapter.audit(cluster, role)?;
-        let unserved = listeners::unserved(&cluster.addresses, port, select::is_dual_stack(&cluster.adapter))?;
+        let unserved = listeners::unserved(
+            &cluster.addresses,
+            port,
+            select::is_dual_stack(&cluster.adapter),
+        )?;
         if let Some(address) = unserved.first() {
-            let text = format!("{} does not listen on {address} (make it listen on *)", cluster.unit.0);
-            found.push(if unserved == cluster.addresses { not_serving(role, text) } else { finding(text) });
+            let text = format!(
+                "{} does not listen on {address} (make it listen on *)",
+                cluster.unit.0
+            );
+            found.push(if unserved == cluster.addresses {
+                not_serving(role, text)
+            } else {
+                finding(text)
+            });
         }
         let began = Instant::now();
         if began >= self.inspect_at {
             let adapter = self.adapter.as_mut();
-            self.inspection =
-                if cluster.addresses.is_empty() { adapter.inspect() } else { listeners::inspect(adapter) }?;
+            self.inspection = if cluster.addresses.is_empty() {
+                adapter.inspect()
+            } else {
+                listeners::inspect(adapter)
+            }?;
             self.adapter.publish(&self.inspection.settings)?;
             self.reinspect_at = began + began.elapsed() * INSPECTION_PAUSE_FACTOR;
             self.inspect_at = self.reinspect_at.max(began + INSPECTION_INTERVAL);
@@ -171,9 +214,15 @@ impl Monitor<'_> {
         if let Role::InSync(primary) = role {
             let own = &self.inspection.settings;
             found.extend(match self.adapter.settings_of(cluster, primary, own) {
-                Ok(settings) => differences(own, &settings, &primary.name).into_iter().map(finding).collect(),
+                Ok(settings) => differences(own, &settings, &primary.name)
+                    .into_iter()
+                    .map(finding)
+                    .collect(),
                 Err(failure) => {
-                    vec![finding(format!("it could not reconnect to {}: {}", primary.name, failure.message))]
+                    vec![finding(format!(
+                        "it could not reconnect to {}: {}",
+                        primary.name, failure.message
+                    ))]
                 }
             });
         }

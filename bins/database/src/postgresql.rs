@@ -68,7 +68,10 @@ fn slot(id: u64) -> String {
 
 /// Renders an SQL array of names that need no escaping.
 fn array(names: impl IntoIterator<Item = String>) -> String {
-    format!("'{{{}}}'::text[]", names.into_iter().collect::<Vec<_>>().join(","))
+    format!(
+        "'{{{}}}'::text[]",
+        names.into_iter().collect::<Vec<_>>().join(",")
+    )
 }
 
 fn literal(text: &str) -> String {
@@ -76,12 +79,18 @@ fn literal(text: &str) -> String {
 }
 
 fn number(text: &str) -> Result<u64> {
-    text.parse().map_err(|_| error(format!("PostgreSQL returned \"{text}\" instead of a number")))
+    text.parse().map_err(|_| {
+        error(format!(
+            "PostgreSQL returned \"{text}\" instead of a number"
+        ))
+    })
 }
 
 fn fields<const N: usize>(row: &str) -> Result<[&str; N]> {
     let fields: Vec<&str> = row.splitn(N, '|').collect();
-    fields.try_into().map_err(|_| error(format!("PostgreSQL returned an unexpected row: {row}")))
+    fields
+        .try_into()
+        .map_err(|_| error(format!("PostgreSQL returned an unexpected row: {row}")))
 }
 
 impl Postgresql {
@@ -110,14 +119,22 @@ impl Postgresql {
                 self.session.insert(Session::open(psql, "\\echo {}")?)
             }
         };
-        session.query(sql).inspect_err(|_| (self.session, self.confirmed) = (None, None))
+        session
+            .query(sql)
+            .inspect_err(|_| (self.session, self.confirmed) = (None, None))
     }
 
     /// Runs a query that is repeated several times a second. Planning it each time would slow down the applications.
     fn query_prepared(&mut self, name: &'static str, sql: &str) -> Result<String> {
-        if !self.session.as_ref().is_some_and(|session| session.prepared.contains(&name)) {
+        if !self
+            .session
+            .as_ref()
+            .is_some_and(|session| session.prepared.contains(&name))
+        {
             self.query(&format!("PREPARE {name} AS {sql};"))?;
-            self.session.iter_mut().for_each(|session| session.prepared.push(name));
+            self.session
+                .iter_mut()
+                .for_each(|session| session.prepared.push(name));
         }
         self.query(&format!("EXECUTE {name};"))
     }
@@ -140,26 +157,41 @@ impl Adapter for Postgresql {
         self.instance.directory().ensure_whole()?;
         let [origin, signal] = [ORIGIN, "standby.signal"].map(|name| self.instance.data.join(name));
         if !origin.exists() {
-            self.instance.owner.write(&origin, if signal.exists() { REPLICATED } else { STANDALONE })?;
+            self.instance.owner.write(
+                &origin,
+                if signal.exists() {
+                    REPLICATED
+                } else {
+                    STANDALONE
+                },
+            )?;
         }
-        self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value))))?;
+        self.instance
+            .configure(&START_SETTINGS.map(|(name, value)| (name, Some(value))))?;
         // No commit is acknowledged until the adapter says otherwise, even after a manual promotion.
         let mut settings = vec![(overrides::NAMES, Some(wait::FOREVER))];
         overrides::store(&self.instance, &settings)?;
         let limits = limits::for_start(&self.instance, gate_is_open && !signal.exists());
         self.instance.owner.write(&signal, "")?;
         let limits = limits?;
-        settings.extend(limits.iter().map(|(name, value)| (*name, Some(value.as_str()))));
+        settings.extend(
+            limits
+                .iter()
+                .map(|(name, value)| (*name, Some(value.as_str()))),
+        );
         overrides::store(&self.instance, &settings)
     }
 
     fn is_managed(&self) -> Result<bool> {
         self.instance.directory().ensure_whole()?;
-        self.instance.owner.access(&self.instance.data.join(ORIGIN), Path::try_exists)
+        self.instance
+            .owner
+            .access(&self.instance.data.join(ORIGIN), Path::try_exists)
     }
 
     fn release(&mut self) -> Result<()> {
-        self.instance.configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
+        self.instance
+            .configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
         overrides::remove(&self.instance)?;
         // Nothing would limit the WAL that the standbys' slots retain.
         let slots = self.instance.data.join("pg_replslot");
@@ -180,19 +212,28 @@ impl Adapter for Postgresql {
     }
 
     fn bind_setting(&self) -> Result<(&'static str, String)> {
-        Ok(("listen_addresses", self.instance.setting("listen_addresses")?))
+        Ok((
+            "listen_addresses",
+            self.instance.setting("listen_addresses")?,
+        ))
     }
 
     fn log_in(&mut self) -> Result<u16> {
         self.session = None;
-        self.query("SHOW port;")?.parse().map_err(|_| error("PostgreSQL returned an invalid port"))
+        self.query("SHOW port;")?
+            .parse()
+            .map_err(|_| error("PostgreSQL returned an invalid port"))
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
         let links = self.instance.data.join("pg_tblspc");
         let tablespaces = self.instance.owner.list(&links)?.into_iter();
         let tablespaces = tablespaces.filter_map(|name| links.join(name).canonicalize().ok());
-        Ok([self.instance.data.clone()].into_iter().chain(self.instance.wal_directory()).chain(tablespaces).collect())
+        Ok([self.instance.data.clone()]
+            .into_iter()
+            .chain(self.instance.wal_directory())
+            .chain(tablespaces)
+            .collect())
     }
 
     fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
@@ -203,7 +244,12 @@ impl Adapter for Postgresql {
         inspect::publish(&self.instance, settings)
     }
 
-    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
+    fn settings_of(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        own: &Settings,
+    ) -> Result<Settings> {
         Ok(inspect::published(&self.instance, cluster, primary)?.unwrap_or_else(|| own.clone()))
     }
 
@@ -219,16 +265,30 @@ impl Adapter for Postgresql {
              to_regclass('hotspare.stamp') IS NOT NULL, \
              EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE pg_is_in_recovery() AND wait_event = 'RecoveryPause')",
         )?;
-        let [instance, recovering, applied, backlog, stream, stamped, paused] = fields(&row)?;
+        let [
+            instance,
+            recovering,
+            applied,
+            backlog,
+            stream,
+            stamped,
+            paused,
+        ] = fields(&row)?;
         // The replay pauses when the primary has raised a limit, and resuming it would shut the server down.
         let needs_restart = paused == "t"
             && !limits::ControlFile::read(&self.instance)?
                 .above(|name| self.query(&format!("SHOW {name};")))?
                 .is_empty();
-        let stamp =
-            if stamped == "t" { self.query("SELECT generation, number FROM hotspare.stamp;")? } else { String::new() };
+        let stamp = if stamped == "t" {
+            self.query("SELECT generation, number FROM hotspare.stamp;")?
+        } else {
+            String::new()
+        };
         let stamp = match stamp.split_once('|') {
-            Some((generation, text)) => Some(Stamp { generation: generation.into(), number: number(text)? }),
+            Some((generation, text)) => Some(Stamp {
+                generation: generation.into(),
+                number: number(text)?,
+            }),
             None => None,
         };
         Ok(Observation {
@@ -266,16 +326,29 @@ impl Adapter for Postgresql {
     }
 
     fn admit(&mut self, cluster: &Cluster) -> Result<()> {
-        self.instance.owner.write(&self.instance.data.join(ORIGIN), REPLICATED)?;
+        self.instance
+            .owner
+            .write(&self.instance.data.join(ORIGIN), REPLICATED)?;
         // PostgreSQL leaves this file if standby.signal exists too.
-        self.instance.owner.remove(&self.instance.data.join(overrides::RECOVERY_SIGNAL))?;
-        self.query(&format!(include_str!("postgresql/admit.sql"), accounts = array(cluster.accounts.clone())))?;
+        self.instance
+            .owner
+            .remove(&self.instance.data.join(overrides::RECOVERY_SIGNAL))?;
+        self.query(&format!(
+            include_str!("postgresql/admit.sql"),
+            accounts = array(cluster.accounts.clone())
+        ))?;
         // psql hashes the password, so the server never sees or logs it.
-        for Peer { account, password, .. } in &cluster.peers {
+        for Peer {
+            account, password, ..
+        } in &cluster.peers
+        {
             self.query(&format!("\\password {account}\n{password}\n{password}"))?;
         }
         // A replica that the user makes from a backup must not take over this node's connection and slot.
-        self.instance.configure(&[("primary_conninfo", Some("")), ("primary_slot_name", Some(""))])?;
+        self.instance.configure(&[
+            ("primary_conninfo", Some("")),
+            ("primary_slot_name", Some("")),
+        ])?;
         self.allow_replication(cluster)?;
         self.maintain(cluster)
     }
@@ -284,7 +357,13 @@ impl Adapter for Postgresql {
         self.confirm_wait(wait)
     }
 
-    fn write_stamp(&mut self, Stamp { generation, number: stamp }: &Stamp) -> Result<u64> {
+    fn write_stamp(
+        &mut self,
+        Stamp {
+            generation,
+            number: stamp,
+        }: &Stamp,
+    ) -> Result<u64> {
         number(&self.query(&format!(
             "INSERT INTO hotspare.stamp VALUES (true, '{generation}', {stamp}) \
              ON CONFLICT (single) DO UPDATE SET generation = excluded.generation, number = excluded.number; \
@@ -308,22 +387,40 @@ impl Adapter for Postgresql {
         let mut rows = rows.lines();
         let [position, names] = fields(rows.next().unwrap_or_default())?;
         let is_stored = overrides::stored_names(&self.instance)?.as_deref() == Some(names);
-        self.confirmed.take_if(|confirmed| confirmed != names || !is_stored);
+        self.confirmed
+            .take_if(|confirmed| confirmed != names || !is_stored);
         if self.confirmed.is_none() {
-            return Err(error("another program has changed synchronous_standby_names"));
+            return Err(error(
+                "another program has changed synchronous_standby_names",
+            ));
         }
-        let mut replication = Replication { position: number(position)?, ..Replication::default() };
+        let mut replication = Replication {
+            position: number(position)?,
+            ..Replication::default()
+        };
         for row in rows {
-            let Some(peer) = cluster.peers.iter().find(|peer| row.starts_with(&format!("{}|", slot(peer.id)))) else {
+            let Some(peer) = cluster
+                .peers
+                .iter()
+                .find(|peer| row.starts_with(&format!("{}|", slot(peer.id))))
+            else {
                 continue;
             };
             let (node, [_, name, stored, applied]) = (peer.name.clone(), fields(row)?);
             if name == node {
                 let (stored, applied) = (number(stored)?, number(applied)?);
                 let lag_bytes = replication.position.saturating_sub(applied);
-                replication.connections.push(Connection { node, stored, applied, lag_bytes, ..Connection::default() });
+                replication.connections.push(Connection {
+                    node,
+                    stored,
+                    applied,
+                    lag_bytes,
+                    ..Connection::default()
+                });
             } else if name.is_empty() {
-                replication.clones.push((node, number(applied)?.try_into().unwrap_or(100)));
+                replication
+                    .clones
+                    .push((node, number(applied)?.try_into().unwrap_or(100)));
             }
         }
         Ok(replication)
@@ -331,7 +428,8 @@ impl Adapter for Postgresql {
 
     fn checkpoint(&mut self) -> Result<()> {
         let mut psql = self.instance.local_psql("hotspare")?;
-        process::output(psql.args(["-c", "SET statement_timeout = '60s'", "-c", "CHECKPOINT"])).map(drop)
+        process::output(psql.args(["-c", "SET statement_timeout = '60s'", "-c", "CHECKPOINT"]))
+            .map(drop)
     }
 
     fn handover_obstacle(&mut self, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
@@ -344,7 +442,11 @@ impl Adapter for Postgresql {
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
         let slots = array(cluster.peers.iter().map(|peer| slot(peer.id)));
         let retained_max = free_bytes(&self.instance.data.join("pg_wal"))? / FREE_SPACE_FACTOR;
-        self.query(&format!(include_str!("postgresql/slots.sql"), slots = slots, retained_max = retained_max))?;
+        self.query(&format!(
+            include_str!("postgresql/slots.sql"),
+            slots = slots,
+            retained_max = retained_max
+        ))?;
         if self.holds("current_setting('wal_keep_size') = '0'")? {
             self.instance.configure(&[("wal_keep_size", Some("1GB"))])?;
             self.query("SELECT pg_reload_conf();")?;
@@ -352,7 +454,11 @@ impl Adapter for Postgresql {
         overrides::tidy(&self.instance)?;
         // A value from `ALTER SYSTEM` stays in effect until a reload, although it has been removed from the file.
         if let Some(stored) = overrides::stored(&self.instance, overrides::SLOTS)?
-            && !self.holds(&format!("current_setting('{}', true) = {}", overrides::SLOTS, literal(&stored)))?
+            && !self.holds(&format!(
+                "current_setting('{}', true) = {}",
+                overrides::SLOTS,
+                literal(&stored)
+            ))?
         {
             self.query("SELECT pg_reload_conf();")?;
         }
@@ -372,15 +478,25 @@ impl Adapter for Postgresql {
         links.sort_by_key(|link| Some(*link) != self.link);
         // A slot stays busy until the primary notices that its connection is dead.
         let source = self.instance.conninfo(cluster, primary, &links)?;
-        let source = format!("{source} application_name={} options='-c wal_sender_timeout=5s'", cluster.me);
+        let source = format!(
+            "{source} application_name={} options='-c wal_sender_timeout=5s'",
+            cluster.me
+        );
         let slot = slot(cluster.id);
-        if self.instance.configure(&[("primary_conninfo", Some(&source)), ("primary_slot_name", Some(&slot))])? {
+        if self.instance.configure(&[
+            ("primary_conninfo", Some(&source)),
+            ("primary_slot_name", Some(&slot)),
+        ])? {
             self.instance.reload();
         }
         Ok(())
     }
 
-    fn missing_for_consumers(&mut self, cluster: &Cluster, primary: &Peer) -> Result<Option<Reason>> {
+    fn missing_for_consumers(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+    ) -> Result<Option<Reason>> {
         consumers::awaited_slot(self, cluster, primary)
     }
 
@@ -393,7 +509,12 @@ impl Adapter for Postgresql {
         repair::rewind(&self.instance, cluster, primary)
     }
 
-    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+    fn clone_from(
+        &mut self,
+        cluster: &Cluster,
+        primary: &Peer,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<()> {
         self.session = None;
         repair::clone(&self.instance, cluster, primary, progress)
     }

@@ -15,7 +15,9 @@ use crate::disk_probe::DiskProbe;
 use crate::{Result, error, select};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::{Failure, notify};
-use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaError, ReplicaRecord, SyncState};
+use hotspare_local::replica::{
+    PeerProgress, ReplicaAction, ReplicaError, ReplicaRecord, SyncState,
+};
 use members::{Members, Step};
 use std::time::{Duration, Instant};
 
@@ -94,9 +96,15 @@ pub fn run(cluster: Cluster) -> Result<()> {
         }
         primary.share(Replication::default());
         let unit = &primary.cluster.unit;
-        primary.outage.send(vec![Reason::new(Cause::UnitStopped, format!("{} is not writable", unit.0))]);
+        primary.outage.send(vec![Reason::new(
+            Cause::UnitStopped,
+            format!("{} is not writable", unit.0),
+        )]);
         if unit.has_failed()? && !(primary.ready && unit.was_stopped()?) {
-            return Err(error(format!("{0} has failed\nFor the cause, run: journalctl -u {0}", unit.0)));
+            return Err(error(format!(
+                "{0} has failed\nFor the cause, run: journalctl -u {0}",
+                unit.0
+            )));
         }
         // As for any unit of a group, a manual stop causes no failover.
         if primary.ready && unit.state()? != "active" {
@@ -137,15 +145,22 @@ impl Primary {
             if reported.elapsed() >= REPORT_INTERVAL {
                 reported = Instant::now();
                 self.report(&replication);
-                let overdue = members.is_stamp_overdue(reported).then(|| members.awaited().join(" or "));
+                let overdue = members
+                    .is_stamp_overdue(reported)
+                    .then(|| members.awaited().join(" or "));
                 let text = overdue.map(|nodes| {
                     format!("{nodes} has not confirmed the last stamp (check for locks, and that it applies its log)")
                 });
                 let stalled = members.find_stalled(&replication, reported).map(|node| {
                     format!("{node} does not apply its log (check for a pause, and for queries that block it)")
                 });
-                self.outage
-                    .send(text.or(stalled).map(finding).into_iter().chain(self.adapter.stamp_finding()).collect());
+                self.outage.send(
+                    text.or(stalled)
+                        .map(finding)
+                        .into_iter()
+                        .chain(self.adapter.stamp_finding())
+                        .collect(),
+                );
                 self.reload()?;
             }
             self.share(replication);
@@ -154,8 +169,13 @@ impl Primary {
     }
 
     fn share(&self, mut replication: Replication) {
-        replication.connections.retain(|standby| self.record.in_sync.contains(&standby.node));
-        *self.standbys.lock().expect("no thread panics with the lock") = replication;
+        replication
+            .connections
+            .retain(|standby| self.record.in_sync.contains(&standby.node));
+        *self
+            .standbys
+            .lock()
+            .expect("no thread panics with the lock") = replication;
     }
 
     /// U3: verifies the data, records this node alone, and only then makes the database writable.
@@ -169,7 +189,10 @@ impl Primary {
                 progress = (seen.applied, Instant::now());
             }
             if let Some(damage) = &seen.damage {
-                return Err(Interruption::Fatal(error(format!("cannot promote {}: {damage}", self.cluster.unit.0))));
+                return Err(Interruption::Fatal(error(format!(
+                    "cannot promote {}: {damage}",
+                    self.cluster.unit.0
+                ))));
             }
             if seen.needs_restart {
                 self.cluster.unit.stop()?;
@@ -197,7 +220,9 @@ impl Primary {
             }
             if !recorded && stalled > FAILURE_TIMEOUT && self.cluster.has_successor() {
                 let unit = &self.cluster.unit.0;
-                return Err(Interruption::Fatal(error(format!("cannot promote {unit}: it does not apply its log"))));
+                return Err(Interruption::Fatal(error(format!(
+                    "cannot promote {unit}: it does not apply its log"
+                ))));
             }
             if seen.backlog && stalled > POLL_INTERVAL {
                 self.adapter.resume_apply()?;
@@ -207,7 +232,10 @@ impl Primary {
             std::thread::sleep(PROMOTION_POLL_INTERVAL);
         }
         self.outage.send(Vec::new());
-        eprintln!("{} is writable in epoch {}", self.cluster.unit.0, self.record.epoch);
+        eprintln!(
+            "{} is writable in epoch {}",
+            self.cluster.unit.0, self.record.epoch
+        );
         notify::ready("no standby is in sync");
         if !std::mem::replace(&mut self.ready, true) {
             let cluster = self.cluster.clone();
@@ -233,14 +261,24 @@ impl Primary {
     fn ensure_room_after_restart(&self) -> std::result::Result<(), Interruption> {
         for directory in self.adapter.directories()? {
             if is_full(&directory)? && self.cluster.has_successor() {
-                let text = format!("the file system of {} is full\nMake room on it.", directory.display());
-                return Err(Interruption::Fatal(error(format!("cannot promote {}: {text}", self.cluster.unit.0))));
+                let text = format!(
+                    "the file system of {} is full\nMake room on it.",
+                    directory.display()
+                );
+                return Err(Interruption::Fatal(error(format!(
+                    "cannot promote {}: {text}",
+                    self.cluster.unit.0
+                ))));
             }
         }
         Ok(())
     }
 
-    fn perform(&mut self, step: Step, members: &mut Members) -> std::result::Result<(), Interruption> {
+    fn perform(
+        &mut self,
+        step: Step,
+        members: &mut Members,
+    ) -> std::result::Result<(), Interruption> {
         match step {
             Step::Drop { node, in_sync } => {
                 self.ensure_writes_complete()?;
@@ -266,7 +304,10 @@ impl Primary {
     }
 
     fn stamp(&self, increment: u64) -> Stamp {
-        Stamp { generation: self.record.generation.clone().unwrap_or_default(), number: self.record.stamp + increment }
+        Stamp {
+            generation: self.record.generation.clone().unwrap_or_default(),
+            number: self.record.stamp + increment,
+        }
     }
 
     /// Stores the recorded stamp plus `increment`, and returns it with its log position.
@@ -279,7 +320,10 @@ impl Primary {
 
     /// Records this node and `standbys` as the in-sync set.
     fn record(&mut self, standbys: &[String], stamp: u64) -> std::result::Result<(), Interruption> {
-        let (set, epoch) = ([std::slice::from_ref(&self.cluster.me), standbys].concat(), self.record.epoch);
+        let (set, epoch) = (
+            [std::slice::from_ref(&self.cluster.me), standbys].concat(),
+            self.record.epoch,
+        );
         let record = self.vote(|client| client.record(epoch, &set, stamp, VOTE_TIMEOUT))?;
         if record.in_sync != self.record.in_sync {
             let text = format!("in sync: {}", record.in_sync.join(", "));
@@ -293,14 +337,18 @@ impl Primary {
     /// Repeats a request until the voters have settled it. If they cannot, the lease ends and the gate kills this process.
     fn vote(
         &mut self,
-        request: impl Fn(&mut hotspare_local::replica::ReplicaClient) -> std::result::Result<ReplicaRecord, ReplicaError>,
+        request: impl Fn(
+            &mut hotspare_local::replica::ReplicaClient,
+        ) -> std::result::Result<ReplicaRecord, ReplicaError>,
     ) -> std::result::Result<ReplicaRecord, Interruption> {
         loop {
             match self.leased.with(&request) {
                 Ok(record) if record.primary && record.settled => return Ok(record),
                 Ok(_) => return Err(error("this node is not the primary").into()),
                 Err(ReplicaError::Control(_) | ReplicaError::Unconfirmed) => {}
-                Err(refused) => return Err(error(format!("cannot record the in-sync set: {refused}")).into()),
+                Err(refused) => {
+                    return Err(error(format!("cannot record the in-sync set: {refused}")).into());
+                }
             }
             notify::ping_watchdog();
             std::thread::sleep(PROMOTION_POLL_INTERVAL);
@@ -309,17 +357,33 @@ impl Primary {
 
     /// Starts again if the candidates or the mode have changed.
     fn reload(&mut self) -> std::result::Result<(), Interruption> {
-        let changed = self.cluster.is_outdated().then(|| Cluster::load(&self.cluster.group));
-        let Some(Ok(Some(cluster))) = changed else { return Ok(()) };
+        let changed = self
+            .cluster
+            .is_outdated()
+            .then(|| Cluster::load(&self.cluster.group));
+        let Some(Ok(Some(cluster))) = changed else {
+            return Ok(());
+        };
         let same = cluster.replicates_like(&self.cluster);
         self.cluster = cluster;
-        if same { Ok(()) } else { Err(Interruption::Reconfigured) }
+        if same {
+            Ok(())
+        } else {
+            Err(Interruption::Reconfigured)
+        }
     }
 
     fn report(&mut self, replication: &Replication) {
         let progress = |node: &String| {
-            let connection = replication.connections.iter().find(|connection| connection.node == *node);
-            let clone_percent = replication.clones.iter().find(|(name, _)| name == node).map(|(_, percent)| *percent);
+            let connection = replication
+                .connections
+                .iter()
+                .find(|connection| connection.node == *node);
+            let clone_percent = replication
+                .clones
+                .iter()
+                .find(|(name, _)| name == node)
+                .map(|(_, percent)| *percent);
             let state = match (connection, clone_percent) {
                 _ if self.record.in_sync.contains(node) => SyncState::InSync,
                 (_, Some(_)) => SyncState::Cloning,
@@ -327,9 +391,19 @@ impl Primary {
                 (None, None) => SyncState::Disconnected,
             };
             let lag_bytes = connection.map(|connection| connection.lag_bytes);
-            PeerProgress { node: node.clone(), state, lag_bytes, clone_percent }
+            PeerProgress {
+                node: node.clone(),
+                state,
+                lag_bytes,
+                clone_percent,
+            }
         };
-        let peers = self.cluster.peers.iter().map(|peer| progress(&peer.name)).collect();
+        let peers = self
+            .cluster
+            .peers
+            .iter()
+            .map(|peer| progress(&peer.name))
+            .collect();
         let _ = self.leased.call(ReplicaAction::Progress { peers }); // the lease client may be restarting
     }
 }

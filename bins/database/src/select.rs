@@ -22,7 +22,9 @@ pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
         "postgresql" => Ok(Box::new(Postgresql::open(unit)?)),
         "mariadb" => Ok(Box::new(Mariadb::open(unit)?)),
         "valkey" => Ok(Box::new(Valkey::open(unit)?)),
-        _ => Err(error(format!("unknown adapter \"{name}\"\nUpgrade hotspare-database."))),
+        _ => Err(error(format!(
+            "unknown adapter \"{name}\"\nUpgrade hotspare-database."
+        ))),
     }
 }
 

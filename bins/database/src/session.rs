@@ -28,16 +28,31 @@ pub struct Session {
 
 impl Session {
     pub fn open(mut command: Command, echo: &'static str) -> Result<Session> {
-        let client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut client = client.map_err(Exit::OsErr.context(format!("cannot run {}", program_name(&command))))?;
-        let (stdout, stderr) = (client.stdout.take().expect("piped"), client.stderr.take().expect("piped"));
+        let client = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
+        let mut client = client
+            .map_err(Exit::OsErr.context(format!("cannot run {}", program_name(&command))))?;
+        let (stdout, stderr) = (
+            client.stdout.take().expect("piped"),
+            client.stderr.take().expect("piped"),
+        );
         let (sender, lines) = channel();
         std::thread::spawn(move || text_lines(stdout).try_for_each(|line| sender.send(line)));
         let errors = std::thread::spawn(move || {
             let messages = text_lines(stderr).filter(|line| !line.starts_with("Enter "));
             one_line(&messages.take(20).collect::<Vec<_>>().join(" "))
         });
-        Ok(Session { client, echo, timeout: TIMEOUT, lines, errors: Some(errors), prepared: Vec::new() })
+        Ok(Session {
+            client,
+            echo,
+            timeout: TIMEOUT,
+            lines,
+            errors: Some(errors),
+            prepared: Vec::new(),
+        })
     }
 
     pub fn with_timeout(mut self, timeout: Duration) -> Session {
@@ -51,16 +66,25 @@ impl Session {
     }
 
     /// Like [`Session::query`], but keeps waiting after a timeout if the server `is_busy` rather than hung.
-    pub fn query_patiently(&mut self, input: &str, is_busy: &mut dyn FnMut() -> bool) -> Result<String> {
+    pub fn query_patiently(
+        &mut self,
+        input: &str,
+        is_busy: &mut dyn FnMut() -> bool,
+    ) -> Result<String> {
         let mut rows = Vec::new();
         self.send(input);
         loop {
             match self.lines.recv_timeout(self.timeout) {
                 Ok(line) if line.ends_with(END) => return Ok(rows.join("\n")),
                 Ok(line) => rows.push(line),
-                Err(RecvTimeoutError::Timeout) if is_busy() => hotspare_daemon::notify::ping_watchdog(),
+                Err(RecvTimeoutError::Timeout) if is_busy() => {
+                    hotspare_daemon::notify::ping_watchdog()
+                }
                 Err(RecvTimeoutError::Timeout) => {
-                    return Err(error(format!("the server did not answer within {} s", self.timeout.as_secs())));
+                    return Err(error(format!(
+                        "the server did not answer within {} s",
+                        self.timeout.as_secs()
+                    )));
                 }
                 Err(RecvTimeoutError::Disconnected) => return Err(self.failure()),
             }
@@ -69,7 +93,10 @@ impl Session {
 
     /// Starts `input` without waiting for it.
     pub fn send(&mut self, input: &str) {
-        let (stdin, end) = (self.client.stdin.as_mut().expect("piped"), self.echo.replace("{}", END));
+        let (stdin, end) = (
+            self.client.stdin.as_mut().expect("piped"),
+            self.echo.replace("{}", END),
+        );
         let _ = stdin.write_all(format!("{input}\n{end}\n").as_bytes()); // the reader notices an exit
     }
 
@@ -86,13 +113,20 @@ impl Session {
     }
 
     fn failure(&mut self) -> Failure {
-        error(self.errors.take().and_then(|errors| errors.join().ok()).unwrap_or_default())
+        error(
+            self.errors
+                .take()
+                .and_then(|errors| errors.join().ok())
+                .unwrap_or_default(),
+        )
     }
 }
 
 /// Returns the lines of a stream, whose encoding is the server's.
 pub fn text_lines(stream: impl std::io::Read) -> impl Iterator<Item = String> {
-    let lines = BufReader::new(stream).split(b'\n').map_while(std::io::Result::ok);
+    let lines = BufReader::new(stream)
+        .split(b'\n')
+        .map_while(std::io::Result::ok);
     lines.map(|line| String::from_utf8_lossy(&line).into_owned())
 }
 

@@ -112,20 +112,37 @@ impl Standby<'_> {
         let record = self.leased.call(ReplicaAction::Read)?;
         let seen = record.running.then(|| self.adapter.observe());
         let problem = match &seen {
-            Some(Ok(seen)) => self.data_check.find_problem(seen, &record, &self.cluster.me),
-            Some(Err(failure)) => Some(format!("{} does not answer: {}", self.cluster.unit.0, failure.message)),
-            None => Some(format!("{} has not started as a replica", self.cluster.unit.0)),
+            Some(Ok(seen)) => self
+                .data_check
+                .find_problem(seen, &record, &self.cluster.me),
+            Some(Err(failure)) => Some(format!(
+                "{} does not answer: {}",
+                self.cluster.unit.0, failure.message
+            )),
+            None => Some(format!(
+                "{} has not started as a replica",
+                self.cluster.unit.0
+            )),
         };
         if let Some(Ok(seen)) = &seen {
-            self.consumers.update(self.adapter.as_mut(), self.cluster, &record, seen);
+            self.consumers
+                .update(self.adapter.as_mut(), self.cluster, &record, seen);
         }
         let outside = !record.in_sync.contains(&self.cluster.me) && !record.initial;
-        let obstacle = self.obstacle.clone().filter(|_| outside || problem.is_some());
-        self.leased.call(ReplicaAction::Fitness { problem: obstacle.or(problem) })?;
+        let obstacle = self
+            .obstacle
+            .clone()
+            .filter(|_| outside || problem.is_some());
+        self.leased.call(ReplicaAction::Fitness {
+            problem: obstacle.or(problem),
+        })?;
         let seen = seen.and_then(Result::ok);
         if seen.is_none() {
             self.maintained_at = None;
-        } else if self.maintained_at.is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL) {
+        } else if self
+            .maintained_at
+            .is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL)
+        {
             self.maintained_at = Some(Instant::now());
             self.adapter.maintain(self.cluster)?;
         }
@@ -133,9 +150,16 @@ impl Standby<'_> {
             (self.stuck_since, self.obstacle) = (None, None);
             let has_outsider = record.in_sync.len() <= self.cluster.peers.len();
             let is_writable = seen.is_some_and(|seen| seen.writable);
-            return if has_outsider && is_writable { self.adapter.serve_clone(self.cluster) } else { Ok(()) };
+            return if has_outsider && is_writable {
+                self.adapter.serve_clone(self.cluster)
+            } else {
+                Ok(())
+            };
         }
-        let primary = record.holder.as_deref().and_then(|holder| self.cluster.peer(holder));
+        let primary = record
+            .holder
+            .as_deref()
+            .and_then(|holder| self.cluster.peer(holder));
         if seen.as_ref().is_some_and(|seen| seen.writable) {
             return self.restart("is writable on a standby");
         }
@@ -146,7 +170,9 @@ impl Standby<'_> {
         if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
             match self.cluster.unit.state()?.as_str() {
                 _ if self.cluster.unit.has_failed()? => self.restart("has failed")?,
-                "deactivating" => return self.await_stop(stopping_since.unwrap_or_else(Instant::now)),
+                "deactivating" => {
+                    return self.await_stop(stopping_since.unwrap_or_else(Instant::now));
+                }
                 _ if record.running => {} // It is starting.
                 "active" => self.restart("was not started as a replica")?,
                 // An operator or a package upgrade has stopped it.
@@ -161,8 +187,9 @@ impl Standby<'_> {
             None => {
                 (self.stuck_since, self.obstacle) = (None, None);
                 // Without a primary, only the backlog can bring the stamp that makes this node eligible.
-                let needs_backlog =
-                    |seen: Observation| seen.backlog && seen.damage.is_none() && !seen.has_stamp(&record);
+                let needs_backlog = |seen: Observation| {
+                    seen.backlog && seen.damage.is_none() && !seen.has_stamp(&record)
+                };
                 if !outside && record.quorum && seen.is_some_and(needs_backlog) {
                     self.adapter.resume_apply()?;
                 }
@@ -173,7 +200,11 @@ impl Standby<'_> {
 
     fn restart(&mut self, why: &str) -> Result<()> {
         // The gate may have opened since the last check.
-        if self.restarted_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) || self.cluster.gate_is_open() {
+        if self
+            .restarted_at
+            .is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
+            || self.cluster.gate_is_open()
+        {
             return Ok(());
         }
         self.restarted_at = Some(Instant::now());
@@ -200,7 +231,12 @@ impl Standby<'_> {
         self.obstacle = obstacle;
     }
 
-    fn replicate(&mut self, primary: &Peer, record: &ReplicaRecord, seen: Option<Observation>) -> Result<()> {
+    fn replicate(
+        &mut self,
+        primary: &Peer,
+        record: &ReplicaRecord,
+        seen: Option<Observation>,
+    ) -> Result<()> {
         let last = std::mem::replace(&mut self.last, seen.clone());
         // A server cannot replicate while it starts, so that time does not count against it.
         if seen.is_some() && last.is_none() {
@@ -208,7 +244,8 @@ impl Standby<'_> {
         }
         let stamp = seen.as_ref().and_then(|seen| seen.stamp.as_ref());
         // Two generations can have different logs under the same name, so an abandoned one is never continued.
-        let abandoned = stamp.is_some_and(|stamp| Some(&stamp.generation) != record.generation.as_ref());
+        let abandoned =
+            stamp.is_some_and(|stamp| Some(&stamp.generation) != record.generation.as_ref());
         if !abandoned {
             self.adapter.follow(self.cluster, primary)?;
         }
@@ -229,14 +266,25 @@ impl Standby<'_> {
             return Ok(());
         }
         // No repair helps, and the server continues by itself once there is room.
-        if let Some(full) = self.adapter.directories()?.iter().find(|path| is_full(path).unwrap_or(false)) {
+        if let Some(full) = self
+            .adapter
+            .directories()?
+            .iter()
+            .find(|path| is_full(path).unwrap_or(false))
+        {
             self.stuck_since = None;
-            self.note(Some(format!("the file system of {} is full (make room)", full.display())));
+            self.note(Some(format!(
+                "the file system of {} is full (make room)",
+                full.display()
+            )));
             return Ok(());
         }
         if let Err(failure) = self.adapter.probe(self.cluster, primary) {
             self.stuck_since = None;
-            self.note(Some(format!("it cannot replicate from {}: {}", primary.name, failure.message)));
+            self.note(Some(format!(
+                "it cannot replicate from {}: {}",
+                primary.name, failure.message
+            )));
             return Ok(());
         }
         // Data without a stamp was never managed here, so it is set aside rather than rewound.
@@ -249,11 +297,17 @@ impl Standby<'_> {
             Some(_) if self.rewound || (related && !rewind) => CLONE_AFTER,
             _ => REWIND_AFTER,
         };
-        if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit || Instant::now() < self.next_repair.0 {
+        if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit
+            || Instant::now() < self.next_repair.0
+        {
             return Ok(());
         }
         let unit = &self.cluster.unit;
-        let is_starting = if seen.is_some() { unit.state()? == "activating" } else { record.running && unit.is_busy() };
+        let is_starting = if seen.is_some() {
+            unit.state()? == "activating"
+        } else {
+            record.running && unit.is_busy()
+        };
         if is_starting {
             self.stuck_since = None;
             return Ok(());
@@ -263,8 +317,14 @@ impl Standby<'_> {
             Some(_) if related => Symptom::DoesNotReplicate,
             Some(_) => Symptom::Unrelated,
         };
-        if self.cloned_for.is_some_and(|earlier| symptom.survives_clone_for(earlier)) {
-            self.note(Some(format!("a clone did not repair {} (see its log; {CLONE_AGAIN})", unit.0)));
+        if self
+            .cloned_for
+            .is_some_and(|earlier| symptom.survives_clone_for(earlier))
+        {
+            self.note(Some(format!(
+                "a clone did not repair {} (see its log; {CLONE_AGAIN})",
+                unit.0
+            )));
             return Ok(());
         }
         if let Some(cause) = self.failed_clones.persistent_cause(record.epoch) {
@@ -278,24 +338,42 @@ impl Standby<'_> {
     fn repair(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result<()> {
         let (cluster, marker) = (self.cluster, repair_file(&self.cluster.group));
         // The probe may have taken long.
-        let record = self.leased.call(ReplicaAction::Fitness { problem: Some("it is being repaired".into()) })?;
+        let record = self.leased.call(ReplicaAction::Fitness {
+            problem: Some("it is being repaired".into()),
+        })?;
         if record.in_sync.contains(&cluster.me) || record.holder.as_ref() != Some(&primary.name) {
             return Ok(());
         }
-        atomic_file::write(&marker, b"", 0o644).map_err(Exit::CantCreate.context("cannot mark the repair"))?;
+        atomic_file::write(&marker, b"", 0o644)
+            .map_err(Exit::CantCreate.context("cannot mark the repair"))?;
         let repaired = cluster
             .unit
             .stop_or_kill(STOP_TIMEOUT)
             .and_then(|()| self.rewind_or_clone(primary, rewind, symptom, record.epoch));
         let _ = std::fs::remove_file(&marker);
-        (self.stuck_since, self.last, self.obstacle, self.restarted_at) = (None, None, None, Some(Instant::now()));
+        (
+            self.stuck_since,
+            self.last,
+            self.obstacle,
+            self.restarted_at,
+        ) = (None, None, None, Some(Instant::now()));
         cluster.unit.restart()?;
         repaired
     }
 
-    fn rewind_or_clone(&mut self, primary: &Peer, rewind: bool, symptom: Symptom, epoch: u64) -> Result<()> {
+    fn rewind_or_clone(
+        &mut self,
+        primary: &Peer,
+        rewind: bool,
+        symptom: Symptom,
+        epoch: u64,
+    ) -> Result<()> {
         let (cluster, name) = (self.cluster, &primary.name);
-        let mut report = |text: String| drop(self.leased.call(ReplicaAction::Fitness { problem: Some(text) }));
+        let mut report = |text: String| {
+            drop(self.leased.call(ReplicaAction::Fitness {
+                problem: Some(text),
+            }))
+        };
         if rewind {
             eprintln!("rewinding to the history of {name}");
             report(format!("it is rewinding to the history of {name}"));
@@ -326,6 +404,8 @@ impl Standby<'_> {
         }
         let delay = self.next_repair.1;
         self.next_repair = (Instant::now() + delay, (delay * 2).min(RETRY_INTERVAL_MAX));
-        cloned.map_err(|failure| crate::error(format!("cannot clone from {name}: {}", failure.message)))
+        cloned.map_err(|failure| {
+            crate::error(format!("cannot clone from {name}: {}", failure.message))
+        })
     }
 }

@@ -17,7 +17,11 @@ pub struct Unit(pub String);
 
 impl Unit {
     fn systemctl(&self, arguments: &[&str]) -> Result<String> {
-        process::output(Command::new("systemctl").args(arguments).args(["--", &self.0]))
+        process::output(
+            Command::new("systemctl")
+                .args(arguments)
+                .args(["--", &self.0]),
+        )
     }
 
     pub fn property(&self, name: &str) -> Result<String> {
@@ -27,14 +31,23 @@ impl Unit {
     /// Returns the words of `ExecStart=`.
     pub fn command_line(&self) -> Result<Vec<String>> {
         let start = self.property("ExecStart")?;
-        let line = start.split_once("argv[]=").and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
-        Ok(line.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
+        let line = start
+            .split_once("argv[]=")
+            .and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
+        Ok(line
+            .unwrap_or_default()
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Returns the user that the unit runs as.
     pub fn owner(&self) -> Result<Owner> {
         match self.property("User")?.as_str() {
-            "" => Err(error(format!("{} does not exist, or does not set User=", self.0))),
+            "" => Err(error(format!(
+                "{} does not exist, or does not set User=",
+                self.0
+            ))),
             name => Owner::named(name),
         }
     }
@@ -45,13 +58,17 @@ impl Unit {
 
     /// Returns whether the unit has failed and no job is about to restart it, or its start can no longer succeed.
     pub fn has_failed(&self) -> Result<bool> {
-        let properties = self.systemctl(&["show", "-p", "ActiveState,SubState,Job,MainPID,ControlPID"])?;
+        let properties =
+            self.systemctl(&["show", "-p", "ActiveState,SubState,Job,MainPID,ControlPID"])?;
         Ok(is_failure(&properties))
     }
 
     /// Returns whether a unit that has failed was killed during a stop job.
     pub fn was_stopped(&self) -> Result<bool> {
-        Ok(LastInvocation::read(&self.systemctl(&["show", "-p", LastInvocation::PROPERTIES])?).was_stopped())
+        Ok(
+            LastInvocation::read(&self.systemctl(&["show", "-p", LastInvocation::PROPERTIES])?)
+                .was_stopped(),
+        )
     }
 
     fn reset_start_limit(&self) {
@@ -96,7 +113,11 @@ impl Unit {
 
     /// Returns whether a job is stopping the unit and will not start it again.
     pub fn has_stop_job(&self) -> Result<bool> {
-        Ok(self.systemctl(&["list-jobs", "--no-legend"])?.split_whitespace().nth(2) == Some("stop"))
+        Ok(self
+            .systemctl(&["list-jobs", "--no-legend"])?
+            .split_whitespace()
+            .nth(2)
+            == Some("stop"))
     }
 
     /// Watches the unit for a moment, and returns whether it computes, or reads or writes more than a log would.
@@ -111,12 +132,22 @@ impl Unit {
 
     fn usage(&self) -> Option<Usage> {
         let read = |path: String| std::fs::read_to_string(path).ok();
-        let group = format!("/sys/fs/cgroup{}", self.property("ControlGroup").ok().filter(|it| !it.is_empty())?);
-        let cpu = Duration::from_micros(counter(&read(format!("{group}/cpu.stat"))?, "usage_usec "));
+        let group = format!(
+            "/sys/fs/cgroup{}",
+            self.property("ControlGroup")
+                .ok()
+                .filter(|it| !it.is_empty())?
+        );
+        let cpu =
+            Duration::from_micros(counter(&read(format!("{group}/cpu.stat"))?, "usage_usec "));
         // The I/O controller is usually off.
         let processes = read(format!("{group}/cgroup.procs"))?;
-        let counters = processes.lines().filter_map(|pid| read(format!("/proc/{pid}/io")));
-        let disk_bytes = counters.map(|io| counter(&io, "read_bytes: ") + counter(&io, "write_bytes: ")).sum();
+        let counters = processes
+            .lines()
+            .filter_map(|pid| read(format!("/proc/{pid}/io")));
+        let disk_bytes = counters
+            .map(|io| counter(&io, "read_bytes: ") + counter(&io, "write_bytes: "))
+            .sum();
         Some(Usage { cpu, disk_bytes })
     }
 
@@ -133,7 +164,9 @@ struct Usage {
 }
 
 fn counter(text: &str, label: &str) -> u64 {
-    text.lines().find_map(|line| line.strip_prefix(label)?.parse().ok()).unwrap_or(0)
+    text.lines()
+        .find_map(|line| line.strip_prefix(label)?.parse().ok())
+        .unwrap_or(0)
 }
 
 /// If the start of a forking service is killed, systemd can keep waiting for the PID file.

@@ -9,7 +9,9 @@ mod instance;
 mod parameters;
 mod resp;
 
-use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait, finding};
+use crate::adapter::{
+    Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait, finding,
+};
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::ensure_space;
 use crate::watcher::Watcher;
@@ -76,11 +78,17 @@ fn read_state(connection: &mut resp::Connection) -> Result<State> {
     ])?;
     let stamp = |name: &String| {
         let (generation, number) = name.strip_prefix("hotspare_stamp_")?.split_once('_')?;
-        Some(Stamp { generation: generation.into(), number: number.parse().ok()? })
+        Some(Stamp {
+            generation: generation.into(),
+            number: number.parse().ok()?,
+        })
     };
     let info = Fields::from_info(&replies.remove(1).map_err(error)?);
     match replies.remove(0) {
-        Ok(names) => Ok(State { info, stamp: names.iter().find_map(stamp) }),
+        Ok(names) => Ok(State {
+            info,
+            stamp: names.iter().find_map(stamp),
+        }),
         Err(message) if message.starts_with("LOADING") => Ok(State { info, stamp: None }),
         Err(message) => Err(error(message)),
     }
@@ -88,7 +96,8 @@ fn read_state(connection: &mut resp::Connection) -> Result<State> {
 
 /// Returns whether all data is in the append-only file. After a full synchronization, that takes a rewrite.
 fn is_persistent(info: &Fields) -> bool {
-    let rewrites = info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
+    let rewrites =
+        info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
     appends(info) && !rewrites
 }
 
@@ -97,7 +106,8 @@ fn appends(info: &Fields) -> bool {
 }
 
 fn hears_primary(info: &Fields) -> bool {
-    info.text("master_link_status") == "up" && info.number("master_last_io_seconds_ago") < SILENCE_MAX
+    info.text("master_link_status") == "up"
+        && info.number("master_last_io_seconds_ago") < SILENCE_MAX
 }
 
 fn min_replicas(wait: &Wait) -> &'static str {
@@ -114,7 +124,11 @@ fn has_limits(parameters: &Fields, min_replicas: Option<&str>) -> bool {
 }
 
 fn connect(peer: &Peer, link: IpAddr, port: u16) -> Result<resp::Connection> {
-    resp::Connection::open(SocketAddr::new(link, port), Some((&peer.account, &peer.password)), REMOTE_TIMEOUT)
+    resp::Connection::open(
+        SocketAddr::new(link, port),
+        Some((&peer.account, &peer.password)),
+        REMOTE_TIMEOUT,
+    )
 }
 
 impl Valkey {
@@ -139,8 +153,9 @@ impl Valkey {
             Some(connection) => connection,
             None => self.connection.insert(self.instance.connect()?),
         };
-        request(connection)
-            .inspect_err(|_| (self.connection, self.min_replicas, self.confirmations) = (None, None, None))
+        request(connection).inspect_err(|_| {
+            (self.connection, self.min_replicas, self.confirmations) = (None, None, None)
+        })
     }
 
     fn call(&mut self, command: &[&str]) -> Result<Vec<String>> {
@@ -154,15 +169,22 @@ impl Valkey {
             return Ok(0);
         }
         // If the command is renamed, it confirms nothing.
-        let counts = self.with(|connection| connection.pipeline(&[&["WAITAOF", "0", "0", "1"]]))?.remove(0);
-        Ok(counts.ok().and_then(|counts| counts.get(1)?.parse().ok()).unwrap_or(0))
+        let counts = self
+            .with(|connection| connection.pipeline(&[&["WAITAOF", "0", "0", "1"]]))?
+            .remove(0);
+        Ok(counts
+            .ok()
+            .and_then(|counts| counts.get(1)?.parse().ok())
+            .unwrap_or(0))
     }
 
     /// Returns a link on which `primary` is writable.
     fn find_link(&self, primary: &Peer) -> Result<IpAddr> {
         let (port, mut failure) = (self.instance.settings()?.port(), error("it has no link"));
         for link in &primary.links {
-            match connect(primary, *link, port).and_then(|mut connection| read_state(&mut connection)) {
+            match connect(primary, *link, port)
+                .and_then(|mut connection| read_state(&mut connection))
+            {
                 Ok(state) if state.info.text("role") == "master" => return Ok(*link),
                 Ok(_) => return Err(error("it is not writable yet")),
                 Err(refused) => failure = refused,
@@ -176,13 +198,18 @@ impl Adapter for Valkey {
     fn prepare_start(&mut self, _: bool) -> Result<()> {
         if self.instance.settings()?.get("appendonly", "no") != "yes" {
             let file = self.instance.config.display();
-            return Err(error(format!("the append-only file is off\nSet `appendonly yes` in {file}.")));
+            return Err(error(format!(
+                "the append-only file is off\nSet `appendonly yes` in {file}."
+            )));
         }
         self.instance.override_settings(START_SETTINGS)
     }
 
     fn is_managed(&self) -> Result<bool> {
-        Ok(!matches!(self.instance.overrides()?.as_str(), "" | RELEASE_SETTINGS))
+        Ok(!matches!(
+            self.instance.overrides()?.as_str(),
+            "" | RELEASE_SETTINGS
+        ))
     }
 
     fn release(&mut self) -> Result<()> {
@@ -205,7 +232,10 @@ impl Adapter for Valkey {
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
         let settings = self.instance.settings()?;
-        Ok(Some(PathBuf::from(settings.get("dir", ""))).into_iter().filter(|path| path.is_absolute()).collect())
+        Ok(Some(PathBuf::from(settings.get("dir", "")))
+            .into_iter()
+            .filter(|path| path.is_absolute())
+            .collect())
     }
 
     fn audit(&mut self, _: &Cluster, role: Role) -> Result<Vec<Reason>> {
@@ -231,7 +261,8 @@ impl Adapter for Valkey {
             return Err(error("it is loading its data"));
         }
         self.is_empty = stamp.is_none() && !info.has_keys();
-        let streams = info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
+        let streams =
+            info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
         Ok(Observation {
             instance: info.text("run_id").into(),
             writable: info.text("role") == "master",
@@ -257,20 +288,34 @@ impl Adapter for Valkey {
         let port = self.instance.settings()?.port();
         self.standby = cluster.peers.first().map(|peer| {
             let standby = peer.clone();
-            Watcher::start(cluster, peer, move |link| connect(&standby, link, port), read_state)
+            Watcher::start(
+                cluster,
+                peer,
+                move |link| connect(&standby, link, port),
+                read_state,
+            )
         });
         Ok(())
     }
 
     fn set_wait(&mut self, wait: &Wait) -> Result<()> {
-        self.call(&["CONFIG", "SET", MIN_REPLICAS, min_replicas(wait), LAG_PARAMETER, LAG_MAX])?;
+        self.call(&[
+            "CONFIG",
+            "SET",
+            MIN_REPLICAS,
+            min_replicas(wait),
+            LAG_PARAMETER,
+            LAG_MAX,
+        ])?;
         self.min_replicas = Some(min_replicas(wait));
         Ok(())
     }
 
     /// Lifts the limits that would refuse the stamp, for the duration of one pipeline.
     fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
-        let min_replicas = self.min_replicas.ok_or_else(|| error("the connection to the server was lost"))?;
+        let min_replicas = self
+            .min_replicas
+            .ok_or_else(|| error("the connection to the server was lost"))?;
         let library = format!(
             "#!lua name=hotspare\nredis.register_function('hotspare_stamp_{generation}_{number}', function() end)"
         );
@@ -280,7 +325,14 @@ impl Adapter for Valkey {
             let replies = connection.pipeline(&[
                 &["CONFIG", "SET", MIN_REPLICAS, "0", "maxmemory", "0"],
                 &["FUNCTION", "LOAD", "REPLACE", &library],
-                &["CONFIG", "SET", MIN_REPLICAS, min_replicas, "maxmemory", memory.text("maxmemory")],
+                &[
+                    "CONFIG",
+                    "SET",
+                    MIN_REPLICAS,
+                    min_replicas,
+                    "maxmemory",
+                    memory.text("maxmemory"),
+                ],
             ])?;
             match replies.into_iter().find_map(std::result::Result::err) {
                 Some(message) => Err(error(format!("cannot store the stamp: {message}"))),
@@ -291,27 +343,50 @@ impl Adapter for Valkey {
 
     fn stamp_finding(&self) -> Option<Reason> {
         let text = "a replica of your own can confirm WAITAOF in place of the standby (set `appendonly no` on it)";
-        self.confirmations.is_some_and(|count| count > 1).then(|| finding(text))
+        self.confirmations
+            .is_some_and(|count| count > 1)
+            .then(|| finding(text))
     }
 
     fn replication(&mut self, _: &Cluster) -> Result<Replication> {
         let was_persistent = std::mem::take(&mut self.standby_is_persistent);
-        let answer = self.standby.as_ref().and_then(|standby| Some((standby.node.clone(), standby.latest()?)));
+        let answer = self
+            .standby
+            .as_ref()
+            .and_then(|standby| Some((standby.node.clone(), standby.latest()?)));
         let own = Fields::from_info(&self.call(&["INFO", "replication"])?);
-        let limits = Fields::from_pairs(&self.call(&["CONFIG", "GET", MIN_REPLICAS, LAG_PARAMETER])?);
+        let limits =
+            Fields::from_pairs(&self.call(&["CONFIG", "GET", MIN_REPLICAS, LAG_PARAMETER])?);
         if own.text("role") != "master" || !has_limits(&limits, self.min_replicas) {
-            return Err(error(format!("another program has changed the role, {MIN_REPLICAS} or {LAG_PARAMETER}")));
+            return Err(error(format!(
+                "another program has changed the role, {MIN_REPLICAS} or {LAG_PARAMETER}"
+            )));
         }
-        let mut replication = Replication { position: own.number("master_repl_offset"), ..Replication::default() };
-        let Some((node, State { info, stamp })) = answer else { return Ok(replication) };
+        let mut replication = Replication {
+            position: own.number("master_repl_offset"),
+            ..Replication::default()
+        };
+        let Some((node, State { info, stamp })) = answer else {
+            return Ok(replication);
+        };
         if info.number("master_sync_in_progress") == 1 {
-            let percent =
-                (info.number("master_sync_read_bytes") * 100).checked_div(info.number("master_sync_total_bytes"));
-            replication.clones.push((node, percent.unwrap_or_default().min(100) as u8));
+            let percent = (info.number("master_sync_read_bytes") * 100)
+                .checked_div(info.number("master_sync_total_bytes"));
+            replication
+                .clones
+                .push((node, percent.unwrap_or_default().min(100) as u8));
         } else if hears_primary(&info) && info.text("master_replid") == own.text("master_replid") {
             let applied = info.number("slave_repl_offset");
-            self.standby_is_persistent = if was_persistent { appends(&info) } else { is_persistent(&info) };
-            let stamp = Some(stamp.filter(|_| self.standby_is_persistent).map_or(0, |stamp| stamp.number));
+            self.standby_is_persistent = if was_persistent {
+                appends(&info)
+            } else {
+                is_persistent(&info)
+            };
+            let stamp = Some(
+                stamp
+                    .filter(|_| self.standby_is_persistent)
+                    .map_or(0, |stamp| stamp.number),
+            );
             let lag_bytes = replication.position.saturating_sub(applied);
             replication.connections.push(Connection {
                 node,
@@ -327,9 +402,26 @@ impl Adapter for Valkey {
 
     /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
-        for Peer { account, password, .. } in &cluster.peers {
-            let rights = ["+psync", "+replconf", "+ping", "+info", "+select", "+function|list"];
-            let user = ["ACL", "SETUSER", account, "on", "resetpass", &format!(">{password}")];
+        for Peer {
+            account, password, ..
+        } in &cluster.peers
+        {
+            let rights = [
+                "+psync",
+                "+replconf",
+                "+ping",
+                "+info",
+                "+select",
+                "+function|list",
+            ];
+            let user = [
+                "ACL",
+                "SETUSER",
+                account,
+                "on",
+                "resetpass",
+                &format!(">{password}"),
+            ];
             self.call(&[&user[..], &rights].concat())?;
         }
         Ok(())
@@ -337,11 +429,19 @@ impl Adapter for Valkey {
 
     fn probe(&mut self, _: &Cluster, primary: &Peer) -> Result<()> {
         self.find_link(primary)?;
-        if self.is_empty { Err(error("the server has not connected yet; see its log")) } else { Ok(()) }
+        if self.is_empty {
+            Err(error("the server has not connected yet; see its log"))
+        } else {
+            Ok(())
+        }
     }
 
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
-        if self.connection.is_none() || self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL) {
+        if self.connection.is_none()
+            || self
+                .connected_at
+                .is_some_and(|at| at.elapsed() < CONNECT_INTERVAL)
+        {
             return Ok(());
         }
         let State { info, stamp } = self.with(read_state)?;
@@ -350,16 +450,37 @@ impl Adapter for Valkey {
         if streams || (stamp.is_none() && info.has_keys()) {
             return Ok(());
         }
-        let Ok(link) = self.find_link(primary) else { return Ok(()) };
+        let Ok(link) = self.find_link(primary) else {
+            return Ok(());
+        };
         // A full synchronization stores a snapshot next to the old data.
-        let source = read_state(&mut connect(primary, link, self.instance.settings()?.port())?)?.info;
+        let source = read_state(&mut connect(
+            primary,
+            link,
+            self.instance.settings()?.port(),
+        )?)?
+        .info;
         if source.text("master_replid") != info.text("master_replid") {
-            self.directories()?.iter().try_for_each(|path| ensure_space(&[(path, source.number("aof_base_size"))]))?;
+            self.directories()?
+                .iter()
+                .try_for_each(|path| ensure_space(&[(path, source.number("aof_base_size"))]))?;
         }
         self.connected_at = Some(Instant::now());
         self.maintain(cluster)?;
-        self.call(&["CONFIG", "SET", "masteruser", &primary.account, "masterauth", &primary.password])?;
-        self.call(&["REPLICAOF", &link.to_string(), &self.instance.settings()?.port().to_string()]).map(drop)
+        self.call(&[
+            "CONFIG",
+            "SET",
+            "masteruser",
+            &primary.account,
+            "masterauth",
+            &primary.password,
+        ])?;
+        self.call(&[
+            "REPLICAOF",
+            &link.to_string(),
+            &self.instance.settings()?.port().to_string(),
+        ])
+        .map(drop)
     }
 
     /// The empty server then synchronizes by itself.

@@ -29,7 +29,11 @@ impl<T: Clone + Send + 'static> Watcher<T> {
         let (latest, links) = (Arc::new(Mutex::new(None)), peer.links.clone());
         let shared = Arc::downgrade(&latest);
         std::thread::spawn(move || {
-            for link in links.into_iter().cycle().take_while(|_| shared.strong_count() > 0) {
+            for link in links
+                .into_iter()
+                .cycle()
+                .take_while(|_| shared.strong_count() > 0)
+            {
                 if let Ok(mut connection) = connect(link) {
                     while publish(&shared, ask(&mut connection).ok()) {
                         std::thread::sleep(POLL_INTERVAL);
@@ -38,20 +42,31 @@ impl<T: Clone + Send + 'static> Watcher<T> {
                 std::thread::sleep(RETRY_INTERVAL);
             }
         });
-        Watcher { node: peer.name.clone(), latest, max_age: cluster.lease / 2 + POLL_INTERVAL }
+        Watcher {
+            node: peer.name.clone(),
+            latest,
+            max_age: cluster.lease / 2 + POLL_INTERVAL,
+        }
     }
 
     /// Returns the latest answer, unless it is older than half a lease.
     pub fn latest(&self) -> Option<T> {
         let latest = self.latest.lock().ok()?;
-        latest.as_ref().filter(|(at, _)| at.elapsed() <= self.max_age).map(|(_, answer)| answer.clone())
+        latest
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() <= self.max_age)
+            .map(|(_, answer)| answer.clone())
     }
 }
 
 /// Stores the answer, and returns whether to ask again on the same connection.
 fn publish<T>(shared: &Weak<Latest<T>>, answer: Option<T>) -> bool {
-    let Some(shared) = shared.upgrade() else { return false };
-    let Ok(mut latest) = shared.lock() else { return false };
+    let Some(shared) = shared.upgrade() else {
+        return false;
+    };
+    let Ok(mut latest) = shared.lock() else {
+        return false;
+    };
     *latest = answer.map(|answer| (Instant::now(), answer));
     latest.is_some()
 }

@@ -24,7 +24,10 @@ const LINKS: &str = "the cluster's links";
 /// started is given time to receive something.
 pub fn live_link(node: &str, config: &Config) -> Option<String> {
     let interval = config.heartbeat.interval;
-    let rounds = config.groups.iter().map(|group| group.timetable.hello_every());
+    let rounds = config
+        .groups
+        .iter()
+        .map(|group| group.timetable.hello_every());
     live_link_quick(node, interval)
         .or_else(|| lease_traffic_continues(node, interval, rounds.max()?).then(|| LINKS.into()))
 }
@@ -36,7 +39,9 @@ fn lease_traffic_continues(node: &str, interval: Duration, round: Duration) -> b
     loop {
         let since = began.elapsed();
         let beat = heartbeat_age(node).flatten().map(|(_, age)| age);
-        let Some(age) = lease_traffic_age(node) else { return false };
+        let Some(age) = lease_traffic_age(node) else {
+            return false;
+        };
         if since > age + interval {
             return true;
         }
@@ -73,7 +78,9 @@ pub fn live_link_quick(node: &str, interval: Duration) -> Option<String> {
 /// Returns the link and age of the latest traffic from `node`, if any. Heartbeats are optional on both sides.
 fn latest_traffic(node: &str, lately: Duration) -> Option<Option<(String, Duration)>> {
     let beats = heartbeat_age(node);
-    let Some(age) = lease_traffic_age(node).filter(|age| *age < lately) else { return beats };
+    let Some(age) = lease_traffic_age(node).filter(|age| *age < lately) else {
+        return beats;
+    };
     let later = beats.flatten().filter(|(_, beat)| *beat <= age);
     Some(later.or_else(|| Some((LINKS.into(), age))))
 }
@@ -82,10 +89,25 @@ fn latest_traffic(node: &str, lately: Duration) -> Option<Option<(String, Durati
 fn lease_traffic_age(node: &str) -> Option<Duration> {
     let mut client = Client::leased().ok()?;
     client.set_timeout(Some(DAEMON_TIMEOUT)).ok()?;
-    let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
-    let voters = status.groups.iter().flat_map(|group| &group.voters).map(|line| (&line.name, line.silent_ms));
-    let candidates = status.groups.iter().flat_map(|group| &group.candidates).map(|line| (&line.name, line.silent_ms));
-    voters.chain(candidates).filter(|(name, _)| *name == node).filter_map(|(_, ms)| ms).min().map(Duration::from_millis)
+    let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else {
+        return None;
+    };
+    let voters = status
+        .groups
+        .iter()
+        .flat_map(|group| &group.voters)
+        .map(|line| (&line.name, line.silent_ms));
+    let candidates = status
+        .groups
+        .iter()
+        .flat_map(|group| &group.candidates)
+        .map(|line| (&line.name, line.silent_ms));
+    voters
+        .chain(candidates)
+        .filter(|(name, _)| *name == node)
+        .filter_map(|(_, ms)| ms)
+        .min()
+        .map(Duration::from_millis)
 }
 
 /// Returns the link and age of the latest heartbeat. The outer `None` means that the heartbeat daemon is not running.
@@ -140,8 +162,12 @@ impl FenceAction {
         let proof = proof.map(|proof| proof.as_str().to_owned());
         match self.0.call(&ControlRequest::Fenced { proof }) {
             Ok(ControlReply::Done { text }) => eprintln!("hotspare-fence: {text}"),
-            Ok(other) => eprintln!("hotspare-fence: unexpected reply from the lease client: {other:?}"),
-            Err(error) => eprintln!("hotspare-fence: cannot report the result to the lease client: {error}"),
+            Ok(other) => {
+                eprintln!("hotspare-fence: unexpected reply from the lease client: {other:?}")
+            }
+            Err(error) => {
+                eprintln!("hotspare-fence: cannot report the result to the lease client: {error}")
+            }
         }
     }
 }
@@ -160,7 +186,14 @@ mod tests {
             "nonsense",
         ];
         let latest = |node| latest(lines.iter().map(|line| (*line).to_owned()), node);
-        assert_eq!(latest("alpha"), Some(("198.51.100.1".into(), Duration::from_millis(40))));
-        assert_eq!((latest("gamma"), latest("delta")), (None, None), "never seen");
+        assert_eq!(
+            latest("alpha"),
+            Some(("198.51.100.1".into(), Duration::from_millis(40)))
+        );
+        assert_eq!(
+            (latest("gamma"), latest("delta")),
+            (None, None),
+            "never seen"
+        );
     }
 }

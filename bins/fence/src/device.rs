@@ -75,11 +75,17 @@ impl FenceDevice<'_> {
 
     /// Returns the kind of proof that this method provides.
     pub fn proof(&self) -> FenceProofKind {
-        if self.fence.kind == FenceKind::Pill { FenceProofKind::Reset } else { FenceProofKind::PowerOff }
+        if self.fence.kind == FenceKind::Pill {
+            FenceProofKind::Reset
+        } else {
+            FenceProofKind::PowerOff
+        }
     }
 
     fn pill_disk(&self) -> Option<&PillDisk> {
-        self.pill_disk.as_ref().filter(|_| self.fence.kind == FenceKind::Pill)
+        self.pill_disk
+            .as_ref()
+            .filter(|_| self.fence.kind == FenceKind::Pill)
     }
 
     /// Powers the node on or off.
@@ -89,10 +95,18 @@ impl FenceDevice<'_> {
     pub fn set_power(&self, action: Action) -> Result<(), SwitchError> {
         if let Some(pill_disk) = self.pill_disk() {
             // A node that was reset boots by itself.
-            return if action == Action::Off { pill_disk.write_pill().map_err(SwitchError::Failed) } else { Ok(()) };
+            return if action == Action::Off {
+                pill_disk.write_pill().map_err(SwitchError::Failed)
+            } else {
+                Ok(())
+            };
         }
         if self.fence.is_fabric_fencing() {
-            return Err(SwitchError::NoProof(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)));
+            return Err(SwitchError::NoProof(format!(
+                "{}: {}",
+                self.name(),
+                metadata::FABRIC_AGENT_ERROR
+            )));
         }
         // Query the metadata concurrently, so that it does not delay fencing.
         let agent = matches!(self.fence.kind, FenceKind::Agent(_)) && action == Action::Off;
@@ -100,7 +114,11 @@ impl FenceDevice<'_> {
         let output = self.run(action).map_err(SwitchError::Failed);
         let metadata = metadata.and_then(|running| running.wait(METADATA_TIMEOUT).ok());
         if metadata.is_some_and(|output| metadata::is_fabric_agent(&output.out)) {
-            return Err(SwitchError::NoProof(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)));
+            return Err(SwitchError::NoProof(format!(
+                "{}: {}",
+                self.name(),
+                metadata::FABRIC_AGENT_ERROR
+            )));
         }
         let output = output?;
         match output.code {
@@ -127,7 +145,10 @@ impl FenceDevice<'_> {
             (Some(STATUS_OFF), true) => Ok(PowerState::Off),
             (Some(STATUS_OFF), false) => {
                 let help = "to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error";
-                Err(format!("{} ({help})", self.describe_failure(Action::Status, &output)))
+                Err(format!(
+                    "{} ({help})",
+                    self.describe_failure(Action::Status, &output)
+                ))
             }
             (Some(0), true) => Err(format!(
                 "{} (but status 0 means that the power is on)",
@@ -138,11 +159,29 @@ impl FenceDevice<'_> {
     }
 
     fn describe_failure(&self, action: Action, output: &AgentOutput) -> String {
-        let end = output.code.map_or("was killed by a signal".into(), |code| format!("exited with status {code}"));
-        let lines = if output.err.trim().is_empty() { &output.out } else { &output.err };
-        let last = lines.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
-        let missing_path = self.missing_path().map(|why| format!("; {why}")).unwrap_or_default();
-        format!("{} {}: {end}: {}{missing_path}", self.name(), action.as_str(), sanitize(last.trim()))
+        let end = output.code.map_or("was killed by a signal".into(), |code| {
+            format!("exited with status {code}")
+        });
+        let lines = if output.err.trim().is_empty() {
+            &output.out
+        } else {
+            &output.err
+        };
+        let last = lines
+            .lines()
+            .rev()
+            .find(|line| !line.trim().is_empty())
+            .unwrap_or("no output");
+        let missing_path = self
+            .missing_path()
+            .map(|why| format!("; {why}"))
+            .unwrap_or_default();
+        format!(
+            "{} {}: {end}: {}{missing_path}",
+            self.name(),
+            action.as_str(),
+            sanitize(last.trim())
+        )
     }
 
     /// Reports a path argument that does not exist, which is the usual reason why a method only works from a shell.
@@ -151,9 +190,17 @@ impl FenceDevice<'_> {
             FenceKind::Run(words) => words.iter().collect(),
             _ => self.fence.options.values().collect(),
         };
-        let missing = words.into_iter().find(|word| word.starts_with('/') && !Path::new(word).exists())?;
-        let own = ["/tmp/", "/var/tmp/"].iter().any(|directory| missing.starts_with(directory));
-        let help = if own { " (the hotspare-fence units have a private /tmp; move the file elsewhere)" } else { "" };
+        let missing = words
+            .into_iter()
+            .find(|word| word.starts_with('/') && !Path::new(word).exists())?;
+        let own = ["/tmp/", "/var/tmp/"]
+            .iter()
+            .any(|directory| missing.starts_with(directory));
+        let help = if own {
+            " (the hotspare-fence units have a private /tmp; move the file elsewhere)"
+        } else {
+            ""
+        };
         Some(format!("{missing} does not exist{help}"))
     }
 
@@ -167,15 +214,29 @@ impl FenceDevice<'_> {
 
     fn start(&self, action: Action) -> Result<RunningAgent, String> {
         let (mut command, input) = self.command(action)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0);
         let name = self.name();
-        let mut child = command.spawn().map_err(|error| format!("cannot run {name}: {error}"))?;
+        let mut child = command
+            .spawn()
+            .map_err(|error| format!("cannot run {name}: {error}"))?;
         let mut stdin = child.stdin.take().expect("stdin is piped");
-        let (out, err) = (child.stdout.take().expect("stdout is piped"), child.stderr.take().expect("stderr is piped"));
+        let (out, err) = (
+            child.stdout.take().expect("stdout is piped"),
+            child.stderr.take().expect("stderr is piped"),
+        );
         // Use threads, so that an agent that ignores its input, floods its output or leaves children behind cannot
         // block fencing.
         std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
-        Ok(RunningAgent { what: format!("{name} {}", action.as_str()), child, out: capture(out), err: capture(err) })
+        Ok(RunningAgent {
+            what: format!("{name} {}", action.as_str()),
+            child,
+            out: capture(out),
+            err: capture(err),
+        })
     }
 
     /// Returns the command and its standard input.
@@ -185,7 +246,10 @@ impl FenceDevice<'_> {
                 let mut input = format!("action={}\n", action.as_str());
                 if action != Action::Metadata {
                     input.push_str(&format!("nodename={}\n", self.node));
-                    self.fence.options.iter().for_each(|(key, value)| input.push_str(&format!("{key}={value}\n")));
+                    self.fence
+                        .options
+                        .iter()
+                        .for_each(|(key, value)| input.push_str(&format!("{key}={value}\n")));
                     for (key, credential) in &self.fence.secrets {
                         input.push_str(&format!("{key}={}\n", secret(credential)?));
                     }
@@ -194,7 +258,10 @@ impl FenceDevice<'_> {
             }
             FenceKind::Run(words) => {
                 let mut command = Command::new(&words[0]);
-                command.args(&words[1..]).arg(action.as_str()).env("HOTSPARE_NODE", self.node);
+                command
+                    .args(&words[1..])
+                    .arg(action.as_str())
+                    .env("HOTSPARE_NODE", self.node);
                 Ok((command, String::new()))
             }
             FenceKind::Pill => Err("a poison pill has no program to run".into()),
@@ -241,16 +308,26 @@ impl RunningAgent {
         let what = self.what;
         let ended = wait_or_kill(&mut self.child, timeout);
         let ended = ended.map_err(|error| format!("cannot wait for {what}: {error}"))?;
-        let code = ended.ok_or_else(|| format!("{what}: timed out after {} s", timeout.as_secs()))?.code();
-        let captured = |pipe: Receiver<String>| pipe.recv_timeout(DRAIN_TIMEOUT).unwrap_or_default();
-        Ok(AgentOutput { code, out: captured(self.out), err: captured(self.err) })
+        let code = ended
+            .ok_or_else(|| format!("{what}: timed out after {} s", timeout.as_secs()))?
+            .code();
+        let captured =
+            |pipe: Receiver<String>| pipe.recv_timeout(DRAIN_TIMEOUT).unwrap_or_default();
+        Ok(AgentOutput {
+            code,
+            out: captured(self.out),
+            err: captured(self.err),
+        })
     }
 }
 
 /// Whether a line ends with the word "off" ("Status: OFF") and is not a usage message ("on|off").
 fn reports_off(out: &str) -> bool {
     out.lines().any(|line| {
-        let words = || line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        let words = || {
+            line.split(|c: char| !c.is_alphanumeric())
+                .filter(|word| !word.is_empty())
+        };
         let is = |wanted: &'static str| move |word: &str| word.eq_ignore_ascii_case(wanted);
         words().next_back().is_some_and(is("off")) && !words().any(is("on"))
     })
@@ -259,7 +336,15 @@ fn reports_off(out: &str) -> bool {
 /// Truncates an agent's output and escapes control characters, for terminals and the journal.
 fn sanitize(output: &str) -> String {
     let shown = output.chars().take(QUOTED_MAX);
-    shown.map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+    shown
+        .map(|c| {
+            if c.is_control() {
+                c.escape_default().to_string()
+            } else {
+                c.to_string()
+            }
+        })
+        .collect()
 }
 
 fn capture(pipe: impl Read + Send + 'static) -> Receiver<String> {
@@ -280,17 +365,33 @@ fn capture(pipe: impl Read + Send + 'static) -> Receiver<String> {
 /// Fails if the credential is missing or is not a single line.
 pub fn secret(name: &str) -> Result<String, String> {
     let given = std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from);
-    let places: Vec<PathBuf> =
-        given.into_iter().chain(CREDENTIAL_STORES.map(PathBuf::from)).map(|directory| directory.join(name)).collect();
-    let found =
-        places.iter().find_map(|place| Some((place, String::from_utf8(hotspare_config::read(place).ok()?).ok()?)));
+    let places: Vec<PathBuf> = given
+        .into_iter()
+        .chain(CREDENTIAL_STORES.map(PathBuf::from))
+        .map(|directory| directory.join(name))
+        .collect();
+    let found = places.iter().find_map(|place| {
+        Some((
+            place,
+            String::from_utf8(hotspare_config::read(place).ok()?).ok()?,
+        ))
+    });
     let Some((place, text)) = found else {
-        let places: Vec<String> = places.iter().map(|place| place.display().to_string()).collect();
-        return Err(format!("cannot read the credential \"{name}\" (tried {})", places.join(", ")));
+        let places: Vec<String> = places
+            .iter()
+            .map(|place| place.display().to_string())
+            .collect();
+        return Err(format!(
+            "cannot read the credential \"{name}\" (tried {})",
+            places.join(", ")
+        ));
     };
     let line = text.trim_end_matches('\n');
     if line.is_empty() || line.chars().any(char::is_control) {
-        return Err(format!("the credential {} must be a single line of text", place.display()));
+        return Err(format!(
+            "the credential {} must be a single line of text",
+            place.display()
+        ));
     }
     Ok(line.to_owned())
 }
@@ -315,8 +416,14 @@ mod tests {
         for out in ["Status: OFF\n", "off", "warming up\noutlet 3 is off.\n"] {
             assert!(reports_off(out), "{out}");
         }
-        for out in ["", "Status: ON", "usage: plug N on|off", "usage: plug [-h] {on,off}", "offline", "turn off failed"]
-        {
+        for out in [
+            "",
+            "Status: ON",
+            "usage: plug N on|off",
+            "usage: plug [-h] {on,off}",
+            "offline",
+            "turn off failed",
+        ] {
             assert!(!reports_off(out), "{out}");
         }
     }

@@ -25,7 +25,8 @@ use hotspare_config::{Config, FenceKind, FenceProofKind, Node};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{
-    Exit, Failure, Priority, atomic_file, clock, identity, journal, message_id, run, say, strip_controls,
+    Exit, Failure, Priority, atomic_file, clock, identity, journal, message_id, run, say,
+    strip_controls,
 };
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{FENCE_TESTS, FenceTest};
@@ -46,7 +47,9 @@ pub fn main() -> ExitCode {
         let config = hotspare_daemon::active_config::load(&args.config)?;
         let me = || identity::this_node(&config, args.node.as_deref());
         match &args.command {
-            FenceCommand::Off { target } => off(&config, fence_target(&config, target, &me()?.name)?),
+            FenceCommand::Off { target } => {
+                off(&config, fence_target(&config, target, &me()?.name)?)
+            }
             FenceCommand::On { target } => on(&config, fenceable_node(&config, target)?),
             FenceCommand::Reboot { target } => {
                 let node = fence_target(&config, target, &me()?.name)?;
@@ -55,30 +58,49 @@ pub fn main() -> ExitCode {
                     other => Ok(other),
                 }
             }
-            FenceCommand::Confirm { target, reason } => confirm(&config, target, reason, &me()?.name),
-            FenceCommand::Swallow => unreachable!("handled above"),
-            FenceCommand::Status { target } => status(&config, &select_nodes(&config, target.as_deref())?),
-            FenceCommand::List => list(&config),
-            FenceCommand::Claim { group, device } => claim(&config, group.as_deref(), device, &me()?.name),
-            FenceCommand::Free { device } => free(&config, device, me().ok().map(|node| node.name.as_str())),
-            FenceCommand::Test { target } => {
-                test(&config, &select_nodes(&config, target.as_deref())?, me().ok().map(|node| node.name.as_str()))
+            FenceCommand::Confirm { target, reason } => {
+                confirm(&config, target, reason, &me()?.name)
             }
+            FenceCommand::Swallow => unreachable!("handled above"),
+            FenceCommand::Status { target } => {
+                status(&config, &select_nodes(&config, target.as_deref())?)
+            }
+            FenceCommand::List => list(&config),
+            FenceCommand::Claim { group, device } => {
+                claim(&config, group.as_deref(), device, &me()?.name)
+            }
+            FenceCommand::Free { device } => {
+                free(&config, device, me().ok().map(|node| node.name.as_str()))
+            }
+            FenceCommand::Test { target } => test(
+                &config,
+                &select_nodes(&config, target.as_deref())?,
+                me().ok().map(|node| node.name.as_str()),
+            ),
         }
     })
 }
 
 fn devices<'a>(config: &Config, node: &'a Node) -> Vec<FenceDevice<'a>> {
     // A pill records its sender. The ID is zero on an operator's machine that is not a node.
-    let me = identity::this_node(config, None).map(|me| me.id).unwrap_or_default();
-    let device = |fence| FenceDevice { fence, node: &node.name, pill_disk: PillDisk::new(config, node, me) };
+    let me = identity::this_node(config, None)
+        .map(|me| me.id)
+        .unwrap_or_default();
+    let device = |fence| FenceDevice {
+        fence,
+        node: &node.name,
+        pill_disk: PillDisk::new(config, node, me),
+    };
     node.fences.iter().map(device).collect()
 }
 
 fn node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
     config.node(name).ok_or_else(|| {
         let known: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();
-        let message = format!("unknown node \"{name}\" (configured nodes: {})", known.join(", "));
+        let message = format!(
+            "unknown node \"{name}\" (configured nodes: {})",
+            known.join(", ")
+        );
         Failure::new(Exit::Config, message)
     })
 }
@@ -87,7 +109,10 @@ fn fenceable_node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failur
     let node = node(config, name)?;
     if node.fences.is_empty() {
         let help = "Add one, for example: fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; }";
-        return Err(Failure::new(Exit::Config, format!("\"{name}\" has no `fence` in the configuration\n{help}")));
+        return Err(Failure::new(
+            Exit::Config,
+            format!("\"{name}\" has no `fence` in the configuration\n{help}"),
+        ));
     }
     Ok(node)
 }
@@ -95,8 +120,12 @@ fn fenceable_node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failur
 /// Returns the node to fence. It must not be the local node, which could not verify its own power-off.
 fn fence_target<'a>(config: &'a Config, name: &str, me: &str) -> Result<&'a Node, Failure> {
     if name == me {
-        let help = "Run the command on another node, or shut this one down with: systemctl poweroff";
-        return Err(Failure::new(Exit::Usage, format!("cannot fence \"{name}\": it is the local node\n{help}")));
+        let help =
+            "Run the command on another node, or shut this one down with: systemctl poweroff";
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("cannot fence \"{name}\": it is the local node\n{help}"),
+        ));
     }
     fenceable_node(config, name)
 }
@@ -105,9 +134,16 @@ fn select_nodes<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a No
     if let Some(name) = name {
         return Ok(vec![fenceable_node(config, name)?]);
     }
-    let all: Vec<&Node> = config.nodes.iter().filter(|node| !node.fences.is_empty()).collect();
+    let all: Vec<&Node> = config
+        .nodes
+        .iter()
+        .filter(|node| !node.fences.is_empty())
+        .collect();
     if all.is_empty() {
-        return Err(Failure::new(Exit::Config, "no node has a `fence` in the configuration"));
+        return Err(Failure::new(
+            Exit::Config,
+            "no node has a `fence` in the configuration",
+        ));
     }
     Ok(all)
 }
@@ -127,10 +163,16 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
     let urgent = config.fence_votes() || hotspare_local::Trigger::new(&node.name, "fence").is_set();
-    let last_seen =
-        || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
-    let action = FenceAction::begin(&node.name)
-        .inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
+    let last_seen = || {
+        if urgent {
+            live_link_quick(&node.name, config.heartbeat.interval)
+        } else {
+            live_link(&node.name, config)
+        }
+    };
+    let action = FenceAction::begin(&node.name).inspect_err(|why| {
+        eprintln!("hotspare-fence: fencing will not shorten the failover: {why}")
+    });
     let miswired = miswired::levels(Path::new(FENCE_TESTS), node);
     let mut trusted = devices(config, node);
     trusted.retain(|device| !miswired.contains(&device.fence.level));
@@ -140,7 +182,8 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
             "level {level}: a device controls another machine or is off. Correct it, and run: hotspare-fence test {name}"
         )
     };
-    let ended = plan::off(&trusted).map_err(|errors| miswired.iter().map(skipped).chain(errors).collect());
+    let ended =
+        plan::off(&trusted).map_err(|errors| miswired.iter().map(skipped).chain(errors).collect());
     let ended = ended.and_then(|(level, proof)| {
         // A node that was reset soon sends again, but one that is powered off must not.
         let link = (proof == FenceProofKind::PowerOff).then(last_seen).flatten();
@@ -158,8 +201,15 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     let seconds = began.elapsed().as_secs_f64();
     match ended {
         Ok((level, proof)) => {
-            let message = format!("fenced {} (proof: {}, level {level}, {seconds:.1} s)", node.name, proof.as_str());
-            let fields = [("PEER", node.name.clone()), ("PROOF", proof.as_str().to_owned())];
+            let message = format!(
+                "fenced {} (proof: {}, level {level}, {seconds:.1} s)",
+                node.name,
+                proof.as_str()
+            );
+            let fields = [
+                ("PEER", node.name.clone()),
+                ("PROOF", proof.as_str().to_owned()),
+            ];
             log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
             Ok(Exit::Done)
         }
@@ -176,20 +226,32 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
 fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit, Failure> {
     let node = node(config, target)?;
     if node.name == me {
-        return Err(Failure::new(Exit::Usage, format!("cannot confirm that \"{me}\" is off: it is the local node")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("cannot confirm that \"{me}\" is off: it is the local node"),
+        ));
     }
     if config.is_manual_pair() {
         let help = format!("Run: hotspare force --takeover-from {target}");
-        return Err(Failure::new(Exit::No, format!("a cluster with manual failover accepts no fencing proof\n{help}")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("a cluster with manual failover accepts no fencing proof\n{help}"),
+        ));
     }
     let reason = &strip_controls(reason);
     if reason.trim().is_empty() || reason.contains('\n') || reason.len() > TEXT {
         let help = "For example: --reason \"unplugged both power cables\"";
-        return Err(Failure::new(Exit::Usage, format!("the reason must be one line of at most {TEXT} bytes\n{help}")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the reason must be one line of at most {TEXT} bytes\n{help}"),
+        ));
     }
     if let Some(link) = live_link(&node.name, config) {
         let help = "Power it off first. Confirming a running node would cause a split brain.";
-        return Err(Failure::new(Exit::No, format!("{target} is not off: it is reachable over {link}\n{help}")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("{target} is not off: it is reachable over {link}\n{help}"),
+        ));
     }
     FenceAction::begin(&node.name)
         .map_err(|why| Failure::new(Exit::Unavailable, why))?
@@ -197,7 +259,12 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
     let proof = FenceProofKind::Human.as_str().to_owned();
     let message = format!("uid {uid} confirmed that {} is off: {reason}", node.name);
-    let fields = [("PEER", node.name.clone()), ("PROOF", proof), ("UID", uid), ("REASON", reason.to_owned())];
+    let fields = [
+        ("PEER", node.name.clone()),
+        ("PROOF", proof),
+        ("UID", uid),
+        ("REASON", reason.to_owned()),
+    ];
     log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
     Ok(Exit::Done)
 }
@@ -205,18 +272,39 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
 /// Reserves `device` so that no other node can write to it.
 fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Result<Exit, Failure> {
     let key = |name: &str| reservation::key(&config.cluster, name);
-    let others: Vec<(&str, u64)> = config.nodes.iter().map(|node| (node.name.as_str(), key(&node.name))).collect();
+    let others: Vec<(&str, u64)> = config
+        .nodes
+        .iter()
+        .map(|node| (node.name.as_str(), key(&node.name)))
+        .collect();
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
-    let mut tenancy = group.map(LeaseWatch::open).transpose().map_err(|why| failed(why.to_string()))?;
-    let held = || tenancy.as_mut().is_none_or(|tenancy| tenancy.check(clock::now()) == LeaseState::Valid);
+    let mut tenancy = group
+        .map(LeaseWatch::open)
+        .transpose()
+        .map_err(|why| failed(why.to_string()))?;
+    let held = || {
+        tenancy
+            .as_mut()
+            .is_none_or(|tenancy| tenancy.check(clock::now()) == LeaseState::Valid)
+    };
     let mut disk = LeaseGuarded(Disk::open(device).map_err(failed)?, held);
-    let ClaimResult { preempted, foreign_keys } = reservation::claim(&mut disk, key(me), &others).map_err(failed)?;
+    let ClaimResult {
+        preempted,
+        foreign_keys,
+    } = reservation::claim(&mut disk, key(me), &others).map_err(failed)?;
     disk.0.invalidate_cache().map_err(failed)?;
     for why in disk.0.update_multipathd(key(me)) {
         eprintln!("hotspare-fence: {}: {why}", device.display());
     }
-    let from = if preempted.is_empty() { "none".into() } else { preempted.join(", ") };
-    say!("{}: reserved for {me} (preempted: {from})", device.display());
+    let from = if preempted.is_empty() {
+        "none".into()
+    } else {
+        preempted.join(", ")
+    };
+    say!(
+        "{}: reserved for {me} (preempted: {from})",
+        device.display()
+    );
     for key in foreign_keys {
         eprintln!(
             "hotspare-fence: {}: the key {key:#x} also has write access but belongs to no configured node\n\
@@ -231,15 +319,31 @@ fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Resul
 fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failure> {
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
     let mut disk = Disk::open_read_only(device).map_err(failed)?;
-    let others = config.nodes.iter().filter(|node| me.is_some_and(|me| node.name != me));
-    let others: Vec<(&str, u64)> =
-        others.map(|node| (node.name.as_str(), reservation::key(&config.cluster, &node.name))).collect();
+    let others = config
+        .nodes
+        .iter()
+        .filter(|node| me.is_some_and(|me| node.name != me));
+    let others: Vec<(&str, u64)> = others
+        .map(|node| {
+            (
+                node.name.as_str(),
+                reservation::key(&config.cluster, &node.name),
+            )
+        })
+        .collect();
     if disk.is_permitted() {
-        disk.is_registered_with(reservation::UNUSED_KEY).map_err(failed)?; // Any reply shows support for reservations.
+        disk.is_registered_with(reservation::UNUSED_KEY)
+            .map_err(failed)?; // Any reply shows support for reservations.
         reservation::check_unique_initiator(&mut disk, &others).map_err(failed)?;
-        say!("{}: supports reservations and is not in use on this node", device.display());
+        say!(
+            "{}: supports reservations and is not in use on this node",
+            device.display()
+        );
     } else {
-        say!("{}: not in use on this node (run as root to check support for reservations)", device.display());
+        say!(
+            "{}: not in use on this node (run as root to check support for reservations)",
+            device.display()
+        );
     }
     Ok(Exit::Done)
 }
@@ -250,7 +354,10 @@ fn on(config: &Config, node: &Node) -> Result<Exit, Failure> {
             say!("{} is powered on", node.name);
             Ok(Exit::Done)
         }
-        Err(output) => Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, output.join("; ")))),
+        Err(output) => Err(Failure::new(
+            Exit::No,
+            format!("failed to power on {}: {}", node.name, output.join("; ")),
+        )),
     }
 }
 
@@ -265,19 +372,38 @@ fn status(config: &Config, nodes: &[&Node]) -> Result<Exit, Failure> {
                 format!("unknown: {why}")
             }
         };
-        say!("{}  level {}  {}  {power}", device.node, device.fence.level, device.name());
+        say!(
+            "{}  level {}  {}  {power}",
+            device.node,
+            device.fence.level,
+            device.name()
+        );
     }
     Ok(yes_or_no(all_known))
 }
 
 fn list(config: &Config) -> Result<Exit, Failure> {
-    for device in select_nodes(config, None)?.into_iter().flat_map(|node| devices(config, node)) {
+    for device in select_nodes(config, None)?
+        .into_iter()
+        .flat_map(|node| devices(config, node))
+    {
         let fence = device.fence;
-        let options = fence.options.iter().map(|(key, value)| format!(" {key}={value}"));
-        let secrets = fence.secrets.iter().map(|(key, name)| format!(" {key}=(credential {name})"));
+        let options = fence
+            .options
+            .iter()
+            .map(|(key, value)| format!(" {key}={value}"));
+        let secrets = fence
+            .secrets
+            .iter()
+            .map(|(key, name)| format!(" {key}=(credential {name})"));
         let options: String = options.chain(secrets).collect();
         let timeout = fence.timeout.as_secs();
-        say!("{}  level {}  {}{options}  (timeout {timeout} s)", device.node, fence.level, device.name());
+        say!(
+            "{}  level {}  {}{options}  (timeout {timeout} s)",
+            device.node,
+            fence.level,
+            device.name()
+        );
     }
     Ok(Exit::Done)
 }
@@ -287,13 +413,23 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
     for node in nodes {
         let (mut wrong, mut levels) = (Vec::new(), plan::levels(&devices(config, node)));
         for device in devices(config, node) {
-            let what = format!("{}  level {}  {}", device.node, device.fence.level, device.name());
+            let what = format!(
+                "{}  level {}  {}",
+                device.node,
+                device.fence.level,
+                device.name()
+            );
             match test_device(&device, me, config) {
                 Ok(power) => say!("ok     {what}: {power}"),
                 Err(all) => {
                     all.iter().for_each(|why| say!("failed {what}: {why}"));
                     levels.retain(|level| *level != device.fence.level);
-                    wrong.push(format!("level {} {}: {}", device.fence.level, device.name(), all.join(", ")));
+                    wrong.push(format!(
+                        "level {} {}: {}",
+                        device.fence.level,
+                        device.name(),
+                        all.join(", ")
+                    ));
                 }
             }
         }
@@ -301,9 +437,15 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
         record_test_result(node, wrong, !levels.is_empty());
     }
     // Also show the hardware watchdog, through which this node fences itself.
-    say!("self   {}", watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))).1);
+    say!(
+        "self   {}",
+        watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))).1
+    );
     if failures > 0 {
-        return Err(Failure::new(Exit::No, format!("{failures} of the fence devices failed the test")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("{failures} of the fence devices failed the test"),
+        ));
     }
     Ok(Exit::Done)
 }
@@ -315,9 +457,15 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
             true => (Priority::Warning, "another level still works"),
             false => (Priority::Error, "the node cannot be fenced"),
         };
-        let message = format!("fence devices of {} failed the test, {so}: {}", node.name, wrong.join("; "));
+        let message = format!(
+            "fence devices of {} failed the test, {so}: {}",
+            node.name,
+            wrong.join("; ")
+        );
         let fields = [("PEER", node.name.clone()), ("REASON", wrong.join("; "))];
-        if let Err(error) = journal::record_operator_action(message_id::FENCE_DEVICE, priority, message, &fields) {
+        if let Err(error) =
+            journal::record_operator_action(message_id::FENCE_DEVICE, priority, message, &fields)
+        {
             eprintln!("hotspare-fence: cannot write to the journal: {error}");
         }
     }
@@ -331,12 +479,19 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
         .and_then(|()| atomic_file::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
         let _ = std::fs::remove_file(&path); // An earlier result must not stand in for this one.
-        eprintln!("hotspare-fence: cannot save the result for `hotspare status` in {}: {error}", path.display());
+        eprintln!(
+            "hotspare-fence: cannot save the result for `hotspare status` in {}: {error}",
+            path.display()
+        );
     }
 }
 
 /// Tests a device without changing the power state.
-fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> Result<&'static str, Vec<String>> {
+fn test_device(
+    device: &FenceDevice<'_>,
+    me: Option<&str>,
+    config: &Config,
+) -> Result<&'static str, Vec<String>> {
     let program = match &device.fence.kind {
         FenceKind::Agent(program) => Some(program),
         FenceKind::Run(words) => Some(&words[0]),
@@ -346,9 +501,17 @@ fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> R
         return Err(vec![metadata::FABRIC_AGENT_ERROR.to_owned()]);
     }
     if let Some(program) = program.filter(|program| device::find(program).is_none()) {
-        return Err(vec![format!("program {program} not found (PATH: {})", std::env::var("PATH").unwrap_or_default())]);
+        return Err(vec![format!(
+            "program {program} not found (PATH: {})",
+            std::env::var("PATH").unwrap_or_default()
+        )]);
     }
-    let mut wrong: Vec<String> = device.fence.secrets.values().filter_map(|name| device::secret(name).err()).collect();
+    let mut wrong: Vec<String> = device
+        .fence
+        .secrets
+        .values()
+        .filter_map(|name| device::secret(name).err())
+        .collect();
     if matches!(device.fence.kind, FenceKind::Agent(_)) {
         match device.run(Action::Metadata) {
             Ok(output) => wrong.extend(metadata::check_options(&output.out, device.fence)),
@@ -375,7 +538,12 @@ fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> R
         },
     };
     if nix::unistd::geteuid().is_root()
-        && let Err(error) = miswired::record(Path::new(FENCE_TESTS), device.node, device.fence, result.is_err())
+        && let Err(error) = miswired::record(
+            Path::new(FENCE_TESTS),
+            device.node,
+            device.fence,
+            result.is_err(),
+        )
     {
         eprintln!("hotspare-fence: cannot save the result in {FENCE_TESTS}: {error}");
     }

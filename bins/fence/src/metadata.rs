@@ -21,8 +21,12 @@ pub const FABRIC_AGENT_ERROR: &str = "fabric fencing agents are not supported, b
 /// Whether the agent only disables a port or storage path. Such agents declare automatic unfencing in their metadata.
 pub fn is_fabric_agent(xml: &str) -> bool {
     Document::parse(xml).is_ok_and(|document| {
-        let mut actions = document.descendants().filter(|node| node.has_tag_name("action"));
-        actions.any(|action| action.attribute("name") == Some("on") && action.attribute("automatic") == Some("1"))
+        let mut actions = document
+            .descendants()
+            .filter(|node| node.has_tag_name("action"));
+        actions.any(|action| {
+            action.attribute("name") == Some("on") && action.attribute("automatic") == Some("1")
+        })
     })
 }
 
@@ -35,20 +39,37 @@ pub fn check_options(xml: &str, fence: &Fence) -> Vec<String> {
     if is_fabric_agent(xml) {
         return vec![FABRIC_AGENT_ERROR.to_owned()];
     }
-    let given: Vec<&str> = fence.options.keys().chain(fence.secrets.keys()).map(String::as_str).collect();
-    let is = |parameter: &Parameter, name: &str| parameter.name == name || parameter.obsoletes.as_deref() == Some(name);
-    let unknown = given.iter().filter(|name| !parameters.iter().any(|parameter| is(parameter, name))).map(|name| {
-        let known: Vec<&str> = parameters.iter().map(|parameter| parameter.name.as_str()).collect();
-        let near = known.iter().max_by(|a, b| {
-            let near = |known: &str| strsim::jaro_winkler(known, name);
-            near(a).total_cmp(&near(b))
+    let given: Vec<&str> = fence
+        .options
+        .keys()
+        .chain(fence.secrets.keys())
+        .map(String::as_str)
+        .collect();
+    let is = |parameter: &Parameter, name: &str| {
+        parameter.name == name || parameter.obsoletes.as_deref() == Some(name)
+    };
+    let unknown = given
+        .iter()
+        .filter(|name| !parameters.iter().any(|parameter| is(parameter, name)))
+        .map(|name| {
+            let known: Vec<&str> = parameters
+                .iter()
+                .map(|parameter| parameter.name.as_str())
+                .collect();
+            let near = known.iter().max_by(|a, b| {
+                let near = |known: &str| strsim::jaro_winkler(known, name);
+                near(a).total_cmp(&near(b))
+            });
+            let near = near
+                .map(|near| format!("; did you mean `{near}`?"))
+                .unwrap_or_default();
+            format!("unknown option `{name}`{near}")
         });
-        let near = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
-        format!("unknown option `{name}`{near}")
-    });
     let missing = parameters
         .iter()
-        .filter(|parameter| parameter.required && !parameter.default && !SUPPLIED.contains(&parameter.name.as_str()))
+        .filter(|parameter| {
+            parameter.required && !parameter.default && !SUPPLIED.contains(&parameter.name.as_str())
+        })
         .filter(|parameter| !given.iter().any(|name| is(parameter, name)))
         .map(|parameter| format!("missing required option `{}`", parameter.name));
     unknown.chain(missing).collect()
@@ -61,21 +82,31 @@ fn parameters(xml: &str) -> Result<Vec<Parameter>, String> {
     let document = Document::parse(xml).map_err(|error| error.to_string())?;
     let root = document.root_element();
     if !root.has_tag_name("resource-agent") {
-        return Err(format!("expected <resource-agent> but found <{}>", root.tag_name().name()));
+        return Err(format!(
+            "expected <resource-agent> but found <{}>",
+            root.tag_name().name()
+        ));
     }
-    let all = root.descendants().filter(|node| node.has_tag_name("parameter"));
+    let all = root
+        .descendants()
+        .filter(|node| node.has_tag_name("parameter"));
     let parameters: Vec<Parameter> = all
         .filter_map(|node| {
             let content = node.children().find(|child| child.has_tag_name("content"));
             Some(Parameter {
                 name: node.attribute("name")?.to_owned(),
                 obsoletes: node.attribute("obsoletes").map(str::to_owned),
-                required: node.attribute("required") == Some("1") && node.attribute("deprecated") != Some("1"),
+                required: node.attribute("required") == Some("1")
+                    && node.attribute("deprecated") != Some("1"),
                 default: content.is_some_and(|content| content.has_attribute("default")),
             })
         })
         .collect();
-    if parameters.is_empty() { Err("no parameters are declared".into()) } else { Ok(parameters) }
+    if parameters.is_empty() {
+        Err("no parameters are declared".into())
+    } else {
+        Ok(parameters)
+    }
 }
 
 #[cfg(test)]
@@ -94,32 +125,84 @@ mod tests {
 </parameters></resource-agent>"#;
 
     fn check(xml: &str, options: &[&str], secrets: &[&str]) -> Vec<String> {
-        let all = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "x".to_owned())).collect();
+        let all = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| ((*name).to_owned(), "x".to_owned()))
+                .collect()
+        };
         let kind = FenceKind::Agent("fence_x".into());
         let timeout = Duration::from_secs(1);
-        check_options(xml, &Fence { kind, level: 1, timeout, options: all(options), secrets: all(secrets) })
+        check_options(
+            xml,
+            &Fence {
+                kind,
+                level: 1,
+                timeout,
+                options: all(options),
+                secrets: all(secrets),
+            },
+        )
     }
 
     #[test]
     fn options_are_checked_against_the_metadata() {
-        assert_eq!(check(XML, &["ip", "plug"], &["password"]), Vec::<String>::new());
-        assert_eq!(check(XML, &["ipaddr", "port"], &["passwd"]), Vec::<String>::new(), "older names");
+        assert_eq!(
+            check(XML, &["ip", "plug"], &["password"]),
+            Vec::<String>::new()
+        );
+        assert_eq!(
+            check(XML, &["ipaddr", "port"], &["passwd"]),
+            Vec::<String>::new(),
+            "older names"
+        );
         assert_eq!(check(XML, &["ip"], &[]), ["missing required option `plug`"]);
-        assert_eq!(check(XML, &["ip", "plug", "pasword"], &[]), ["unknown option `pasword`; did you mean `password`?"]);
+        assert_eq!(
+            check(XML, &["ip", "plug", "pasword"], &[]),
+            ["unknown option `pasword`; did you mean `password`?"]
+        );
     }
 
     #[test]
     fn fabric_fencing_agents_are_rejected() {
-        let with = |action: &str| XML.replace("</parameters>", &format!("</parameters><actions>{action}</actions>"));
-        assert_eq!(check(&with(r#"<action name="on" automatic="1"/>"#), &["ip", "plug"], &[]), [FABRIC_AGENT_ERROR]);
-        assert!(check(&with(r#"<action name="on" automatic="0"/>"#), &["ip", "plug"], &[]).is_empty());
+        let with = |action: &str| {
+            XML.replace(
+                "</parameters>",
+                &format!("</parameters><actions>{action}</actions>"),
+            )
+        };
+        assert_eq!(
+            check(
+                &with(r#"<action name="on" automatic="1"/>"#),
+                &["ip", "plug"],
+                &[]
+            ),
+            [FABRIC_AGENT_ERROR]
+        );
+        assert!(
+            check(
+                &with(r#"<action name="on" automatic="0"/>"#),
+                &["ip", "plug"],
+                &[]
+            )
+            .is_empty()
+        );
     }
 
     #[test]
     fn invalid_metadata_is_reported() {
-        for xml in ["", "no XML", "<html/>", "<resource-agent/>", "<resource-agent><parameters>"] {
+        for xml in [
+            "",
+            "no XML",
+            "<html/>",
+            "<resource-agent/>",
+            "<resource-agent><parameters>",
+        ] {
             let errors = check(xml, &[], &[]);
-            assert!(errors.len() == 1 && errors[0].contains("cannot parse"), "{errors:?}");
+            assert!(
+                errors.len() == 1 && errors[0].contains("cannot parse"),
+                "{errors:?}"
+            );
         }
     }
 }

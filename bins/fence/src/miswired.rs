@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 /// Returns the marker of a device. It depends on what the device addresses, so a corrected `fence` line has none.
 fn marker(directory: &Path, node: &str, fence: &Fence) -> PathBuf {
-    let digest = hotspare_config::digest(format!("{:?} {:?}", fence.kind, fence.options).as_bytes());
+    let digest =
+        hotspare_config::digest(format!("{:?} {:?}", fence.kind, fence.options).as_bytes());
     directory.join(format!("{node}.{digest:016x}.miswired"))
 }
 
@@ -16,9 +17,16 @@ fn marker(directory: &Path, node: &str, fence: &Fence) -> PathBuf {
 pub fn record(directory: &Path, node: &str, fence: &Fence, is_miswired: bool) -> io::Result<()> {
     let path = marker(directory, node, fence);
     if is_miswired {
-        return atomic_file::create_directory(directory).and_then(|()| atomic_file::write(&path, b"", 0o644));
+        return atomic_file::create_directory(directory)
+            .and_then(|()| atomic_file::write(&path, b"", 0o644));
     }
-    std::fs::remove_file(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    std::fs::remove_file(path).or_else(|error| {
+        if error.kind() == ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 pub fn is_marked(directory: &Path, node: &str, fence: &Fence) -> bool {
@@ -27,7 +35,10 @@ pub fn is_marked(directory: &Path, node: &str, fence: &Fence) -> bool {
 
 /// Returns the levels of `node` that contain such a device.
 pub fn levels(directory: &Path, node: &Node) -> Vec<u8> {
-    let marked = node.fences.iter().filter(|fence| is_marked(directory, &node.name, fence));
+    let marked = node
+        .fences
+        .iter()
+        .filter(|fence| is_marked(directory, &node.name, fence));
     marked.map(|fence| fence.level).collect()
 }
 
@@ -38,12 +49,23 @@ mod tests {
     #[test]
     fn a_device_is_distrusted_until_it_passes_or_is_corrected() {
         let text = include_str!("../../../kdl-examples/two-nodes.kdl");
-        let alpha = |text: &str| hotspare_config::Config::parse("two-nodes.kdl", text).unwrap().nodes.remove(0);
+        let alpha = |text: &str| {
+            hotspare_config::Config::parse("two-nodes.kdl", text)
+                .unwrap()
+                .nodes
+                .remove(0)
+        };
         let directory = tempfile::tempdir().unwrap();
         let node = alpha(text);
         record(directory.path(), "alpha", &node.fences[0], true).unwrap();
         assert_eq!(levels(directory.path(), &node), [1]);
-        assert!(levels(directory.path(), &alpha(&text.replace("203.0.113.1", "203.0.113.9"))).is_empty());
+        assert!(
+            levels(
+                directory.path(),
+                &alpha(&text.replace("203.0.113.1", "203.0.113.9"))
+            )
+            .is_empty()
+        );
         record(directory.path(), "alpha", &node.fences[0], false).unwrap();
         assert!(levels(directory.path(), &node).is_empty());
     }

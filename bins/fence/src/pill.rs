@@ -6,7 +6,9 @@ use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_wire::disk::{DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill};
+use hotspare_wire::disk::{
+    DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill,
+};
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -49,21 +51,24 @@ impl PillDisk {
         let disk = SharedDisk::open(&self.path).map_err(|error| failed(error.to_string()))?;
         let first = disk.read(0).map_err(|error| failed(error.to_string()))?;
         let help = "hotspare-heartbeat format";
-        let places = decode_slot_table(self.cluster, &first).map_err(|why| failed(format!("{why} (run: {help})")))?;
+        let places = decode_slot_table(self.cluster, &first)
+            .map_err(|why| failed(format!("{why} (run: {help})")))?;
         let place = places.iter().position(|node| *node == self.node);
         Ok((
             disk,
-            beat_block(
-                place.ok_or_else(|| {
-                    failed(format!("the node has no slot on the heartbeat disk (run: {help} --again)"))
-                })?,
-            ),
+            beat_block(place.ok_or_else(|| {
+                failed(format!(
+                    "the node has no slot on the heartbeat disk (run: {help} --again)"
+                ))
+            })?),
         ))
     }
 
     fn beat(&self) -> Result<DiskHeartbeat, String> {
         let (disk, block) = self.open()?;
-        let bytes = disk.read(block).map_err(|error| format!("{}: {error}", self.path.display()))?;
+        let bytes = disk
+            .read(block)
+            .map_err(|error| format!("{}: {error}", self.path.display()))?;
         decode_disk_beat(self.cluster, &bytes)
             .map_err(|why| format!("no heartbeat of the node on {}: {why}", self.path.display()))
     }
@@ -76,8 +81,16 @@ impl PillDisk {
     pub fn write_pill(&self) -> Result<(), String> {
         let boot = self.current_boot()?;
         let (disk, block) = self.open()?;
-        let pill = encode_pill(self.cluster, PoisonPill { node: self.node, boot, by: self.me });
-        disk.write(block + 1, &pill).map_err(|error| format!("{}: {error}", self.path.display()))?;
+        let pill = encode_pill(
+            self.cluster,
+            PoisonPill {
+                node: self.node,
+                boot,
+                by: self.me,
+            },
+        );
+        disk.write(block + 1, &pill)
+            .map_err(|error| format!("{}: {error}", self.path.display()))?;
         self.target_boot.set(Some(boot));
         self.stopped_at.set(None);
         Ok(())
@@ -89,7 +102,9 @@ impl PillDisk {
         std::thread::sleep(self.interval * MISSED_HEARTBEATS); // A shared disk has no change notification.
         let next = self.beat()?;
         let moves = next.boot == first.boot && next.sequence != first.sequence;
-        moves.then_some(next.boot).ok_or_else(|| "the node is not writing heartbeats to the disk".into())
+        moves
+            .then_some(next.boot)
+            .ok_or_else(|| "the node is not writing heartbeats to the disk".into())
     }
 
     /// Watches the target's slot briefly, and returns its last heartbeat if no machine writes to it.
@@ -119,13 +134,23 @@ impl PillDisk {
     /// Fails if the target has no current heartbeat, or if the boot ID changes without an interruption. A booted copy
     /// of the node writes to the same slot, and may have taken the pill in its place.
     pub fn power(&self) -> Result<PowerState, String> {
-        let Some(boot) = self.target_boot.get() else { return self.current_boot().map(|_| PowerState::On) };
+        let Some(boot) = self.target_boot.get() else {
+            return self.current_boot().map(|_| PowerState::On);
+        };
         if self.stopped_at.get().is_none() {
-            self.stopped_at.set(self.await_silence()?.filter(|last| last.boot == boot).map(|last| last.sequence));
+            self.stopped_at.set(
+                self.await_silence()?
+                    .filter(|last| last.boot == boot)
+                    .map(|last| last.sequence),
+            );
         }
         let beat = self.beat()?;
         if beat.boot == boot {
-            self.stopped_at.set(self.stopped_at.get().filter(|sequence| *sequence == beat.sequence));
+            self.stopped_at.set(
+                self.stopped_at
+                    .get()
+                    .filter(|sequence| *sequence == beat.sequence),
+            );
             Ok(PowerState::On)
         } else if self.stopped_at.get().is_some() {
             Ok(PowerState::Off)
@@ -144,7 +169,13 @@ mod tests {
     const CLUSTER: u64 = 9;
 
     fn beat(sequence: u64, boot: u64) -> DiskHeartbeat {
-        DiskHeartbeat { node: NodeId(2), boot, sequence, config: 0, hears: Vec::new() }
+        DiskHeartbeat {
+            node: NodeId(2),
+            boot,
+            sequence,
+            config: 0,
+            hears: Vec::new(),
+        }
     }
 
     fn blank_disk(interval: Duration) -> (tempfile::NamedTempFile, PillDisk) {
@@ -166,8 +197,15 @@ mod tests {
     fn a_second_machine_in_the_slot_proves_no_reset() {
         let (file, pill_disk) = blank_disk(Duration::from_millis(500));
         let disk = SharedDisk::open(file.path()).unwrap();
-        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
-        let write_beat = |sequence| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, &beat(sequence, 50))).unwrap();
+        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)]))
+            .unwrap();
+        let write_beat = |sequence| {
+            disk.write(
+                beat_block(1),
+                &encode_disk_beat(CLUSTER, &beat(sequence, 50)),
+            )
+            .unwrap()
+        };
         // The copy has taken the pill, and the original keeps running.
         pill_disk.target_boot.set(Some(49));
         write_beat(0);
@@ -186,13 +224,22 @@ mod tests {
     fn a_pause_that_has_ended_proves_no_reset() {
         let (file, pill_disk) = blank_disk(Duration::from_millis(5));
         let disk = SharedDisk::open(file.path()).unwrap();
-        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
+        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)]))
+            .unwrap();
         pill_disk.target_boot.set(Some(49));
         let power_after = |sequence, boot| {
-            disk.write(beat_block(1), &encode_disk_beat(CLUSTER, &beat(sequence, boot))).unwrap();
+            disk.write(
+                beat_block(1),
+                &encode_disk_beat(CLUSTER, &beat(sequence, boot)),
+            )
+            .unwrap();
             pill_disk.power()
         };
-        assert_eq!(power_after(1, 49), Ok(PowerState::On), "the heartbeats pause");
+        assert_eq!(
+            power_after(1, 49),
+            Ok(PowerState::On),
+            "the heartbeats pause"
+        );
         assert_eq!(power_after(2, 49), Ok(PowerState::On), "they resume");
         assert!(power_after(7, 50).is_err());
     }
@@ -200,11 +247,21 @@ mod tests {
     #[test]
     fn only_a_new_boot_id_proves_the_reset() {
         let (file, mut pill_disk) = blank_disk(Duration::from_millis(20));
-        assert!(pill_disk.write_pill().unwrap_err().contains("format"), "the disk is not formatted");
+        assert!(
+            pill_disk.write_pill().unwrap_err().contains("format"),
+            "the disk is not formatted"
+        );
         let disk = SharedDisk::open(file.path()).unwrap();
-        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
-        assert!(pill_disk.write_pill().unwrap_err().contains("no heartbeat"), "the boot ID is unknown");
-        let write_beat = |beat: &DiskHeartbeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
+        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)]))
+            .unwrap();
+        assert!(
+            pill_disk.write_pill().unwrap_err().contains("no heartbeat"),
+            "the boot ID is unknown"
+        );
+        let write_beat = |beat: &DiskHeartbeat| {
+            disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat))
+                .unwrap()
+        };
         // A heartbeat that does not advance may be from an earlier boot. Any heartbeat of the current boot would then
         // look like proof of a reset.
         write_beat(&beat(1, 49));
@@ -219,9 +276,15 @@ mod tests {
             scope.spawn(move || {
                 let disk = SharedDisk::open(path).unwrap();
                 let mut sequence = 1;
-                while stopped.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+                while stopped.recv_timeout(Duration::from_millis(1))
+                    == Err(RecvTimeoutError::Timeout)
+                {
                     sequence += 1;
-                    disk.write(beat_block(1), &encode_disk_beat(CLUSTER, &beat(sequence, 50))).unwrap();
+                    disk.write(
+                        beat_block(1),
+                        &encode_disk_beat(CLUSTER, &beat(sequence, 50)),
+                    )
+                    .unwrap();
                 }
             });
             assert_eq!(pill_disk.power(), Ok(PowerState::On));
@@ -230,8 +293,19 @@ mod tests {
         });
         pill_disk.interval = Duration::from_millis(20);
         let pill = decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap());
-        assert_eq!(pill, Ok(PoisonPill { node: NodeId(2), boot: 50, by: NodeId(1) }));
-        assert_eq!(pill_disk.power(), Ok(PowerState::On), "the node has not reset yet");
+        assert_eq!(
+            pill,
+            Ok(PoisonPill {
+                node: NodeId(2),
+                boot: 50,
+                by: NodeId(1)
+            })
+        );
+        assert_eq!(
+            pill_disk.power(),
+            Ok(PowerState::On),
+            "the node has not reset yet"
+        );
         write_beat(&beat(1, 51));
         assert_eq!(pill_disk.power(), Ok(PowerState::Off));
     }

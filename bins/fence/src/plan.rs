@@ -26,17 +26,33 @@ pub fn levels<S: PowerSwitch>(devices: &[S]) -> Vec<u8> {
 pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<String>> {
     let mut errors = Vec::new();
     for level in levels(devices) {
-        let of_level: Vec<&S> = devices.iter().filter(|device| device.level() == level).collect();
+        let of_level: Vec<&S> = devices
+            .iter()
+            .filter(|device| device.level() == level)
+            .collect();
         // Switch all devices before querying any, so that redundant supplies are verified to be off at the same time.
-        let refused: Vec<Option<SwitchError>> = of_level.iter().map(|device| device.switch(false).err()).collect();
-        let read = of_level.iter().zip(&refused).map(|(device, refused)| match refused {
-            Some(SwitchError::NoProof(_)) => Err(None),
-            _ => wait_for_state(*device, PowerState::Off).map_err(Some),
-        });
+        let refused: Vec<Option<SwitchError>> = of_level
+            .iter()
+            .map(|device| device.switch(false).err())
+            .collect();
+        let read = of_level
+            .iter()
+            .zip(&refused)
+            .map(|(device, refused)| match refused {
+                Some(SwitchError::NoProof(_)) => Err(None),
+                _ => wait_for_state(*device, PowerState::Off).map_err(Some),
+            });
         let read: Vec<Result<(), Option<String>>> = read.collect();
         if read.iter().all(Result::is_ok) {
             // The weakest proof of the level applies.
-            return Ok((level, of_level.iter().map(|device| device.proof()).max().expect("a level has devices")));
+            return Ok((
+                level,
+                of_level
+                    .iter()
+                    .map(|device| device.proof())
+                    .max()
+                    .expect("a level has devices"),
+            ));
         }
         errors.extend(
             refused
@@ -55,12 +71,19 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<St
 /// # Errors
 /// Returns the errors of the devices that failed.
 pub fn on<S: PowerSwitch>(devices: &[S]) -> Result<(), Vec<String>> {
-    let refused: Vec<Option<String>> =
-        devices.iter().map(|device| device.switch(true).err().map(SwitchError::into_message)).collect();
-    let read = devices.iter().map(|device| wait_for_state(device, PowerState::On).err());
+    let refused: Vec<Option<String>> = devices
+        .iter()
+        .map(|device| device.switch(true).err().map(SwitchError::into_message))
+        .collect();
+    let read = devices
+        .iter()
+        .map(|device| wait_for_state(device, PowerState::On).err());
     let read: Vec<Option<String>> = read.collect();
-    let wrong: Vec<String> =
-        refused.into_iter().zip(read).filter_map(|(refused, read)| read.map(|why| refused.unwrap_or(why))).collect();
+    let wrong: Vec<String> = refused
+        .into_iter()
+        .zip(read)
+        .filter_map(|(refused, read)| read.map(|why| refused.unwrap_or(why)))
+        .collect();
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
@@ -112,14 +135,23 @@ mod tests {
         }
 
         fn switch(&self, on: bool) -> Result<(), SwitchError> {
-            self.log.borrow_mut().push(format!("{} {}", self.name, if on { "on" } else { "off" }));
+            self.log
+                .borrow_mut()
+                .push(format!("{} {}", self.name, if on { "on" } else { "off" }));
             if self.void {
-                return Err(SwitchError::NoProof(format!("{} is no power switch", self.name)));
+                return Err(SwitchError::NoProof(format!(
+                    "{} is no power switch",
+                    self.name
+                )));
             }
             if !self.obeys {
-                return Err(SwitchError::Failed(format!("{} does not answer", self.name)));
+                return Err(SwitchError::Failed(format!(
+                    "{} does not answer",
+                    self.name
+                )));
             }
-            self.power.set(if on { PowerState::On } else { PowerState::Off });
+            self.power
+                .set(if on { PowerState::On } else { PowerState::Off });
             Ok(())
         }
 
@@ -128,12 +160,24 @@ mod tests {
         }
 
         fn proof(&self) -> FenceProofKind {
-            if self.name == "pill" { FenceProofKind::Reset } else { FenceProofKind::PowerOff }
+            if self.name == "pill" {
+                FenceProofKind::Reset
+            } else {
+                FenceProofKind::PowerOff
+            }
         }
     }
 
     fn plug<'a>(name: &'static str, level: u8, log: &'a RefCell<Vec<String>>) -> Plug<'a> {
-        Plug { name, level, obeys: true, void: false, reads: None, power: Cell::new(PowerState::On), log }
+        Plug {
+            name,
+            level,
+            obeys: true,
+            void: false,
+            reads: None,
+            power: Cell::new(PowerState::On),
+            log,
+        }
     }
 
     #[test]
@@ -147,21 +191,37 @@ mod tests {
     #[test]
     fn a_level_fails_unless_all_of_its_devices_succeed() {
         let log = RefCell::default();
-        let mut plugs = [plug("left", 1, &log), plug("right", 1, &log), plug("board", 2, &log)];
+        let mut plugs = [
+            plug("left", 1, &log),
+            plug("right", 1, &log),
+            plug("board", 2, &log),
+        ];
         plugs[1].obeys = false;
         assert_eq!(off(&plugs), Ok((2, FenceProofKind::PowerOff)));
         assert_eq!(*log.borrow(), ["left off", "right off", "board off"]);
         (plugs[2].obeys, plugs[2].power) = (false, Cell::new(PowerState::On));
         let errors = off(&plugs).unwrap_err();
-        assert!(errors.contains(&"level 1: right does not answer".into()), "{errors:?}");
-        assert!(errors.contains(&"level 2: board still reports power on".into()), "{errors:?}");
+        assert!(
+            errors.contains(&"level 1: right does not answer".into()),
+            "{errors:?}"
+        );
+        assert!(
+            errors.contains(&"level 2: board still reports power on".into()),
+            "{errors:?}"
+        );
     }
 
     #[test]
     fn the_weakest_proof_of_a_level_applies() {
         let log = RefCell::default();
-        assert_eq!(off(&[plug("pill", 1, &log)]), Ok((1, FenceProofKind::Reset)));
-        assert_eq!(off(&[plug("pill", 1, &log), plug("plug", 1, &log)]), Ok((1, FenceProofKind::Reset)));
+        assert_eq!(
+            off(&[plug("pill", 1, &log)]),
+            Ok((1, FenceProofKind::Reset))
+        );
+        assert_eq!(
+            off(&[plug("pill", 1, &log), plug("plug", 1, &log)]),
+            Ok((1, FenceProofKind::Reset))
+        );
     }
 
     #[test]
@@ -173,7 +233,10 @@ mod tests {
         let mut plugs = [plug("off already", 1, &log)];
         (plugs[0].obeys, plugs[0].power) = (false, Cell::new(PowerState::Off));
         assert_eq!(off(&plugs), Ok((1, FenceProofKind::PowerOff)));
-        assert!(off::<Plug<'_>>(&[]).is_err(), "an empty plan proves nothing");
+        assert!(
+            off::<Plug<'_>>(&[]).is_err(),
+            "an empty plan proves nothing"
+        );
     }
 
     #[test]
@@ -182,7 +245,10 @@ mod tests {
         let mut plugs = [plug("port", 1, &log), plug("board", 2, &log)];
         (plugs[0].void, plugs[0].power) = (true, Cell::new(PowerState::Off));
         assert_eq!(off(&plugs), Ok((2, FenceProofKind::PowerOff)));
-        assert_eq!(off(&plugs[..1]), Err(vec!["level 1: port is no power switch".into()]));
+        assert_eq!(
+            off(&plugs[..1]),
+            Err(vec!["level 1: port is no power switch".into()])
+        );
     }
 
     #[test]

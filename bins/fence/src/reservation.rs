@@ -53,7 +53,10 @@ pub struct ClaimResult<'a> {
 ///
 /// # Errors
 /// Fails if this initiator is registered with another node's key, or if the query fails.
-pub fn check_unique_initiator(disk: &mut impl Reservations, others: &[(&str, u64)]) -> Result<(), String> {
+pub fn check_unique_initiator(
+    disk: &mut impl Reservations,
+    others: &[(&str, u64)],
+) -> Result<(), String> {
     for (name, key) in others {
         if disk.is_registered_with(*key)? {
             return Err(format!(
@@ -71,8 +74,16 @@ pub fn check_unique_initiator(disk: &mut impl Reservations, others: &[(&str, u64
 ///
 /// # Errors
 /// Returns the reason if exclusive access could not be established.
-pub fn claim<'a>(disk: &mut impl Reservations, own: u64, nodes: &[(&'a str, u64)]) -> Result<ClaimResult<'a>, String> {
-    let others: Vec<(&str, u64)> = nodes.iter().copied().filter(|(_, other)| *other != own).collect();
+pub fn claim<'a>(
+    disk: &mut impl Reservations,
+    own: u64,
+    nodes: &[(&'a str, u64)],
+) -> Result<ClaimResult<'a>, String> {
+    let others: Vec<(&str, u64)> = nodes
+        .iter()
+        .copied()
+        .filter(|(_, other)| *other != own)
+        .collect();
     check_unique_initiator(disk, &others)?;
     // Register first. Otherwise, a conflict on preempt would not prove that the other key is absent.
     if disk.register(own)? != ReservationStatus::Done {
@@ -116,7 +127,11 @@ pub struct LeaseGuarded<D, H>(pub D, pub H);
 
 impl<D: Reservations, H: FnMut() -> bool> LeaseGuarded<D, H> {
     fn disk(&mut self) -> Result<&mut D, String> {
-        if (self.1)() { Ok(&mut self.0) } else { Err("the lease was lost; reservation aborted".into()) }
+        if (self.1)() {
+            Ok(&mut self.0)
+        } else {
+            Err("the lease was lost; reservation aborted".into())
+        }
     }
 }
 

@@ -1,7 +1,9 @@
 //! Removes a group's addresses. The netlink requests are prepared in advance, so removal does not allocate.
 
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
-use hotspare_address::{AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped};
+use hotspare_address::{
+    AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped,
+};
 
 /// The group's service addresses, prepared for quick removal.
 pub struct Addresses {
@@ -21,9 +23,15 @@ impl Addresses {
             Some(PreparedRemoval::prepare(index, address.net))
         });
         // In some containers the addresses are on the loopback interface while the services start.
-        let early = placed.iter().map(|address| PreparedRemoval::prepare(LOOPBACK, host_prefix(address.net)));
+        let early = placed
+            .iter()
+            .map(|address| PreparedRemoval::prepare(LOOPBACK, host_prefix(address.net)));
         let deletes = deletes.chain(early).collect();
-        Ok(Addresses { netlink: Netlink::new()?, placed: placed.to_vec(), deletes })
+        Ok(Addresses {
+            netlink: Netlink::new()?,
+            placed: placed.to_vec(),
+            deletes,
+        })
     }
 
     /// Removes the addresses from their configured interfaces and returns whether all are gone.

@@ -84,6 +84,8 @@ impl Args {
     /// The slice to guard.
     #[must_use]
     pub fn slice(&self) -> String {
-        self.slice.clone().unwrap_or_else(|| format!("cluster-{}.slice", self.group))
+        self.slice
+            .clone()
+            .unwrap_or_else(|| format!("cluster-{}.slice", self.group))
     }
 }

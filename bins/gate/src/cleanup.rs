@@ -13,7 +13,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Waits until neither the gate nor its stop proof kills processes, and gives the service a usable cgroup. systemd
 /// limits the wait.
 pub fn await_proof(args: &Args) -> Result<Exit, Failure> {
-    let [gate, prove] = ["cluster-lease", "cluster-prove"].map(|stem| unit_name(&args.group, stem, "service"));
+    let [gate, prove] =
+        ["cluster-lease", "cluster-prove"].map(|stem| unit_name(&args.group, stem, "service"));
     loop {
         let properties = systemctl_on(&["show", "-p", "ActiveState,Job"], &[&gate, &prove])?;
         let (gate, prove) = properties.split_once("\n\n").unwrap_or_default();

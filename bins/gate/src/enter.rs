@@ -10,7 +10,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// Returns once a role is active, and queues the standby role whenever neither has a job. The boot waits only for the
 /// first attempt, because a standby unit may itself wait for the boot.
 pub fn run(group: &str) -> Result<Exit, Failure> {
-    let targets = ["cluster-standby", "cluster-primary"].map(|stem| unit_name(group, stem, "target"));
+    let targets =
+        ["cluster-standby", "cluster-primary"].map(|stem| unit_name(group, stem, "target"));
     // This mode cannot cancel a primary role that is requested at the same moment. It also fails if the boot has queued
     // the start of a member, so later attempts replace such jobs.
     let mut mode = "--job-mode=fail";

@@ -62,18 +62,26 @@ pub fn due(now: Timestamp, term: &LeaseTerm, incarnation: Incarnation) -> Step {
 /// The machine was then frozen for the whole lease, so a reboot can no longer meet any deadline. Killed processes run no
 /// more code, but need time to exit if they have much memory or wait for a volume.
 pub fn deadline_after_freeze(lost: &LeaseTerm, began: Timestamp) -> Option<Timestamp> {
-    began.both_past(lost.sent.plus(lost.lease)).then(|| began.plus(EXIT_TIMEOUT_AFTER_FREEZE))
+    began
+        .both_past(lost.sent.plus(lost.lease))
+        .then(|| began.plus(EXIT_TIMEOUT_AFTER_FREEZE))
 }
 
 /// Returns whether the node must reboot at `now`, because the kill that `began` earlier has not ended the group.
-fn must_reboot(now: Timestamp, lost: &LeaseTerm, began: Timestamp, addresses_removed: bool) -> bool {
+fn must_reboot(
+    now: Timestamp,
+    lost: &LeaseTerm,
+    began: Timestamp,
+    addresses_removed: bool,
+) -> bool {
     let table = Timetable::new(lost.lease);
     if let Some(deadline) = deadline_after_freeze(lost, began).filter(|_| addresses_removed) {
         return now.any_past(deadline);
     }
     // A late gate still tries the kill first, because it takes milliseconds and a reboot takes many seconds. A lease that
     // was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
-    let is_due = now.any_past(lost.sent.plus(table.self_fence())) || now.any_past(began.plus(table.step()));
+    let is_due =
+        now.any_past(lost.sent.plus(table.self_fence())) || now.any_past(began.plus(table.step()));
     is_due && now.any_past(began.plus(table.step() / 2))
 }
 
@@ -95,11 +103,19 @@ impl StopReason {
     /// Reads and classifies the next pending signal, if any.
     #[must_use]
     pub fn next(signals: &SignalFd) -> Option<StopReason> {
-        signals.read_signal().ok().flatten().map(|signal| StopReason::from_signal(signal.ssi_pid, signal.ssi_signo))
+        signals
+            .read_signal()
+            .ok()
+            .flatten()
+            .map(|signal| StopReason::from_signal(signal.ssi_pid, signal.ssi_signo))
     }
 
     fn from_signal(pid: u32, signal: u32) -> StopReason {
-        if pid == 1 && signal == STOP_JOB as u32 { StopReason::Stopped } else { StopReason::Signalled { pid } }
+        if pid == 1 && signal == STOP_JOB as u32 {
+            StopReason::Stopped
+        } else {
+            StopReason::Signalled { pid }
+        }
     }
 }
 
@@ -113,7 +129,9 @@ impl GateFile {
     /// Fails if the file cannot be created.
     pub fn open(path: &std::path::Path) -> std::io::Result<GateFile> {
         std::fs::write(path, "")?;
-        Ok(GateFile(std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?))
+        Ok(GateFile(std::ffi::CString::new(
+            path.as_os_str().as_encoded_bytes(),
+        )?))
     }
 
     fn close(&self) {
@@ -160,14 +178,26 @@ impl Guard {
         gate_file: GateFile,
     ) -> Guard {
         let incarnation = term.value.incarnation;
-        Guard { page, slice, addresses, incarnation, last: term, wake, gate_file, addresses_removed: false }
+        Guard {
+            page,
+            slice,
+            addresses,
+            incarnation,
+            last: term,
+            wake,
+            gate_file,
+            addresses_removed: false,
+        }
     }
 
     /// Enforces the lease until it expires or a signal arrives, then closes the gate.
     pub fn watch(&mut self, observer: &mut impl GuardObserver) -> StopReason {
         let mut end = self.enforce(observer);
         // After a long freeze, the signal of systemd's watchdog arrives together with the expiry.
-        let is_lost = matches!(due(clock::now(), &self.read_page(), self.incarnation), Step::Kill | Step::SelfFence);
+        let is_lost = matches!(
+            due(clock::now(), &self.read_page(), self.incarnation),
+            Step::Kill | Step::SelfFence
+        );
         if is_lost && matches!(end, StopReason::Signalled { .. }) {
             end = self.kill_group(observer);
         }
@@ -184,9 +214,14 @@ impl Guard {
                         self.addresses_removed = false; // vip-claim puts the addresses back and announces them
                         observer.resumed(&self.last);
                     }
-                    let interval =
-                        if self.wake.lease_client.is_some() { POLL_INTERVAL } else { POLL_INTERVAL_DISCONNECTED };
-                    if let Some(end) = self.sleep(until.min(clock::now().boot + hotspare_core::time::nanos(interval))) {
+                    let interval = if self.wake.lease_client.is_some() {
+                        POLL_INTERVAL
+                    } else {
+                        POLL_INTERVAL_DISCONNECTED
+                    };
+                    if let Some(end) = self
+                        .sleep(until.min(clock::now().boot + hotspare_core::time::nanos(interval)))
+                    {
                         return end;
                     }
                 }
@@ -197,7 +232,9 @@ impl Guard {
                         observer.begin_stop(&self.last);
                     }
                     let step = Timetable::new(self.last.lease).step() / 10;
-                    if let Some(end) = self.sleep(clock::now().boot + hotspare_core::time::nanos(step)) {
+                    if let Some(end) =
+                        self.sleep(clock::now().boot + hotspare_core::time::nanos(step))
+                    {
                         return end;
                     }
                 }
@@ -241,12 +278,26 @@ impl Guard {
     fn sleep(&mut self, until: u64) -> Option<StopReason> {
         let soon = clock::now().boot + 1_000_000;
         // If the timer cannot be set, poll every millisecond so that no deadline is missed.
-        let timeout = self.wake.timer.set(until.max(soon)).map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
-        let lease_client = self.wake.lease_client.as_ref().map_or(self.wake.timer.as_fd(), AsFd::as_fd);
-        let ready = [self.wake.signals.as_fd(), self.wake.timer.as_fd(), lease_client]
-            .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        let timeout = self
+            .wake
+            .timer
+            .set(until.max(soon))
+            .map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
+        let lease_client = self
+            .wake
+            .lease_client
+            .as_ref()
+            .map_or(self.wake.timer.as_fd(), AsFd::as_fd);
+        let ready = [
+            self.wake.signals.as_fd(),
+            self.wake.timer.as_fd(),
+            lease_client,
+        ]
+        .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let _ = poll(&mut { ready }, timeout);
-        self.wake.lease_client.take_if(|lease_client| !is_connected(lease_client));
+        self.wake
+            .lease_client
+            .take_if(|lease_client| !is_connected(lease_client));
         StopReason::next(&self.wake.signals)
     }
 }
@@ -272,14 +323,23 @@ mod tests {
 
     fn term() -> LeaseTerm {
         let value = LeaseRecord::lease_term(Epoch(1), NodeId(1), INCARNATION);
-        LeaseTerm { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
+        LeaseTerm {
+            value,
+            sent: at(1000),
+            lease: Duration::from_millis(1200),
+            held: true,
+        }
     }
 
     #[test]
     fn steps_follow_the_timetable() {
         let step = |ms: u64| due(at(1000 + ms), &term(), INCARNATION);
         assert!(matches!(step(0), Step::Wait(_)));
-        assert_eq!(step(790), Step::Wait(at(1800).boot), "wakes exactly at 8/12");
+        assert_eq!(
+            step(790),
+            Step::Wait(at(1800).boot),
+            "wakes exactly at 8/12"
+        );
         assert_eq!(step(800), Step::BeginStop);
         assert_eq!(step(899), Step::BeginStop);
         assert_eq!(step(900), Step::Kill);
@@ -289,17 +349,31 @@ mod tests {
     #[test]
     fn reboots_on_time_unless_the_lease_had_expired_before_the_kill() {
         let reboot_at = |began: u64, addresses_removed| {
-            (began..).find(|ms| must_reboot(at(1000 + ms), &term(), at(1000 + began), addresses_removed)).unwrap()
+            (began..)
+                .find(|ms| must_reboot(at(1000 + ms), &term(), at(1000 + began), addresses_removed))
+                .unwrap()
         };
-        assert_eq!([300, 900, 980, 1199].map(|began| reboot_at(began, true)), [400, 1000, 1030, 1249]);
-        assert_eq!((reboot_at(3000, true), reboot_at(3000, false)), (8000, 3050));
+        assert_eq!(
+            [300, 900, 980, 1199].map(|began| reboot_at(began, true)),
+            [400, 1000, 1030, 1249]
+        );
+        assert_eq!(
+            (reboot_at(3000, true), reboot_at(3000, false)),
+            (8000, 3050)
+        );
     }
 
     #[test]
     fn wakes_by_the_faster_clock() {
-        let slewed = Timestamp { boot: at(1600).boot, raw: at(1700).raw };
+        let slewed = Timestamp {
+            boot: at(1600).boot,
+            raw: at(1700).raw,
+        };
         assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1700).boot));
-        let slewed = Timestamp { boot: at(1700).boot, raw: at(1600).raw };
+        let slewed = Timestamp {
+            boot: at(1700).boot,
+            raw: at(1600).raw,
+        };
         assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1800).boot));
     }
 
@@ -307,7 +381,10 @@ mod tests {
     fn detects_a_disconnected_lease_client() {
         let (mut lease_client, mut client) = UnixStream::pair().unwrap();
         lease_client.set_nonblocking(true).unwrap();
-        assert!(is_connected(&mut lease_client), "an idle connection is still open");
+        assert!(
+            is_connected(&mut lease_client),
+            "an idle connection is still open"
+        );
         std::io::Write::write_all(&mut client, b"look").unwrap();
         assert!(is_connected(&mut lease_client) && is_connected(&mut lease_client));
         drop(client);
@@ -318,19 +395,39 @@ mod tests {
     fn distinguishes_stop_jobs_from_other_signals() {
         let meant = |pid, signal: Signal| StopReason::from_signal(pid, signal as u32);
         assert_eq!(meant(1, Signal::SIGINT), StopReason::Stopped);
-        assert_eq!(meant(1, Signal::SIGTERM), StopReason::Signalled { pid: 1 }, "systemctl kill");
+        assert_eq!(
+            meant(1, Signal::SIGTERM),
+            StopReason::Signalled { pid: 1 },
+            "systemctl kill"
+        );
         assert_eq!(meant(77, Signal::SIGINT), StopReason::Signalled { pid: 77 });
     }
 
     #[test]
     fn time_in_suspend_expires_the_lease() {
-        let woken = Timestamp { boot: at(60_000).boot, raw: at(1100).raw };
+        let woken = Timestamp {
+            boot: at(60_000).boot,
+            raw: at(1100).raw,
+        };
         assert_eq!(due(woken, &term(), INCARNATION), Step::SelfFence);
     }
 
     #[test]
     fn kills_on_a_revoked_lease_or_another_incarnation() {
-        assert_eq!(due(at(1000), &term(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
-        assert_eq!(due(at(1000), &LeaseTerm { held: false, ..term() }, INCARNATION), Step::Kill);
+        assert_eq!(
+            due(at(1000), &term(), Incarnation { boot: 1, nonce: 2 }),
+            Step::Kill
+        );
+        assert_eq!(
+            due(
+                at(1000),
+                &LeaseTerm {
+                    held: false,
+                    ..term()
+                },
+                INCARNATION
+            ),
+            Step::Kill
+        );
     }
 }

@@ -77,17 +77,25 @@ fn give_up(failed: &str) -> Result<Exit, Failure> {
     let (group, unit) = failed.split_once(':').unwrap_or((failed, ""));
     if unit.starts_with("cluster-probe") && strays::is_stopped(group) {
         // The probe is ordered after the services, so its start waits for them.
-        say!("{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover");
+        say!(
+            "{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover"
+        );
         return strays::start(unit).map(|()| Exit::Done);
     }
     if let Some(why) = manual_action(unit) {
         say!("{group}: {unit} {why}; no failover is needed");
         return Ok(Exit::Done);
     }
-    let how = std::env::var("MONITOR_SERVICE_RESULT").map(|how| format!(" ({how})")).unwrap_or_default();
+    let how = std::env::var("MONITOR_SERVICE_RESULT")
+        .map(|how| format!(" ({how})"))
+        .unwrap_or_default();
     call_lease_client(&ControlRequest::GiveUp {
         group: group.into(),
-        what: if unit.is_empty() { String::new() } else { format!("{unit}{how}") },
+        what: if unit.is_empty() {
+            String::new()
+        } else {
+            format!("{unit}{how}")
+        },
     })
 }
 
@@ -105,10 +113,14 @@ fn manual_action(unit: &str) -> Option<&'static str> {
 /// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.
 fn parse_manual_action(properties: &str) -> Option<&'static str> {
     match (value(properties, "ActiveState"), value(properties, "Job")) {
-        ("failed", "" | "0") => LastInvocation::read(properties).was_stopped().then_some("was stopped"),
+        ("failed", "" | "0") => LastInvocation::read(properties)
+            .was_stopped()
+            .then_some("was stopped"),
         ("deactivating" | "inactive", "" | "0") => None,
         // "deactivating" or "inactive" with a job means that the next restart has already begun.
-        ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => Some("is restarting"),
+        ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => {
+            Some("is restarting")
+        }
         _ => None,
     }
 }
@@ -119,7 +131,10 @@ fn call_lease_client(ask: &ControlRequest) -> Result<Exit, Failure> {
         Ok(ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. }) => {
             Err(Failure::new(Exit::No, reason))
         }
-        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
+        Ok(other) => Err(Failure::new(
+            Exit::Protocol,
+            format!("unexpected reply from hotspare-leased: {other:?}"),
+        )),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
     }
 }
@@ -129,28 +144,40 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let _ = std::fs::remove_file(paths::open_file(&args.group));
     let _ = std::fs::remove_file(paths::file(&args.group, "proof"));
     let signals = signals()?;
-    let timer = Timer::new().map_err(Exit::OsErr.context("cannot create a CLOCK_BOOTTIME timer"))?;
+    let timer =
+        Timer::new().map_err(Exit::OsErr.context("cannot create a CLOCK_BOOTTIME timer"))?;
     let mut slice = Slice::new(&args.slice());
-    let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
+    let mut addresses = Addresses::new(&args.address)
+        .map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
     seal::seal(&args.slice());
     // Remove anything that is left from the previous lease term.
     if slice.populated() {
         slice.kill();
     }
-    let left = addresses.sweep().map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
+    let left = addresses
+        .sweep()
+        .map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
     if !left.is_empty() {
-        return Err(Failure::new(Exit::OsErr, format!("cannot remove leftover addresses: {}", left.join(", "))));
+        return Err(Failure::new(
+            Exit::OsErr,
+            format!("cannot remove leftover addresses: {}", left.join(", ")),
+        ));
     }
     prove::announce_claim(&args.group)?;
-    let Some((term, client)) = acquire_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
+    let Some((term, client)) = acquire_lease(&args.group, &signals)? else {
+        return Ok(Exit::Done);
+    };
     let lease_client = client
         .socket()
         .try_clone()
         .and_then(|lease_client| lease_client.set_nonblocking(true).map(|()| lease_client))
         .ok();
-    let page =
-        PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let slice = replica::cover(slice.with_external_cgroups(paths::external_cgroups(&args.group)), args);
+    let page = PageReader::open(&hotspare_local::page::path(&args.group))
+        .map_err(|error| Failure::new(Exit::OsErr, error))?;
+    let slice = replica::cover(
+        slice.with_external_cgroups(paths::external_cgroups(&args.group)),
+        args,
+    );
     let incarnation_id = term.value.incarnation;
     let incarnation_id = hotspare_local::IncarnationJson {
         boot: incarnation_id.boot.to_string(),
@@ -158,27 +185,53 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     };
     prove::write(&paths::file(&args.group, "claim"), &incarnation_id)?;
     if let Err(error) = prove::save_config(args) {
-        eprintln!("cannot keep a copy of {}: {error}, proceeding", args.config.display());
+        eprintln!(
+            "cannot keep a copy of {}: {error}, proceeding",
+            args.config.display()
+        );
     }
     if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
-        return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
+        return Err(Failure::new(
+            Exit::Unavailable,
+            "the lease expired before the gate was ready",
+        ));
     }
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
         eprintln!("cannot lock memory: {error}, proceeding");
     }
     if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
-        eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
+        eprintln!(
+            "cannot let services bind to the group's addresses in advance: {error}, proceeding"
+        );
     }
     replica::register(args)?;
     seal::unseal(&args.slice())?;
-    let mut observer = JournalObserver { group: args.group.clone() };
+    let mut observer = JournalObserver {
+        group: args.group.clone(),
+    };
     let epoch = term.value.epoch;
-    observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &term);
-    let gate_file =
-        GateFile::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.context("cannot open the gate"))?;
+    observer.record(
+        message_id::GATE_OPEN,
+        Priority::Info,
+        &format!("open, epoch {epoch}"),
+        &term,
+    );
+    let gate_file = GateFile::open(&paths::open_file(&args.group))
+        .map_err(Exit::CantCreate.context("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
-    match Guard::new(page, slice, addresses, term, WakeSources { signals, timer, lease_client }, gate_file)
-        .watch(&mut observer)
+    match Guard::new(
+        page,
+        slice,
+        addresses,
+        term,
+        WakeSources {
+            signals,
+            timer,
+            lease_client,
+        },
+        gate_file,
+    )
+    .watch(&mut observer)
     {
         StopReason::Stopped => {
             notify::stopping("stopping");
@@ -186,12 +239,14 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
             Ok(Exit::Done)
         }
         // Exit with an error, so that OnFailure= returns the node to standby.
-        StopReason::Signalled { pid } => {
-            Err(Failure::new(Exit::No, format!("terminated by a signal from PID {pid}; leaving the primary role")))
-        }
-        StopReason::Expired => {
-            Err(Failure::new(Exit::Unavailable, "the lease expired; all processes of the group were killed"))
-        }
+        StopReason::Signalled { pid } => Err(Failure::new(
+            Exit::No,
+            format!("terminated by a signal from PID {pid}; leaving the primary role"),
+        )),
+        StopReason::Expired => Err(Failure::new(
+            Exit::Unavailable,
+            "the lease expired; all processes of the group were killed",
+        )),
     }
 }
 
@@ -201,7 +256,8 @@ fn signals() -> Result<SignalFd, Failure> {
     set.add(Signal::SIGINT);
     let failed = "cannot handle signals";
     set.thread_block().map_err(Exit::OsErr.context(failed))?;
-    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC).map_err(Exit::OsErr.context(failed))
+    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
+        .map_err(Exit::OsErr.context(failed))
 }
 
 /// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if
@@ -211,17 +267,24 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
     let mut client = loop {
         match Client::leased() {
             Ok(client) => break client,
-            Err(error) if clock::now().any_past(give_up) => return Err(Failure::new(Exit::TempFail, error)),
+            Err(error) if clock::now().any_past(give_up) => {
+                return Err(Failure::new(Exit::TempFail, error));
+            }
             Err(_) => std::thread::sleep(Duration::from_millis(50)),
         }
     };
-    let ask = ControlRequest::Attach { group: group.into(), ask: true, wait: false };
+    let ask = ControlRequest::Attach {
+        group: group.into(),
+        ask: true,
+        wait: false,
+    };
     let gone = |error| Failure::new(Exit::TempFail, error);
     client.send(&ask).map_err(gone)?;
     match warmup::wait(client.socket(), signals) {
         None => {}
         Some(StopReason::Signalled { pid }) => {
-            let message = format!("terminated by a signal from PID {pid} while waiting for the lease");
+            let message =
+                format!("terminated by a signal from PID {pid} while waiting for the lease");
             return Err(Failure::new(Exit::TempFail, message));
         }
         Some(_) => return Ok(None),
@@ -231,17 +294,29 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
             let page = PageReader::open(&hotspare_local::page::path(group))
                 .map_err(|error| Failure::new(Exit::OsErr, error))?;
             let term = page.read().filter(|term| term.held);
-            let term =
-                term.ok_or_else(|| Failure::new(Exit::TempFail, "the lease was lost before the gate could open"))?;
+            let term = term.ok_or_else(|| {
+                Failure::new(
+                    Exit::TempFail,
+                    "the lease was lost before the gate could open",
+                )
+            })?;
             Ok(Some((term, client)))
         }
         ControlReply::Refused { reason, .. } | ControlReply::Error { reason, .. } => {
             let message = format!("{group}: the primary role was refused: {reason}");
             let fields = [("GROUP", group.to_owned()), ("REASON", reason)];
-            hotspare_daemon::journal::record_now(message_id::GATE_REFUSED, Priority::Warning, message.clone(), &fields);
+            hotspare_daemon::journal::record_now(
+                message_id::GATE_REFUSED,
+                Priority::Warning,
+                message.clone(),
+                &fields,
+            );
             Err(Failure::new(Exit::TempFail, message))
         }
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("unexpected reply from hotspare-leased: {other:?}"),
+        )),
     }
 }
 
@@ -252,14 +327,23 @@ struct JournalObserver {
 
 impl JournalObserver {
     fn record(&mut self, id: &str, priority: Priority, what: &str, term: &LeaseTerm) {
-        let fields = [("GROUP", self.group.clone()), ("EPOCH", term.value.epoch.to_string())];
-        record(id, priority, format!("{}: gate: {what}", self.group), &fields);
+        let fields = [
+            ("GROUP", self.group.clone()),
+            ("EPOCH", term.value.epoch.to_string()),
+        ];
+        record(
+            id,
+            priority,
+            format!("{}: gate: {what}", self.group),
+            &fields,
+        );
     }
 }
 
 impl GuardObserver for JournalObserver {
     fn begin_stop(&mut self, term: &LeaseTerm) {
-        let what = "the lease was not renewed within two thirds of its duration; removed the addresses";
+        let what =
+            "the lease was not renewed within two thirds of its duration; removed the addresses";
         self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, term);
     }
 
@@ -298,8 +382,15 @@ mod tests {
     #[test]
     fn consecutive_restarts_are_not_a_failure() {
         for state in ["deactivating", "inactive"] {
-            assert_eq!(parse_manual_action(&format!("ActiveState={state}\nJob=812\n")), Some("is restarting"));
-            assert_eq!(parse_manual_action(&format!("ActiveState={state}\nJob=\n")), None, "no job is queued");
+            assert_eq!(
+                parse_manual_action(&format!("ActiveState={state}\nJob=812\n")),
+                Some("is restarting")
+            );
+            assert_eq!(
+                parse_manual_action(&format!("ActiveState={state}\nJob=\n")),
+                None,
+                "no job is queued"
+            );
         }
     }
 }

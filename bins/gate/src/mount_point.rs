@@ -14,7 +14,10 @@ use std::path::{Path, PathBuf};
 const RECORDS: &str = "/var/lib/hotspare-gate/protected";
 
 fn record(path: &Path) -> PathBuf {
-    Path::new(RECORDS).join(hotspare_config::unit_of_path(&path.to_string_lossy(), "mount"))
+    Path::new(RECORDS).join(hotspare_config::unit_of_path(
+        &path.to_string_lossy(),
+        "mount",
+    ))
 }
 
 /// Protects `path` unless something is mounted on it. A failure is only logged, since it must not prevent a takeover.
@@ -29,7 +32,10 @@ pub fn protect(path: &Path) {
         set_immutable(&directory, true)
     };
     if let Err(error) = attempt() {
-        eprintln!("cannot write-protect the mount point {}: {error}, proceeding", path.display());
+        eprintln!(
+            "cannot write-protect the mount point {}: {error}, proceeding",
+            path.display()
+        );
     }
 }
 
@@ -39,7 +45,8 @@ pub fn protect(path: &Path) {
 /// Fails if an attribute cannot be cleared.
 pub fn release(path: &Path) -> Result<(), Failure> {
     if record(path).is_symlink() && unprotect(path)? {
-        std::fs::remove_file(record(path)).map_err(Exit::OsErr.context(format!("cannot update {RECORDS}")))?;
+        std::fs::remove_file(record(path))
+            .map_err(Exit::OsErr.context(format!("cannot update {RECORDS}")))?;
     }
     Ok(())
 }
@@ -65,15 +72,20 @@ fn unprotect(path: &Path) -> Result<bool, Failure> {
 /// # Errors
 /// Fails if one cannot be released.
 pub fn release_except(keep: &[&Path]) -> Result<(), Failure> {
-    recorded().filter(|path| !keep.contains(&path.as_path())).map(|path| release(&path)).fold(Ok(()), Result::and)
+    recorded()
+        .filter(|path| !keep.contains(&path.as_path()))
+        .map(|path| release(&path))
+        .fold(Ok(()), Result::and)
 }
 
 /// Lifts the protection until [`resume`], for package scripts that modify their data directory on every node.
 pub(crate) fn suspend() -> Result<Exit, Failure> {
     for path in recorded() {
-        let flagged =
-            std::fs::create_dir_all(hotspare_local::GATES).and_then(|()| std::fs::write(suspended_flag(), ""));
-        flagged.map_err(Exit::CantCreate.context(format!("cannot write {}", suspended_flag().display())))?;
+        let flagged = std::fs::create_dir_all(hotspare_local::GATES)
+            .and_then(|()| std::fs::write(suspended_flag(), ""));
+        flagged.map_err(
+            Exit::CantCreate.context(format!("cannot write {}", suspended_flag().display())),
+        )?;
         unprotect(&path)?;
     }
     Ok(Exit::Done)
@@ -96,15 +108,26 @@ fn suspended_flag() -> PathBuf {
 }
 
 fn recorded() -> impl Iterator<Item = PathBuf> {
-    std::fs::read_dir(RECORDS).into_iter().flatten().flatten().filter_map(|entry| std::fs::read_link(entry.path()).ok())
+    std::fs::read_dir(RECORDS)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| std::fs::read_link(entry.path()).ok())
 }
 
 fn open_directory(path: &Path) -> io::Result<OwnedFd> {
-    Ok(openat(CWD, path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?)
+    Ok(openat(
+        CWD,
+        path,
+        OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?)
 }
 
 fn is_mount_root(file: &OwnedFd) -> io::Result<bool> {
-    Ok(statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::empty())?.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+    Ok(statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::empty())?
+        .stx_attributes
+        .contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Walks the tree by file descriptor, so that a concurrent mount or a symbolic link cannot redirect it. A directory is
@@ -123,11 +146,20 @@ fn set_immutable(file: &OwnedFd, immutable: bool) -> io::Result<()> {
     if FileType::from_raw_mode(rustix::fs::fstat(file)?.st_mode).is_dir() {
         for entry in Dir::read_from(file)? {
             let name = entry?.file_name().to_owned();
-            let Ok(stat) = statat(file, &name, AtFlags::SYMLINK_NOFOLLOW) else { continue };
+            let Ok(stat) = statat(file, &name, AtFlags::SYMLINK_NOFOLLOW) else {
+                continue;
+            };
             let kind = FileType::from_raw_mode(stat.st_mode);
             // A file with several links may be in use outside this tree.
-            if (kind.is_dir() && !matches!(name.to_bytes(), b"." | b"..")) || (kind.is_file() && stat.st_nlink == 1) {
-                let child = openat(file, &name, OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
+            if (kind.is_dir() && !matches!(name.to_bytes(), b"." | b".."))
+                || (kind.is_file() && stat.st_nlink == 1)
+            {
+                let child = openat(
+                    file,
+                    &name,
+                    OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC,
+                    Mode::empty(),
+                )?;
                 set_immutable(&child, immutable)?;
             }
         }

@@ -28,7 +28,10 @@ fn wait_for(device: &Path) -> Result<(), Failure> {
     let deadline = clock::now().plus(DEVICE_TIMEOUT);
     while !device.exists() {
         if clock::now().any_past(deadline) {
-            return Err(Failure::new(Exit::Unavailable, format!("timed out waiting for {}", device.display())));
+            return Err(Failure::new(
+                Exit::Unavailable,
+                format!("timed out waiting for {}", device.display()),
+            ));
         }
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -37,7 +40,11 @@ fn wait_for(device: &Path) -> Result<(), Failure> {
 
 /// Follows systemd-fsck: safe repairs are automatic, and only uncorrected errors or a crash prevent the mount.
 fn check(group: &str, device: &Path, kind: &str) -> Result<(), Failure> {
-    let program = if kind == "auto" { "fsck".to_owned() } else { format!("fsck.{kind}") };
+    let program = if kind == "auto" {
+        "fsck".to_owned()
+    } else {
+        format!("fsck.{kind}")
+    };
     let name = shell_quote(device.display());
     match Command::new(&program).arg("-a").arg(device).status() {
         Ok(status) if status.code().is_some_and(|code| code & UNCORRECTED == 0) => Ok(()),

@@ -11,16 +11,23 @@ use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
-use hotspare_daemon::{Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify};
+use hotspare_daemon::{
+    Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify,
+};
 use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof};
+use hotspare_local::{
+    Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof,
+};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
     let incarnation_id = term.value.incarnation;
-    IncarnationJson { boot: incarnation_id.boot.to_string(), nonce: incarnation_id.nonce.to_string() }
+    IncarnationJson {
+        boot: incarnation_id.boot.to_string(),
+        nonce: incarnation_id.nonce.to_string(),
+    }
 }
 
 /// Records that a gate is about to guard a lease term that it does not know yet. From now on, a restarted lease client
@@ -29,15 +36,22 @@ fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
 /// The lease client also learns the resources of the loaded units, which can differ from those in its configuration.
 pub fn announce_claim(group: &str) -> Result<(), Failure> {
     let path = file(group, "resources");
-    atomic_file::write(&path, std::env::var("HOTSPARE_RESOURCES").unwrap_or_default().as_bytes(), 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    atomic_file::write(
+        &path,
+        std::env::var("HOTSPARE_RESOURCES")
+            .unwrap_or_default()
+            .as_bytes(),
+        0o644,
+    )
+    .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
     write(&file(group, "claim"), &serde_json::Value::Null)
 }
 
 /// Reads one of the variables in which systemd passes the gate's result to `ExecStopPost=` or to an `OnFailure=` unit.
 fn result_variable(name: &str) -> String {
     let own = std::env::var(name).ok();
-    own.or_else(|| std::env::var(format!("MONITOR_{name}")).ok()).unwrap_or_default()
+    own.or_else(|| std::env::var(format!("MONITOR_{name}")).ok())
+        .unwrap_or_default()
 }
 
 fn exit_reason() -> GateExit {
@@ -78,10 +92,18 @@ fn digest() -> Option<String> {
 /// the generator of an earlier release has left no copy, the active configuration is assumed.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
     let source = paths::unit_source(Path::new(paths::GENERATED), &args.group);
-    let text = hotspare_config::read(&source).or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
-    let mut sources = active_config::last_good_paths(&args.config).into_iter().chain([args.config.clone()]);
-    let closed = sources.any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
-    atomic_file::write(&file(&args.group, "kdl"), &text, if closed { 0o600 } else { 0o644 })
+    let text = hotspare_config::read(&source)
+        .or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
+    let mut sources = active_config::last_good_paths(&args.config)
+        .into_iter()
+        .chain([args.config.clone()]);
+    let closed = sources
+        .any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
+    atomic_file::write(
+        &file(&args.group, "kdl"),
+        &text,
+        if closed { 0o600 } else { 0o644 },
+    )
 }
 
 /// Requests a daemon-reload (through hotspare-refresh.path) if a new configuration was applied while the group was primary
@@ -92,8 +114,8 @@ fn request_reload_if_stale(args: &Args) {
     let was = hotspare_config::read(&held).ok();
     let _ = std::fs::remove_file(held);
     if was.is_some_and(|was| has_applied_change(&args.config, &was))
-        && let Err(error) =
-            std::fs::create_dir_all(STALE).and_then(|()| std::fs::write(Path::new(STALE).join(&args.group), ""))
+        && let Err(error) = std::fs::create_dir_all(STALE)
+            .and_then(|()| std::fs::write(Path::new(STALE).join(&args.group), ""))
     {
         eprintln!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
     }
@@ -102,22 +124,28 @@ fn request_reload_if_stale(args: &Args) {
 /// Returns whether the active configuration is no longer the text `previous`, and `file` has its settings.
 fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
     let Some(digest) = digest() else { return false };
-    let Ok(active) = active_config::text(file, Some(&digest)) else { return false };
+    let Ok(active) = active_config::text(file, Some(&digest)) else {
+        return false;
+    };
     if active == previous || active_config::digest_of(&active) != digest {
         return false;
     }
 
     let active = String::from_utf8_lossy(&active);
-    hotspare_config::read(file).is_ok_and(|text| active_config::is_equivalent(&String::from_utf8_lossy(&text), &active))
+    hotspare_config::read(file)
+        .is_ok_and(|text| active_config::is_equivalent(&String::from_utf8_lossy(&text), &active))
 }
 
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime
 /// triggers another run.
 pub fn refresh() -> Result<Exit, Failure> {
     hotspare_local::strays::refresh_request().clear();
-    let files = std::fs::read_dir(STALE).map_err(Exit::OsErr.context(format!("cannot read {STALE}")))?;
+    let files =
+        std::fs::read_dir(STALE).map_err(Exit::OsErr.context(format!("cannot read {STALE}")))?;
     let stale: Vec<PathBuf> = files.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    let done = std::process::Command::new("systemctl").arg("daemon-reload").status();
+    let done = std::process::Command::new("systemctl")
+        .arg("daemon-reload")
+        .status();
     // Clear the requests even on failure: running with outdated units is better than not running.
     let removed: std::io::Result<()> = stale.iter().try_for_each(std::fs::remove_file);
     let done = done.map_err(Exit::OsErr.context("cannot run systemctl"))?;
@@ -145,14 +173,23 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
         seal::reserve_service_cgroups(slice);
     }
     seal::seal(slice);
-    let mut slice = replica::cover(Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)), args);
-    let mut addresses = Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
-    let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
+    let mut slice = replica::cover(
+        Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
+        args,
+    );
+    let mut addresses =
+        Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
+    let page = PageReader::open(&hotspare_local::page::path(group))
+        .ok()
+        .and_then(|page| page.read());
     let table = page.map(|term| Timetable::new(term.lease));
-    let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.holder_validity()));
+    let deadline = page
+        .zip(table)
+        .map(|(term, table)| term.sent.plus(table.holder_validity()));
     // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
     let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
-    let after_freeze = page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
+    let after_freeze =
+        page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
     let mut killed = false;
     close(group);
     loop {
@@ -160,14 +197,20 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
             killed = true;
             slice.kill();
         }
-        let left = addresses.sweep().map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
+        let left = addresses
+            .sweep()
+            .map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
         if !slice.populated() && left.is_empty() {
             break;
         }
         let now = clock::now();
-        let kill_deadline = after_freeze.filter(|_| left.is_empty()).unwrap_or(kill_deadline);
+        let kill_deadline = after_freeze
+            .filter(|_| left.is_empty())
+            .unwrap_or(kill_deadline);
         if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
-            let message = format!("{group}: the lease expired and the group cannot be stopped; rebooting now");
+            let message = format!(
+                "{group}: the lease expired and the group cannot be stopped; rebooting now"
+            );
             // Do not wait for the journal, which may be blocked on the same disk.
             hotspare_daemon::record(
                 message_id::GATE_SELF_FENCE,
@@ -183,26 +226,43 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
     request_reload_if_stale(args);
     // Without a claim, either an earlier run completed the proof or no gate ever started. A lease that the page shows as
     // held then belongs to the next gate and must not be released.
-    let Some(claim) = claim else { return Ok(Exit::Done) };
+    let Some(claim) = claim else {
+        return Ok(Exit::Done);
+    };
     // If the claim has no incarnation, the gate may have died just after the grant, so take it from the page. A gate that
     // was refused, or stopped before the reply, guarded nothing.
     let unanswered = refused || how == GateExit::Stopped;
-    let on_page = page.filter(|term| !unanswered || !term.held).map(|term| incarnation_of(&term));
-    let Some(incarnation_id) = serde_json::from_slice::<IncarnationJson>(&claim).ok().or(on_page) else {
+    let on_page = page
+        .filter(|term| !unanswered || !term.held)
+        .map(|term| incarnation_of(&term));
+    let Some(incarnation_id) = serde_json::from_slice::<IncarnationJson>(&claim)
+        .ok()
+        .or(on_page)
+    else {
         return unclaim(group);
     };
-    let known =
-        std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
+    let known = std::fs::read(file(group, "proof"))
+        .ok()
+        .and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
     if let Some(proof) = known.filter(|proof| proof.incarnation_id == incarnation_id) {
         send_proof(group, proof); // an earlier run already wrote it
         return unclaim(group);
     }
-    let proof = StopProof { incarnation_id, how };
+    let proof = StopProof {
+        incarnation_id,
+        how,
+    };
     // If /run is full, fail without notifying the lease client. This node could not open a gate, so it must stay
     // ineligible instead of acquiring leases that it cannot use.
     write(&file(group, "proof"), &proof)?;
-    let suffix = if killed { "; remaining processes were killed" } else { "" };
-    let message = format!("{group}: verified that the group has stopped and its addresses are removed{suffix}");
+    let suffix = if killed {
+        "; remaining processes were killed"
+    } else {
+        ""
+    };
+    let message = format!(
+        "{group}: verified that the group has stopped and its addresses are removed{suffix}"
+    );
     let reason = match how {
         GateExit::Stopped => "stopped",
         GateExit::Died => "died",
@@ -233,20 +293,26 @@ fn close(group: &str) {
 fn send_proof(group: &str, proof: StopProof) {
     let reply = Client::leased().and_then(|mut client| {
         client.set_timeout(Some(Duration::from_millis(300)))?;
-        client.call(&ControlRequest::Emptied { group: group.into(), proof })
+        client.call(&ControlRequest::Emptied {
+            group: group.into(),
+            proof,
+        })
     });
     match reply {
         Ok(ControlReply::Done { .. }) => {}
         Ok(other) => eprintln!("hotspare-leased rejected the stop confirmation: {other:?}"),
         Err(error) => {
-            eprintln!("cannot notify hotspare-leased: {error}; it will read the stop confirmation from {GATES}")
+            eprintln!(
+                "cannot notify hotspare-leased: {error}; it will read the stop confirmation from {GATES}"
+            )
         }
     }
 }
 
 /// Writes `value` atomically as JSON.
 pub fn write(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
-    let bytes = serde_json::to_vec(value).map_err(Exit::Software.context("cannot encode the gate's state"))?;
+    let bytes = serde_json::to_vec(value)
+        .map_err(Exit::Software.context("cannot encode the gate's state"))?;
     atomic_file::write(path, &bytes, 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }

@@ -23,7 +23,11 @@ fn list(args: &Args) -> PathBuf {
 /// Extends `slice` to the replica unit while it is registered. The group's slice is checked first, so a replica that
 /// starts after both were found empty has no process left to promote it.
 pub fn cover(slice: Slice, args: &Args) -> Slice {
-    if args.replica.is_some() { slice.with_external_cgroups(list(args)) } else { slice }
+    if args.replica.is_some() {
+        slice.with_external_cgroups(list(args))
+    } else {
+        slice
+    }
 }
 
 /// Puts the replica unit under the gate's control.
@@ -31,14 +35,23 @@ pub fn register(args: &Args) -> Result<(), Failure> {
     if args.replica.is_none() {
         return Ok(());
     }
-    let line = format!("{}\n", cgroup::slice_directory(&Group::replica_slice(&args.group)).display());
+    let line = format!(
+        "{}\n",
+        cgroup::slice_directory(&Group::replica_slice(&args.group)).display()
+    );
     atomic_file::write(&list(args), line.as_bytes(), 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {}", list(args).display())))
 }
 
 /// Stops the replica unit cleanly, unless the gate has closed and killed it.
 pub fn stop(args: &Args) -> Result<Exit, Failure> {
-    let Some(unit) = args.replica.as_ref().filter(|_| open_file(&args.group).exists()) else { return Ok(Exit::Done) };
+    let Some(unit) = args
+        .replica
+        .as_ref()
+        .filter(|_| open_file(&args.group).exists())
+    else {
+        return Ok(Exit::Done);
+    };
     let stopped = Command::new("systemctl")
         .args(["stop", "--", unit])
         .process_group(0)
@@ -46,7 +59,10 @@ pub fn stop(args: &Args) -> Result<Exit, Failure> {
         .and_then(|mut systemctl| child::wait_or_kill(&mut systemctl, STOP_TIMEOUT))
         .map_err(Exit::OsErr.context("cannot run systemctl"))?;
     if stopped.is_none() {
-        eprintln!("{unit} did not stop within {} s and will be killed", STOP_TIMEOUT.as_secs());
+        eprintln!(
+            "{unit} did not stop within {} s and will be killed",
+            STOP_TIMEOUT.as_secs()
+        );
     }
     Ok(Exit::Done)
 }
@@ -54,9 +70,14 @@ pub fn stop(args: &Args) -> Result<Exit, Failure> {
 /// Starts the replica unit again after the stop proof, and releases it from the gate. It takes a restart, because systemd
 /// may not have noticed the kill yet.
 pub fn restart(args: &Args) {
-    let Some(unit) = args.replica.as_ref().filter(|_| list(args).exists()) else { return };
+    let Some(unit) = args.replica.as_ref().filter(|_| list(args).exists()) else {
+        return;
+    };
     // The job is refused during a shutdown, and systemctl logs why.
-    if let Err(error) = Command::new("systemctl").args(["restart", "--no-block", "--", unit]).status() {
+    if let Err(error) = Command::new("systemctl")
+        .args(["restart", "--no-block", "--", unit])
+        .status()
+    {
         eprintln!("cannot restart {unit}: cannot run systemctl: {error}");
     }
     let _ = std::fs::remove_file(list(args));

@@ -11,7 +11,12 @@ use std::time::Duration;
 pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> {
     let is_probe = |unit: &str| unit.starts_with("cluster-probe-");
     let is_service = |unit: &str| !unit.ends_with(".mount") && !hotspare_config::is_own_unit(unit);
-    let show = |unit: &str| systemctl_on(&["show", "-p", "Id", "-p", LastInvocation::PROPERTIES], &[unit]);
+    let show = |unit: &str| {
+        systemctl_on(
+            &["show", "-p", "Id", "-p", LastInvocation::PROPERTIES],
+            &[unit],
+        )
+    };
     let failure = monotonic_time(failed_at)?;
     let members = target_dependencies(group, "Wants,ConsistsOf")?;
     let shown = show(failed)?;
@@ -22,7 +27,10 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> 
 
     // A probe does not say which service is at fault.
     let mut units = vec![failed];
-    for unit in members.iter().filter(|unit| is_probe(failed) && is_service(unit) && unit.ends_with(".service")) {
+    for unit in members
+        .iter()
+        .filter(|unit| is_probe(failed) && is_service(unit) && unit.ends_with(".service"))
+    {
         let shown = show(unit)?;
         if value(&shown, "ActiveState") == "active" && needs_restart(&shown, failure) {
             units.push(unit);
@@ -32,8 +40,14 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> 
     say!("{group}: restarting {}", units.join(", "));
     // This lifts the start limit, also of the units that have failed as a consequence.
     let mut wanted = target_dependencies(group, "Wants")?;
-    wanted.retain(|unit| is_service(unit) || is_probe(unit) || *unit == unit_name(group, "cluster-up", "service"));
-    let wanted: Vec<&str> = wanted.iter().map(String::as_str).filter(|unit| !units.contains(unit)).collect();
+    wanted.retain(|unit| {
+        is_service(unit) || is_probe(unit) || *unit == unit_name(group, "cluster-up", "service")
+    });
+    let wanted: Vec<&str> = wanted
+        .iter()
+        .map(String::as_str)
+        .filter(|unit| !units.contains(unit))
+        .collect();
     systemctl_on(&["reset-failed"], &[units.as_slice(), &wanted].concat())?;
     // The mode protects the stop jobs of a switchover that has begun meanwhile.
     systemctl_on(&["restart", "--no-block", "--job-mode=fail"], &units)?;
@@ -42,8 +56,10 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> 
 
 /// Converts a time on the boot clock to the clock of systemd's timestamps.
 fn monotonic_time(boot: u64) -> Result<Duration, Failure> {
-    let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map_err(Exit::OsErr.context("cannot read the clock"))?;
-    Ok(Duration::from(now).saturating_sub(Duration::from_nanos(clock::now().boot.saturating_sub(boot))))
+    let now = clock_gettime(ClockId::CLOCK_MONOTONIC)
+        .map_err(Exit::OsErr.context("cannot read the clock"))?;
+    Ok(Duration::from(now)
+        .saturating_sub(Duration::from_nanos(clock::now().boot.saturating_sub(boot))))
 }
 
 /// Returns false if an operator or systemd has started or stopped the unit since its `failure`.
@@ -67,7 +83,11 @@ mod tests {
             ("inactive", "ActiveExit", 6, false),
         ] {
             let shown = format!("ActiveState={state}\n{event}TimestampMonotonic={at}\n");
-            assert_eq!(needs_restart(&shown, Duration::from_micros(5)), expected, "{shown}");
+            assert_eq!(
+                needs_restart(&shown, Duration::from_micros(5)),
+                expected,
+                "{shown}"
+            );
         }
     }
 }

@@ -28,7 +28,12 @@ pub fn create_sealed(slice: &str) -> Result<Exit, Failure> {
     match create() {
         Ok(()) => set_limit(slice, "0")?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(Exit::OsErr.context(format!("cannot create {}", path.display()))(error)),
+        Err(error) => {
+            return Err(Exit::OsErr
+                .context(format!("cannot create {}", path.display()))(
+                error
+            ));
+        }
     }
     Ok(Exit::Done)
 }
@@ -44,25 +49,36 @@ pub fn seal(slice: &str) {
 
 /// Creates the cgroups in which the group's services run `ExecStop=` after sealing. A oneshot service has none by then.
 pub fn reserve_service_cgroups(slice: &str) {
-    for service in std::env::var(SERVICES).unwrap_or_default().split_whitespace() {
+    for service in std::env::var(SERVICES)
+        .unwrap_or_default()
+        .split_whitespace()
+    {
         let _ = std::fs::create_dir(cgroup::slice_directory(slice).join(service));
     }
 }
 
 /// Serialises the processes that lift the seal. Only root can open this file, so no user can hold the lock.
 fn lock(slice: &str) -> io::Result<std::fs::File> {
-    let file = std::fs::File::options().write(true).open(cgroup::slice_directory(slice).join("cgroup.kill"))?;
+    let file = std::fs::File::options()
+        .write(true)
+        .open(cgroup::slice_directory(slice).join("cgroup.kill"))?;
     file.lock().map(|()| file)
 }
 
 /// Replaces the cgroups of the named services in a sealed slice. systemd may have removed a reserved one, and some
 /// kernels kill the next process in a cgroup that has been killed.
 pub fn renew_service_cgroups(slice: &str) -> Result<(), Failure> {
-    let Ok(services) = std::env::var(SERVICES) else { return Ok(()) };
+    let Ok(services) = std::env::var(SERVICES) else {
+        return Ok(());
+    };
     let directory = cgroup::slice_directory(slice);
     let failed = || Exit::OsErr.context(format!("cannot access {}", directory.display()));
     let _lock = lock(slice).map_err(failed())?;
-    if std::fs::read_to_string(directory.join("cgroup.max.descendants")).map_err(failed())?.trim() != "0" {
+    if std::fs::read_to_string(directory.join("cgroup.max.descendants"))
+        .map_err(failed())?
+        .trim()
+        != "0"
+    {
         return Ok(()); // The next gate has opened.
     }
     for service in services.split_whitespace() {
@@ -76,8 +92,16 @@ pub fn renew_service_cgroups(slice: &str) -> Result<(), Failure> {
 /// Lifts the seal and removes unused cgroups. Some kernels would kill the next process in one that has been killed.
 pub fn unseal(slice: &str) -> Result<(), Failure> {
     let _lock = lock(slice);
-    for entry in std::fs::read_dir(cgroup::slice_directory(slice)).into_iter().flatten().flatten() {
-        if entry.path().extension().is_some_and(|kind| kind == "service") {
+    for entry in std::fs::read_dir(cgroup::slice_directory(slice))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        if entry
+            .path()
+            .extension()
+            .is_some_and(|kind| kind == "service")
+        {
             let _ = std::fs::remove_dir(entry.path());
         }
     }

@@ -35,24 +35,35 @@ impl ExternalCgroups {
             Err(Errno::ENOENT) => return false,
             Err(_) => LIST_MAX,
         };
-        let lines = text[..length].split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        lines.fold(length == LIST_MAX, |any, line| act(Path::new(OsStr::from_bytes(line))) | any)
+        let lines = text[..length]
+            .split(|byte| *byte == b'\n')
+            .filter(|line| !line.is_empty());
+        lines.fold(length == LIST_MAX, |any, line| {
+            act(Path::new(OsStr::from_bytes(line))) | any
+        })
     }
 
     fn populated(&self) -> bool {
-        self.any(|directory| match open_at(None, directory, OFlag::O_DIRECTORY) {
-            Ok(directory) => open_at(Some(&directory), Path::new("cgroup.events"), OFlag::O_RDONLY)
+        self.any(
+            |directory| match open_at(None, directory, OFlag::O_DIRECTORY) {
+                Ok(directory) => open_at(
+                    Some(&directory),
+                    Path::new("cgroup.events"),
+                    OFlag::O_RDONLY,
+                )
                 .map(File::from)
                 .is_ok_and(|mut events| populated_in(&mut events) != Some(false)),
-            Err(gone) => gone != Errno::ENOENT,
-        })
+                Err(gone) => gone != Errno::ENOENT,
+            },
+        )
     }
 
     fn kill(&self) {
         self.any(|directory| {
             let directory = open_at(None, directory, OFlag::O_DIRECTORY);
-            let kill =
-                directory.and_then(|directory| open_at(Some(&directory), Path::new("cgroup.kill"), OFlag::O_WRONLY));
+            let kill = directory.and_then(|directory| {
+                open_at(Some(&directory), Path::new("cgroup.kill"), OFlag::O_WRONLY)
+            });
             kill.is_ok_and(|kill| File::from(kill).write_all(b"1").is_ok())
         });
     }
@@ -68,7 +79,11 @@ fn populated_in(events: &mut File) -> Option<bool> {
     let length = read().ok()?;
     let text = &buffer[..length];
     let at = |needle: &[u8]| text.windows(needle.len()).any(|window| window == needle);
-    if at(b"populated 1") { Some(true) } else { at(b"populated 0").then_some(false) }
+    if at(b"populated 1") {
+        Some(true)
+    } else {
+        at(b"populated 0").then_some(false)
+    }
 }
 
 /// A group's slice, with its control files held open while it exists.
@@ -81,7 +96,11 @@ pub struct Slice {
 impl Slice {
     #[must_use]
     pub fn new(slice: &str) -> Slice {
-        let mut slice = Slice { path: cgroup::slice_directory(slice), files: None, external: Vec::new() };
+        let mut slice = Slice {
+            path: cgroup::slice_directory(slice),
+            files: None,
+            external: Vec::new(),
+        };
         slice.open();
         slice
     }
@@ -95,11 +114,19 @@ impl Slice {
 
     /// Opens the control files. systemd creates the cgroup when the first service starts and may recreate it later.
     fn open(&mut self) {
-        let directory: nix::Result<OwnedFd> =
-            nix::fcntl::open(&self.path, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY, Mode::empty());
+        let directory: nix::Result<OwnedFd> = nix::fcntl::open(
+            &self.path,
+            OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY,
+            Mode::empty(),
+        );
         self.files = directory.ok().and_then(|directory| {
-            let file = |name: &str, flags| openat(&directory, name, flags | OFlag::O_CLOEXEC, Mode::empty()).ok();
-            Some((file("cgroup.events", OFlag::O_RDONLY)?.into(), file("cgroup.kill", OFlag::O_WRONLY)?.into()))
+            let file = |name: &str, flags| {
+                openat(&directory, name, flags | OFlag::O_CLOEXEC, Mode::empty()).ok()
+            };
+            Some((
+                file("cgroup.events", OFlag::O_RDONLY)?.into(),
+                file("cgroup.kill", OFlag::O_WRONLY)?.into(),
+            ))
         });
     }
 
@@ -127,8 +154,11 @@ impl Slice {
 
     /// Sends SIGKILL to every process of the group.
     pub fn kill(&mut self) {
-        let killed =
-            |files: &mut Option<(File, File)>| files.as_mut().is_some_and(|(_, kill)| kill.write_all(b"1").is_ok());
+        let killed = |files: &mut Option<(File, File)>| {
+            files
+                .as_mut()
+                .is_some_and(|(_, kill)| kill.write_all(b"1").is_ok())
+        };
         if !killed(&mut self.files) {
             self.open();
             let _ = killed(&mut self.files);
@@ -149,20 +179,31 @@ mod tests {
     #[test]
     fn external_cgroups_are_checked_and_killed() {
         let directory = tempfile::tempdir().unwrap();
-        let (list, group) = (directory.path().join("list"), directory.path().join("x.service"));
+        let (list, group) = (
+            directory.path().join("list"),
+            directory.path().join("x.service"),
+        );
         let mut slice = Slice::new("cluster-nosuchgroup.slice").with_external_cgroups(list.clone());
         std::fs::create_dir(&group).unwrap();
-        let set_events = |events: &str| std::fs::write(group.join("cgroup.events"), events).unwrap();
+        let set_events =
+            |events: &str| std::fs::write(group.join("cgroup.events"), events).unwrap();
         set_events("populated 1\nfrozen 0\n");
         std::fs::write(group.join("cgroup.kill"), "").unwrap();
         assert!(!slice.populated(), "there is no list");
-        std::fs::write(&list, format!("/nonexistent/y.service\n{}\n", group.display())).unwrap();
+        std::fs::write(
+            &list,
+            format!("/nonexistent/y.service\n{}\n", group.display()),
+        )
+        .unwrap();
         assert!(slice.populated());
         slice.kill();
         assert_eq!(std::fs::read(group.join("cgroup.kill")).unwrap(), b"1");
         set_events("populated 0\nfrozen 0\n");
         assert!(!slice.populated());
         std::fs::write(&list, [b'x'; LIST_MAX]).unwrap();
-        assert!(slice.populated(), "a truncated list may hide a populated cgroup");
+        assert!(
+            slice.populated(),
+            "a truncated list may hide a populated cgroup"
+        );
     }
 }

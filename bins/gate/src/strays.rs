@@ -20,8 +20,7 @@ const PRUNE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Polling slows down to this, because each query competes with the stop commands for the processor.
 const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
-const PROPERTIES: &str =
-    "Id,ActiveState,SubState,Job,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic,RemainAfterExit,MainPID";
+const PROPERTIES: &str = "Id,ActiveState,SubState,Job,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic,RemainAfterExit,MainPID";
 
 /// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,12 +44,18 @@ pub struct Unit {
 
 impl Unit {
     fn read(properties: &str) -> Option<Unit> {
-        let name = Some(value(properties, "Id")).filter(|name| !name.is_empty())?.to_owned();
-        let directory =
-            cgroup::unit_directory(value(properties, "ControlGroup")).filter(|directory| directory.ends_with(&name));
+        let name = Some(value(properties, "Id"))
+            .filter(|name| !name.is_empty())?
+            .to_owned();
+        let directory = cgroup::unit_directory(value(properties, "ControlGroup"))
+            .filter(|directory| directory.ends_with(&name));
         let active = !matches!(value(properties, "ActiveState"), "inactive" | "failed");
-        let in_transition = matches!(value(properties, "ActiveState"), "activating" | "deactivating" | "reloading");
-        let ended = value(properties, "ActiveState") == "inactive" && value(properties, "Result") == "success";
+        let in_transition = matches!(
+            value(properties, "ActiveState"),
+            "activating" | "deactivating" | "reloading"
+        );
+        let ended = value(properties, "ActiveState") == "inactive"
+            && value(properties, "Result") == "success";
         let ran = !matches!(value(properties, "ActiveEnterTimestampMonotonic"), "" | "0");
         Some(Unit {
             active,
@@ -73,21 +78,28 @@ impl Unit {
 
     /// Returns whether only its stop commands run. In `slice`, the gate has already killed every other process.
     fn is_cleaning_up(&self, slice: &str) -> bool {
-        self.undoing && self.directory.as_ref().is_some_and(|it| it.starts_with(cgroup::slice_directory(slice)))
+        self.undoing
+            && self
+                .directory
+                .as_ref()
+                .is_some_and(|it| it.starts_with(cgroup::slice_directory(slice)))
     }
 
     /// Returns the unit's current or next cgroup if that is outside `slice`.
     fn outside(&self, slice: &str) -> Option<PathBuf> {
         let within = cgroup::slice_directory(slice);
         let own = |directory: &Path| {
-            !directory.starts_with(&within) && !directory.starts_with(cgroup::slice_directory("hotspare.slice"))
+            !directory.starts_with(&within)
+                && !directory.starts_with(cgroup::slice_directory("hotspare.slice"))
         };
         if !self.name.ends_with(".service") {
             return None;
         }
-        let next = Some(cgroup::slice_directory(&self.slice).join(&self.name)).filter(|_| !self.slice.is_empty());
+        let next = Some(cgroup::slice_directory(&self.slice).join(&self.name))
+            .filter(|_| !self.slice.is_empty());
         let now = self.directory.clone().filter(|_| self.has_processes());
-        now.filter(|directory| own(directory)).or(next.filter(|directory| own(directory)))
+        now.filter(|directory| own(directory))
+            .or(next.filter(|directory| own(directory)))
     }
 }
 
@@ -99,12 +111,18 @@ pub fn split_list(list: &str) -> impl Iterator<Item = String> {
         let first = rest.find(|next| !next.is_whitespace())?;
         if first != '"' {
             return Some(
-                std::iter::once(first).chain(rest.by_ref().take_while(|next| !next.is_whitespace())).collect(),
+                std::iter::once(first)
+                    .chain(rest.by_ref().take_while(|next| !next.is_whitespace()))
+                    .collect(),
             );
         }
         let mut item = String::new();
         while let Some(next) = rest.next().filter(|next| *next != '"') {
-            item.extend(if next == '\\' { rest.next() } else { Some(next) });
+            item.extend(if next == '\\' {
+                rest.next()
+            } else {
+                Some(next)
+            });
         }
         Some(item)
     })
@@ -120,7 +138,10 @@ fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
     let stderr = String::from_utf8_lossy(&done.stderr);
-    Err(Failure::new(Exit::OsErr, format!("systemctl {}: {}", arguments.join(" "), stderr.trim())))
+    Err(Failure::new(
+        Exit::OsErr,
+        format!("systemctl {}: {}", arguments.join(" "), stderr.trim()),
+    ))
 }
 
 pub fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
@@ -145,8 +166,16 @@ pub fn unit_name(group: &str, stem: &str, kind: &str) -> String {
 }
 
 pub fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
-    let properties = systemctl(&["show", "-p", properties, &unit_name(group, "cluster-primary", "target")])?;
-    let names = [value(&properties, "Wants"), value(&properties, "ConsistsOf")];
+    let properties = systemctl(&[
+        "show",
+        "-p",
+        properties,
+        &unit_name(group, "cluster-primary", "target"),
+    ])?;
+    let names = [
+        value(&properties, "Wants"),
+        value(&properties, "ConsistsOf"),
+    ];
     let mut names: Vec<String> = names.iter().flat_map(|names| split_list(names)).collect();
     names.retain(|name| *name != unit_name(group, "cluster-lease", "service"));
     names.sort_unstable();
@@ -169,9 +198,15 @@ fn names(units: &[Unit]) -> Vec<&str> {
 
 /// Returns whether a service of the group is restarting or manually stopped. Package upgrades stop first and start later.
 pub fn is_stopped(group: &str) -> bool {
-    let listed = |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
-    let units = target_dependencies(group, "Wants").and_then(|members| query_units(&members)).unwrap_or_default();
-    open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
+    let listed =
+        |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
+    let units = target_dependencies(group, "Wants")
+        .and_then(|members| query_units(&members))
+        .unwrap_or_default();
+    open_file(group).exists()
+        && units
+            .iter()
+            .any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
 }
 
 /// Queues a start job for `unit`.
@@ -181,15 +216,22 @@ pub fn start(unit: &str) -> Result<(), Failure> {
 
 /// Handles the groups that the lease client has reported (hotspare-strays.service).
 pub fn handle_reported() -> Result<Exit, Failure> {
-    let groups = strays::named().map_err(Exit::OsErr.context("cannot read the list of groups with stray units"))?;
+    let groups = strays::named()
+        .map_err(Exit::OsErr.context("cannot read the list of groups with stray units"))?;
     let mut done: Vec<_> = strays::Recovery::pending().iter().map(recover).collect();
     done.extend(groups.iter().map(|group| handle_group(group)));
-    done.into_iter().collect::<Result<Vec<()>, _>>().map(|_| Exit::Done)
+    done.into_iter()
+        .collect::<Result<Vec<()>, _>>()
+        .map(|_| Exit::Done)
 }
 
 fn handle_group(group: &str) -> Result<(), Failure> {
     let members = members(group)?;
-    if open_file(group).exists() { adopt(group, &members) } else { stop(group, &members) }
+    if open_file(group).exists() {
+        adopt(group, &members)
+    } else {
+        stop(group, &members)
+    }
 }
 
 /// Restarts or kills a service of a running group, unless it has been restarted since the request.
@@ -202,9 +244,13 @@ fn recover(request: &strays::Recovery) -> Result<(), Failure> {
     }
 
     let shown = systemctl_on(&["show", "-p", PROPERTIES, "-p", "InvocationID"], &[unit])?;
-    let is_replica = value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
+    let is_replica =
+        value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
     let is_member = is_replica || members(&request.group)?.contains(&request.unit);
-    if !is_member || !open_file(&request.group).exists() || value(&shown, "InvocationID") != request.invocation {
+    if !is_member
+        || !open_file(&request.group).exists()
+        || value(&shown, "InvocationID") != request.invocation
+    {
         return Ok(());
     }
 
@@ -212,7 +258,9 @@ fn recover(request: &strays::Recovery) -> Result<(), Failure> {
         strays::RecoveryAction::Kill => Unit::read(&shown).iter().for_each(kill),
         // The job mode keeps this from replacing the stop job of a handover.
         strays::RecoveryAction::Restart | strays::RecoveryAction::Revive { .. } => {
-            if let Err(failure) = systemctl_on(&["try-restart", "--no-block", "--job-mode=fail"], &[unit]) {
+            if let Err(failure) =
+                systemctl_on(&["try-restart", "--no-block", "--job-mode=fail"], &[unit])
+            {
                 eprintln!("{}", failure.message);
             }
         }
@@ -224,7 +272,10 @@ fn kill(unit: &Unit) {
     if let Some(directory) = unit.directory.as_ref().filter(|_| unit.has_processes())
         && let Err(error) = std::fs::write(directory.join("cgroup.kill"), "1")
     {
-        eprintln!("cannot kill the processes in {}: {error}", directory.display());
+        eprintln!(
+            "cannot kill the processes in {}: {error}",
+            directory.display()
+        );
     }
 }
 
@@ -236,7 +287,10 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
     if strays.is_empty() || cgroup::is_gate_running(&unit_name(group, "cluster-lease", "service")) {
         return Ok(());
     }
-    let text = format!("stopped {} because this node is not the primary", names(&strays).join(", "));
+    let text = format!(
+        "stopped {} because this node is not the primary",
+        names(&strays).join(", ")
+    );
     log_action(group, Priority::Warning, &text, &names(&strays));
     // Killing is not enough, because systemd does not check conditions again for Restart=.
     systemctl_on(&["stop", "--no-block"], &names(&strays))?;
@@ -253,7 +307,9 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
         if left.is_empty() || open_file(group).exists() {
             break;
         }
-        left.iter().filter(|unit| late || !unit.active).for_each(kill);
+        left.iter()
+            .filter(|unit| late || !unit.active)
+            .for_each(kill);
         std::thread::sleep(pause);
         pause = LONGEST_POLL_INTERVAL.min(pause * 2);
     }
@@ -268,7 +324,10 @@ fn adopt(group: &str, members: &[String]) -> Result<(), Failure> {
     let slice = format!("cluster-{group}.slice");
     let known = std::fs::read_to_string(external_cgroups(group)).unwrap_or_default();
     let units = query_units(members)?;
-    let found: Vec<(&Unit, PathBuf)> = units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect();
+    let found: Vec<(&Unit, PathBuf)> = units
+        .iter()
+        .filter_map(|unit| Some((unit, unit.outside(&slice)?)))
+        .collect();
     register_cgroups(group, &found)?;
     let fresh = |directory: &Path| !known.lines().any(|line| Path::new(line) == directory);
     let (movable, fixed): (Vec<_>, Vec<_>) = found
@@ -283,38 +342,65 @@ fn adopt(group: &str, members: &[String]) -> Result<(), Failure> {
         );
         log_action(group, Priority::Notice, &text, &[]);
     }
-    let movable: Vec<Unit> = movable.into_iter().map(|(unit, _)| Unit::clone(unit)).collect();
+    let movable: Vec<Unit> = movable
+        .into_iter()
+        .map(|(unit, _)| Unit::clone(unit))
+        .collect();
     if movable.is_empty() {
         return Ok(());
     }
-    let text = format!("restarting {} in the group's slice, so that the gate can stop it", names(&movable).join(", "));
+    let text = format!(
+        "restarting {} in the group's slice, so that the gate can stop it",
+        names(&movable).join(", ")
+    );
     log_action(group, Priority::Notice, &text, &names(&movable));
     systemctl_on(&["stop"], &names(&movable))?;
     // systemd reuses the old cgroup for as long as it exists.
     let end = clock::now().plus(PRUNE_TIMEOUT);
-    while movable.iter().any(|unit| unit.directory.as_ref().is_some_and(|directory| directory.exists()))
-        && !clock::now().any_past(end)
+    while movable.iter().any(|unit| {
+        unit.directory
+            .as_ref()
+            .is_some_and(|directory| directory.exists())
+    }) && !clock::now().any_past(end)
     {
         movable.iter().for_each(kill);
         std::thread::sleep(POLL_INTERVAL / 10);
     }
     // The stop has also stopped their dependents, or cancelled the start jobs of those that were still waiting.
-    let before: Vec<Unit> = units.iter().filter(|unit| unit.active || unit.queued).cloned().collect();
+    let before: Vec<Unit> = units
+        .iter()
+        .filter(|unit| unit.active || unit.queued)
+        .cloned()
+        .collect();
     systemctl_on(&["start"], &names(&before))?;
     let units = query_units(members)?;
-    register_cgroups(group, &units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect::<Vec<_>>())
+    register_cgroups(
+        group,
+        &units
+            .iter()
+            .filter_map(|unit| Some((unit, unit.outside(&slice)?)))
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Registers cgroups outside the slice, so that the gate kills them too.
 fn register_cgroups(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failure> {
-    let (path, failed) = (external_cgroups(group), || format!("cannot write {}", external_cgroups(group).display()));
+    let (path, failed) = (external_cgroups(group), || {
+        format!("cannot write {}", external_cgroups(group).display())
+    });
     if found.is_empty() {
         let _ = std::fs::remove_file(path);
         return Ok(());
     }
-    let text: String = found.iter().map(|(_, directory)| format!("{}\n", directory.display())).collect();
+    let text: String = found
+        .iter()
+        .map(|(_, directory)| format!("{}\n", directory.display()))
+        .collect();
     if text.len() >= LIST_MAX {
-        return Err(Failure::new(Exit::No, format!("{group}: too many units run outside the group's slice")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("{group}: too many units run outside the group's slice"),
+        ));
     }
     atomic_file::write(&path, text.as_bytes(), 0o644).map_err(Exit::CantCreate.context(failed()))
 }
@@ -322,9 +408,18 @@ fn register_cgroups(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failu
 /// Logs an action, and keeps it for `hotspare doctor` unless the `stopped` units were running before the group existed.
 fn log_action(group: &str, priority: Priority, text: &str, stopped: &[&str]) {
     let fields = [("GROUP", group.to_owned()), ("REASON", text.to_owned())];
-    journal::record_now(message_id::STRAYS, priority, format!("{group}: {text}"), &fields);
+    journal::record_now(
+        message_id::STRAYS,
+        priority,
+        format!("{group}: {text}"),
+        &fields,
+    );
     if !strays::predate_first_primary(group, stopped)
-        && let Err(error) = atomic_file::write(&file(group, "strays"), format!("{text}\n").as_bytes(), 0o644)
+        && let Err(error) = atomic_file::write(
+            &file(group, "strays"),
+            format!("{text}\n").as_bytes(),
+            0o644,
+        )
     {
         eprintln!("cannot write {}: {error}", file(group, "strays").display());
     }
@@ -335,38 +430,66 @@ mod tests {
     use super::*;
 
     fn unit(group: &str, slice: &str) -> Unit {
-        let properties = format!("Id=web.service\nActiveState=active\nControlGroup={group}\nSlice={slice}\n");
+        let properties =
+            format!("Id=web.service\nActiveState=active\nControlGroup={group}\nSlice={slice}\n");
         Unit::read(&properties).unwrap()
     }
 
     #[test]
     fn reads_the_actual_cgroup() {
         let web = unit("/system.slice/web.service", "cluster-default.slice");
-        assert_eq!(web.directory, Some(cgroup::root().join("system.slice/web.service")));
+        assert_eq!(
+            web.directory,
+            Some(cgroup::root().join("system.slice/web.service"))
+        );
         assert_eq!(
             web.outside("cluster-default.slice"),
             None,
             "no process is there, and the next will be in the slice"
         );
         assert_eq!(unit("/", "x.slice").directory, None);
-        assert_eq!(unit("/system.slice", "x.slice").directory, None, "a shared cgroup must never be killed");
+        assert_eq!(
+            unit("/system.slice", "x.slice").directory,
+            None,
+            "a shared cgroup must never be killed"
+        );
     }
 
     #[test]
     fn a_clean_exit_is_a_manual_stop() {
-        let stopped = |text: &str| Unit::read(&format!("Id=web.service\n{text}")).unwrap().stopped;
-        assert!(stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=7"));
-        assert!(!stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=0"), "it never ran");
-        assert!(!stopped("ActiveState=failed\nResult=exit-code\nActiveEnterTimestampMonotonic=7"));
+        let stopped = |text: &str| {
+            Unit::read(&format!("Id=web.service\n{text}"))
+                .unwrap()
+                .stopped
+        };
+        assert!(stopped(
+            "ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=7"
+        ));
+        assert!(
+            !stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=0"),
+            "it never ran"
+        );
+        assert!(!stopped(
+            "ActiveState=failed\nResult=exit-code\nActiveEnterTimestampMonotonic=7"
+        ));
     }
 
     #[test]
     fn only_the_stop_commands_of_a_oneshot_in_the_slice_are_cleanup() {
         let cleanup = "Id=web.service\nRemainAfterExit=yes\nMainPID=0\nSubState=stop\n\
             ControlGroup=/cluster.slice/cluster-default.slice/web.service\n";
-        let is_cleanup = |text: &str| Unit::read(text).unwrap().is_cleaning_up("cluster-default.slice");
+        let is_cleanup = |text: &str| {
+            Unit::read(text)
+                .unwrap()
+                .is_cleaning_up("cluster-default.slice")
+        };
         assert!(is_cleanup(cleanup));
-        for (from, to) in [("=yes", "=no"), ("PID=0", "PID=7"), ("=stop", "=start"), ("cluster-default", "system")] {
+        for (from, to) in [
+            ("=yes", "=no"),
+            ("PID=0", "PID=7"),
+            ("=stop", "=start"),
+            ("cluster-default", "system"),
+        ] {
             assert!(!is_cleanup(&cleanup.replace(from, to)), "{to}");
         }
     }
@@ -374,8 +497,22 @@ mod tests {
     #[test]
     fn detects_a_slice_override_before_the_unit_starts() {
         let web = unit("", "web.slice");
-        assert_eq!(web.outside("cluster-default.slice"), Some(cgroup::root().join("web.slice/web.service")));
-        assert_eq!(unit("", "hotspare.slice").outside("cluster-default.slice"), None, "our own");
-        assert_eq!(Unit { name: "web.socket".into(), ..web }.outside("cluster-default.slice"), None);
+        assert_eq!(
+            web.outside("cluster-default.slice"),
+            Some(cgroup::root().join("web.slice/web.service"))
+        );
+        assert_eq!(
+            unit("", "hotspare.slice").outside("cluster-default.slice"),
+            None,
+            "our own"
+        );
+        assert_eq!(
+            Unit {
+                name: "web.socket".into(),
+                ..web
+            }
+            .outside("cluster-default.slice"),
+            None
+        );
     }
 }

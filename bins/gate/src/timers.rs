@@ -9,7 +9,9 @@ use std::time::SystemTime;
 pub fn advance_stamps(timers: &[String]) -> Result<Exit, Failure> {
     for timer in timers {
         let stamp = systemd_stamp(timer);
-        if let Some(last_run) = modified(&peer_stamp(timer)).filter(|time| Some(*time) > modified(&stamp)) {
+        if let Some(last_run) =
+            modified(&peer_stamp(timer)).filter(|time| Some(*time) > modified(&stamp))
+        {
             // systemd ignores a stamp that is in the future.
             set_modified(&stamp, last_run.min(SystemTime::now()))
                 .map_err(Exit::CantCreate.context(format!("cannot update {}", stamp.display())))?;

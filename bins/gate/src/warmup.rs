@@ -17,14 +17,25 @@ const INTERVAL_MS: u8 = 5;
 fn own_procs() -> Option<File> {
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
     let path = own.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    OpenOptions::new().write(true).open(hotspare_daemon::cgroup::root().join(path).join("cgroup.procs")).ok()
+    OpenOptions::new()
+        .write(true)
+        .open(
+            hotspare_daemon::cgroup::root()
+                .join(path)
+                .join("cgroup.procs"),
+        )
+        .ok()
 }
 
 /// Waits until `answer` is readable, or returns the reason if a signal arrives. Meanwhile the process repeatedly migrates
 /// itself into its own cgroup, if it has one.
 pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<StopReason> {
     let mut procs = own_procs();
-    let pause = if procs.is_some() { PollTimeout::from(INTERVAL_MS) } else { PollTimeout::NONE };
+    let pause = if procs.is_some() {
+        PollTimeout::from(INTERVAL_MS)
+    } else {
+        PollTimeout::NONE
+    };
     let mut ready = [answer.as_fd(), signals.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
     while poll(&mut ready, pause) == Ok(0) {
         let _ = procs.as_mut().map(|procs| procs.write_all(b"0"));
@@ -53,6 +64,11 @@ mod tests {
             assert_eq!(waits.join().unwrap(), None);
         });
         raise(Signal::SIGTERM).unwrap();
-        assert_eq!(wait(&gate, &signals), Some(StopReason::Signalled { pid: std::process::id() }));
+        assert_eq!(
+            wait(&gate, &signals),
+            Some(StopReason::Signalled {
+                pid: std::process::id()
+            })
+        );
     }
 }

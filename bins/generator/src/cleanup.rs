@@ -13,12 +13,17 @@ use hotspare_config::Group;
 /// Renders the waiting units of `group`.
 pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files {
     let has_cleanup = |unit: &&String| {
-        let has_commands = ["ExecStop", "ExecStopPost"].iter().any(|key| !unit_files.values(unit, key).is_empty());
+        let has_commands = ["ExecStop", "ExecStopPost"]
+            .iter()
+            .any(|key| !unit_files.values(unit, key).is_empty());
         has_commands && boolean(&unit_files.values(unit, "RemainAfterExit")) == Some(true)
     };
     let names = UnitNames(group);
     let header = header("Lets stop commands finish after a lost lease");
-    let wait = format!("ExecStop=-{BINDIR}/hotspare-gate {} --act await-proof\nTimeoutStopSec=30\n", group.name);
+    let wait = format!(
+        "ExecStop=-{BINDIR}/hotspare-gate {} --act await-proof\nTimeoutStopSec=30\n",
+        group.name
+    );
     let mut files = Files::new();
     for unit in group.units.iter().chain(members.keys()).filter(has_cleanup) {
         let waiter = names.cleanup(unit);
@@ -30,10 +35,16 @@ pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files
             names.gate(),
             word(&format!("HOTSPARE_SERVICES={unit}")),
         );
-        files.insert(format!("{unit}.d/50-hotspare-cleanup.conf"), format!("{header}[Unit]\nWants={waiter}\n"));
+        files.insert(
+            format!("{unit}.d/50-hotspare-cleanup.conf"),
+            format!("{header}[Unit]\nWants={waiter}\n"),
+        );
         files.insert(waiter, text);
         // A service that was started under an earlier release has not pulled in its waiting unit.
-        files.insert(format!("{}.d/50-cleanup.conf", names.up()), format!("{header}[Service]\n{wait}"));
+        files.insert(
+            format!("{}.d/50-cleanup.conf", names.up()),
+            format!("{header}[Service]\n{wait}"),
+        );
     }
     files
 }

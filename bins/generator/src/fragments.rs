@@ -25,13 +25,20 @@ pub fn header(summary: &str) -> String {
 /// Lets a unit start only while the gate is open. `Requisite=` is unsuitable: if the unit is started while the group is
 /// stopping, its verify job cancels the gate's stop job (vm-tests/scenarios/units/undone-stop.py).
 pub fn assert_gate_open(names: &UnitNames) -> String {
-    format!("AssertPathExists=/run/hotspare-gate/{}.open\n", names.name())
+    format!(
+        "AssertPathExists=/run/hotspare-gate/{}.open\n",
+        names.name()
+    )
 }
 
 /// Gates a unit that others may start. The condition skips a start on a standby instead of failing it, which would abort package
 /// upgrades. The assertion still applies if another drop-in resets the unit's conditions.
 pub fn skip_unless_gate_open(names: &UnitNames) -> String {
-    format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), assert_gate_open(names))
+    format!(
+        "ConditionPathExists=/run/hotspare-gate/{}.open\n{}",
+        names.name(),
+        assert_gate_open(names)
+    )
 }
 
 /// Skips a unit while `hotspare volume repair` has the group's devices to itself.
@@ -39,5 +46,8 @@ pub fn skip_in_maintenance(names: &UnitNames) -> String {
     if names.0.storage_units().is_empty() {
         return String::new();
     }
-    format!("ConditionPathExists=!/run/hotspare-gate/{}.maintenance\n", names.name())
+    format!(
+        "ConditionPathExists=!/run/hotspare-gate/{}.maintenance\n",
+        names.name()
+    )
 }

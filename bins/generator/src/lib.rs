@@ -60,7 +60,10 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     let me = found.as_ref().and_then(|found| {
         let me = identity::this_node(&found.config, args.node.as_deref());
         me.inspect_err(|failure| {
-            log_error(&format!("no group's services will start on this machine: {}", failure.message))
+            log_error(&format!(
+                "no group's services will start on this machine: {}",
+                failure.message
+            ))
         })
         .ok()
     });
@@ -68,31 +71,53 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         Some(me) => found.config.groups_of(&me.name).collect::<Vec<_>>(),
         None => found.config.groups.iter().collect(),
     });
-    let others: Vec<&Group> =
-        others.filter(|group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name)).collect();
-    let members =
-        membership::gated(&held.iter().map(|(group, _)| group).chain(others.iter().copied()).collect::<Vec<_>>());
+    let others: Vec<&Group> = others
+        .filter(|group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name))
+        .collect();
+    let members = membership::gated(
+        &held
+            .iter()
+            .map(|(group, _)| group)
+            .chain(others.iter().copied())
+            .collect::<Vec<_>>(),
+    );
 
     let mut files = Files::new();
     let mut sources: Vec<(&str, &Config)> = Vec::new();
     let unit_files = unit_files::UnitFiles::system();
-    for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
+    for group in held
+        .iter()
+        .map(|(group, _)| group)
+        .chain(others.iter().copied().filter(|_| me.is_some()))
+    {
         files.extend(cleanup::render(group, &members[&group.name], &unit_files));
         files.extend(hostname::render(group, &members[&group.name], &unit_files));
         files.extend([units::render_resources(group)]);
     }
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     if let (Some(found), Some(me)) = (&found, me) {
-        let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
+        let origin = ConfigSource {
+            file: &found.file,
+            fallback: found.file != args.config,
+        };
         for group in others {
-            files.extend(units::render_group(&group.on(&me.name), &members[&group.name], origin));
+            files.extend(units::render_group(
+                &group.on(&me.name),
+                &members[&group.name],
+                origin,
+            ));
             sources.push((group.name.as_str(), &found.config));
         }
         files.extend(node::fence_drop_ins(&found.config, &me.name));
         files.extend(node::disk_heartbeat_drop_ins(&found.config, &me.name));
-        files.extend(node::daemon_drop_ins(Some((&found.config, &me.name)), votes_elsewhere));
+        files.extend(node::daemon_drop_ins(
+            Some((&found.config, &me.name)),
+            votes_elsewhere,
+        ));
     } else {
-        others.iter().for_each(|group| files.extend(units::render_blocked(group, &members[&group.name])));
+        others
+            .iter()
+            .for_each(|group| files.extend(units::render_blocked(group, &members[&group.name])));
         files.extend(node::daemon_drop_ins(None, votes_elsewhere));
     }
     // These come last, so that a unit that moves to another group stays behind the gate that started it.
@@ -103,7 +128,10 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         files.extend(units::render_group(
             &group,
             &members[&group.name],
-            ConfigSource { file: &args.config, fallback: false },
+            ConfigSource {
+                file: &args.config,
+                fallback: false,
+            },
         ));
     }
     if let (Some(found), Some(me)) = (&found, me) {
@@ -111,7 +139,9 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     }
     write(&args.normal, &files)?;
     for (group, config) in sources {
-        let text = loader.text_of(config).expect("the loader has read every configuration");
+        let text = loader
+            .text_of(config)
+            .expect("the loader has read every configuration");
         write_source(&args.normal, group, text, config.digest)?;
     }
     Ok(Exit::Done)
@@ -130,18 +160,28 @@ fn write_source(directory: &Path, group: &str, text: &[u8], digest: u64) -> Resu
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
-fn active_config(args: &Args, loader: &mut ConfigLoader, held: &[(Group, Rc<Config>)]) -> Option<ActiveConfig> {
-    let found = active_config::find(&args.config, |file| loader.read(file).map(Rc::unwrap_or_clone));
+fn active_config(
+    args: &Args,
+    loader: &mut ConfigLoader,
+    held: &[(Group, Rc<Config>)],
+) -> Option<ActiveConfig> {
+    let found = active_config::find(&args.config, |file| {
+        loader.read(file).map(Rc::unwrap_or_clone)
+    });
     let found = found.or_else(|why| match held.first() {
-        Some((_, config)) => {
-            Ok(ActiveConfig { config: Config::clone(config), file: args.config.clone(), refused: Some(why) })
-        }
+        Some((_, config)) => Ok(ActiveConfig {
+            config: Config::clone(config),
+            file: args.config.clone(),
+            refused: Some(why),
+        }),
         None => Err(why),
     });
     match &found {
-        Ok(ActiveConfig { refused: Some(why), file, .. }) => {
-            log_error(&active_config::fallback_message(&args.config, file, why))
-        }
+        Ok(ActiveConfig {
+            refused: Some(why),
+            file,
+            ..
+        }) => log_error(&active_config::fallback_message(&args.config, file, why)),
         Err(why) if args.config.exists() => log_error(&format!("cannot generate units: {why}")),
         _ => {} // a machine that is not configured yet needs no message
     }
@@ -165,7 +205,9 @@ fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
-        let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else { continue };
+        let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else {
+            continue;
+        };
         if path.extension().is_some_and(|kdl| kdl == "kdl")
             && let Ok(config) = loader.read(&path)
             && let Some(group) = config.group(name).filter(|group| !group.is_lock())
@@ -178,13 +220,17 @@ fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc
 
 /// Writes as many files as possible and returns the first error.
 fn write(directory: &Path, files: &Files) -> Result<(), Failure> {
-    files.iter().map(|(name, content)| write_one(directory, name, content)).fold(Ok(()), Result::and)
+    files
+        .iter()
+        .map(|(name, content)| write_one(directory, name, content))
+        .fold(Ok(()), Result::and)
 }
 
 fn write_one(directory: &Path, name: &str, content: &str) -> Result<(), Failure> {
     let path = directory.join(name);
     let parent = path.parent().expect("a joined path has a parent");
-    let failed = |error| Exit::CantCreate.context(format!("cannot write {}", path.display()))(error);
+    let failed =
+        |error| Exit::CantCreate.context(format!("cannot write {}", path.display()))(error);
     std::fs::create_dir_all(parent).map_err(failed)?;
     match content.strip_prefix("link:") {
         Some(target) => {

@@ -21,7 +21,13 @@ const PULLS_IN: [&str; 4] = ["Requires", "Wants", "BindsTo", "Upholds"];
 /// The inverse dependencies by which a unit gets started with another.
 pub const PULLED_IN_BY: [&str; 4] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy"];
 /// Directives that mention a unit without starting it.
-const PASSIVE: [&str; 5] = ["After", "Before", "Conflicts", "Description", "Documentation"];
+const PASSIVE: [&str; 5] = [
+    "After",
+    "Before",
+    "Conflicts",
+    "Description",
+    "Documentation",
+];
 
 /// How an implicit member relates to its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,8 +57,13 @@ pub trait UnitGraph {
 
     /// Returns the units that any of the dependency `properties` names.
     fn related(&self, unit: &str, properties: &[&str]) -> Vec<String> {
-        let units = properties.iter().flat_map(|property| self.values(unit, property));
-        units.filter(|unit| is_gateable(unit)).map(|unit| self.id(&unit)).collect()
+        let units = properties
+            .iter()
+            .flat_map(|property| self.values(unit, property));
+        units
+            .filter(|unit| is_gateable(unit))
+            .map(|unit| self.id(&unit))
+            .collect()
     }
 }
 
@@ -65,11 +76,23 @@ impl UnitGraph for UnitFiles {
             "BoundBy" => "BindsTo",
             "UpheldBy" => "Upholds",
             "TriggeredBy" => "Triggers",
-            _ => return self.directives(unit).get(property).cloned().unwrap_or_default(),
+            _ => {
+                return self
+                    .directives(unit)
+                    .get(property)
+                    .cloned()
+                    .unwrap_or_default();
+            }
         };
         // Whether an instance has its template's dependency can depend on the instance name.
-        let references = self.references_to(unit).iter().filter(|reference| !reference.unit.contains("@."));
-        references.filter(|reference| reference.directive == directive).map(|by| by.unit.clone()).collect()
+        let references = self
+            .references_to(unit)
+            .iter()
+            .filter(|reference| !reference.unit.contains("@."));
+        references
+            .filter(|reference| reference.directive == directive)
+            .map(|by| by.unit.clone())
+            .collect()
     }
 
     fn id(&self, unit: &str) -> String {
@@ -85,39 +108,75 @@ impl UnitGraph for UnitFiles {
 /// Returns whether `unit` has an alias, or a unit file outside `members` may start it.
 #[must_use]
 pub fn has_other_users(files: &UnitFiles, unit: &str, members: &[String]) -> bool {
-    let mut users = files.references_to(unit).iter().filter(|by| !PASSIVE.contains(&by.directive.as_str()));
-    files.aliases_of(unit).next().is_some() || users.any(|by| by.unit != unit && !members.contains(&by.unit))
+    let mut users = files
+        .references_to(unit)
+        .iter()
+        .filter(|by| !PASSIVE.contains(&by.directive.as_str()));
+    files.aliases_of(unit).next().is_some()
+        || users.any(|by| by.unit != unit && !members.contains(&by.unit))
 }
 
 /// Returns the implicit members of each of a node's groups. No unit belongs to more than one group.
 pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
     let ids = |units: &[String]| units.iter().map(|unit| graph.id(unit)).collect::<Vec<_>>();
-    let mut taken: BTreeSet<String> =
-        groups.iter().flat_map(|group| [ids(&group.units), ids(&group.standby_units)]).flatten().collect();
-    taken.extend(groups.iter().filter_map(|group| Some(graph.id(&group.replica.as_ref()?.unit))));
+    let mut taken: BTreeSet<String> = groups
+        .iter()
+        .flat_map(|group| [ids(&group.units), ids(&group.standby_units)])
+        .flatten()
+        .collect();
+    taken.extend(
+        groups
+            .iter()
+            .filter_map(|group| Some(graph.id(&group.replica.as_ref()?.unit))),
+    );
     let mut all = MembersByGroup::new();
     for group in groups {
         // Nested targets are members too: systemd would not start the units of one that had stayed active.
-        let of_targets = traverse(ids(&group.units), &taken, |unit, _| target_members(graph, unit));
+        let of_targets = traverse(ids(&group.units), &taken, |unit, _| {
+            target_members(graph, unit)
+        });
         let members = all.entry(group.name.clone()).or_default();
-        for unit in traverse(ids(&group.units), &taken, |unit, members| dependencies(graph, unit, members)) {
+        for unit in traverse(ids(&group.units), &taken, |unit, members| {
+            dependencies(graph, unit, members)
+        }) {
             let essential = of_targets.contains(&unit) && is_long_running(graph, &unit);
             taken.insert(unit.clone());
-            members.insert(unit, if essential { MemberKind::Essential } else { MemberKind::Auxiliary });
+            members.insert(
+                unit,
+                if essential {
+                    MemberKind::Essential
+                } else {
+                    MemberKind::Auxiliary
+                },
+            );
         }
     }
     // A second pass, so that a member of one group stays there even if it requires a member of another.
     for group in groups {
         let members = all.entry(group.name.clone()).or_default();
-        let roots = [ids(&group.units), members.keys().cloned().collect(), group.storage_units()].concat();
-        for unit in traverse(roots, &taken, |unit, members| dependents(graph, unit, members)) {
+        let roots = [
+            ids(&group.units),
+            members.keys().cloned().collect(),
+            group.storage_units(),
+        ]
+        .concat();
+        for unit in traverse(roots, &taken, |unit, members| {
+            dependents(graph, unit, members)
+        }) {
             // A target that merely requires a member has no processes to gate.
             if is_target(&unit) {
                 continue;
             }
             let enabled = is_enabled(graph, &unit);
             taken.insert(unit.clone());
-            members.insert(unit, if enabled { MemberKind::EnabledDependent } else { MemberKind::Auxiliary });
+            members.insert(
+                unit,
+                if enabled {
+                    MemberKind::EnabledDependent
+                } else {
+                    MemberKind::Auxiliary
+                },
+            );
         }
     }
     all
@@ -126,28 +185,48 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
 /// Returns the implicit members that the `listed` units would bring into a group, before there is a configuration.
 pub fn expected(graph: &impl UnitGraph, listed: &[String]) -> Vec<String> {
     let roots: Vec<String> = listed.iter().map(|unit| graph.id(unit)).collect();
-    let mut found = traverse(roots.clone(), &BTreeSet::new(), |unit, members| dependencies(graph, unit, members));
+    let mut found = traverse(roots.clone(), &BTreeSet::new(), |unit, members| {
+        dependencies(graph, unit, members)
+    });
     let roots = [roots, found.clone()].concat();
-    found.extend(traverse(roots, &BTreeSet::new(), |unit, members| dependents(graph, unit, members)));
+    found.extend(traverse(roots, &BTreeSet::new(), |unit, members| {
+        dependents(graph, unit, members)
+    }));
     found
 }
 
 /// Reads [`DISCOVERED_FILE`]. A missing or damaged file is empty, and `hotspare reconcile` writes it again.
 #[must_use]
 pub fn read_discovered() -> MembersByGroup {
-    std::fs::read(DISCOVERED_FILE).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    std::fs::read(DISCOVERED_FILE)
+        .ok()
+        .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+        .unwrap_or_default()
 }
 
 /// Returns the implicit members that the generator gates: those in the unit files, and the discovered ones.
 #[must_use]
 pub fn gated(groups: &[&Group]) -> MembersByGroup {
     let mut all = resolve(&UnitFiles::system(), groups);
-    let listed = groups.iter().flat_map(|group| group.units.iter().chain(&group.standby_units));
-    let listed = listed.chain(groups.iter().filter_map(|group| Some(&group.replica.as_ref()?.unit)));
-    let taken: BTreeSet<String> = listed.chain(all.values().flat_map(Members::keys)).cloned().collect();
+    let listed = groups
+        .iter()
+        .flat_map(|group| group.units.iter().chain(&group.standby_units));
+    let listed = listed.chain(
+        groups
+            .iter()
+            .filter_map(|group| Some(&group.replica.as_ref()?.unit)),
+    );
+    let taken: BTreeSet<String> = listed
+        .chain(all.values().flat_map(Members::keys))
+        .cloned()
+        .collect();
     for (group, discovered) in read_discovered() {
         if let Some(members) = all.get_mut(&group) {
-            members.extend(discovered.into_iter().filter(|(unit, _)| is_gateable(unit) && !taken.contains(unit)));
+            members.extend(
+                discovered
+                    .into_iter()
+                    .filter(|(unit, _)| is_gateable(unit) && !taken.contains(unit)),
+            );
         }
     }
     all
@@ -172,8 +251,15 @@ fn traverse(
 }
 
 fn target_members(graph: &impl UnitGraph, unit: &str) -> Vec<String> {
-    let units = if is_target(unit) { graph.related(unit, &PULLS_IN) } else { Vec::new() };
-    units.into_iter().filter(|unit| !is_system_target(graph, unit)).collect()
+    let units = if is_target(unit) {
+        graph.related(unit, &PULLS_IN)
+    } else {
+        Vec::new()
+    };
+    units
+        .into_iter()
+        .filter(|unit| !is_system_target(graph, unit))
+        .collect()
 }
 
 fn dependencies(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<String> {
@@ -181,24 +267,47 @@ fn dependencies(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<S
         "service" => {
             // D-Bus activation does not appear in any unit.
             let required = graph.related(unit, &["Requires", "BindsTo"]).into_iter();
-            let required =
-                required.filter(|other| graph.values(other, "BusName").is_empty() && graph.is_private(other, members));
+            let required = required.filter(|other| {
+                graph.values(other, "BusName").is_empty() && graph.is_private(other, members)
+            });
             // A unit that is merely wanted may be started by anyone, unless it declares itself part of the service.
             let parts = graph.related(unit, &PULLS_IN).into_iter();
-            let parts = parts.filter(|other| graph.related(other, &["PartOf"]).iter().any(|owner| owner == unit));
-            required.chain(parts).filter(|other| !is_target(other)).collect()
+            let parts = parts.filter(|other| {
+                graph
+                    .related(other, &["PartOf"])
+                    .iter()
+                    .any(|owner| owner == unit)
+            });
+            required
+                .chain(parts)
+                .filter(|other| !is_target(other))
+                .collect()
         }
         "target" => target_members(graph, unit),
-        _ => graph.related(unit, &["Triggers"]).into_iter().filter(|unit| !is_system_target(graph, unit)).collect(),
+        _ => graph
+            .related(unit, &["Triggers"])
+            .into_iter()
+            .filter(|unit| !is_system_target(graph, unit))
+            .collect(),
     }
 }
 
 fn dependents(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<String> {
     let mut units = graph.related(unit, &["RequiredBy", "BoundBy", "RequisiteOf"]);
     // On a standby, a socket or path unit would trigger the skipped service until it fails at its rate limit.
-    units.extend(graph.related(unit, &["TriggeredBy"]).into_iter().filter(|trigger| is_enabled(graph, trigger)));
+    units.extend(
+        graph
+            .related(unit, &["TriggeredBy"])
+            .into_iter()
+            .filter(|trigger| is_enabled(graph, trigger)),
+    );
     // Ordering a unit of early boot after the gate could create a cycle, unless it is the group that starts it.
-    let started_by_member = |unit: &str| graph.related(unit, &PULLED_IN_BY).iter().any(|by| members.contains(by));
+    let started_by_member = |unit: &str| {
+        graph
+            .related(unit, &PULLED_IN_BY)
+            .iter()
+            .any(|by| members.contains(by))
+    };
     units.retain(|unit| {
         !is_system_target(graph, unit)
             && boolean(&graph.values(unit, "Transient")) != Some(true)
@@ -209,10 +318,16 @@ fn dependents(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<Str
 
 /// Excludes invalid names, unit types without processes, and the units of systemd, D-Bus and hotspare.
 fn is_gateable(unit: &str) -> bool {
-    matches!(UnitName::parse(unit).kind, "service" | "socket" | "timer" | "path" | "target")
-        && unit.chars().all(|character| character.is_ascii_alphanumeric() || ":-_.\\@".contains(character))
+    matches!(
+        UnitName::parse(unit).kind,
+        "service" | "socket" | "timer" | "path" | "target"
+    ) && unit
+        .chars()
+        .all(|character| character.is_ascii_alphanumeric() || ":-_.\\@".contains(character))
         && (unit.starts_with("systemd-nspawn@")
-            || !["systemd-", "dbus", "modprobe@"].iter().any(|prefix| unit.starts_with(prefix)))
+            || !["systemd-", "dbus", "modprobe@"]
+                .iter()
+                .any(|prefix| unit.starts_with(prefix)))
         && !is_own_unit(unit)
 }
 
@@ -222,25 +337,44 @@ fn is_target(unit: &str) -> bool {
 
 /// Recognises the targets of systemd.special(7). Their directory is no indication, because NixOS has all units in `/etc`.
 fn is_special_target(graph: &impl UnitGraph, unit: &str) -> bool {
-    let well_known = ["default", "multi-user", "basic", "sysinit", "network", "network-online"];
+    let well_known = [
+        "default",
+        "multi-user",
+        "basic",
+        "sysinit",
+        "network",
+        "network-online",
+    ];
     unit.strip_suffix(".target").is_some_and(|stem| {
         well_known.contains(&stem)
-            || graph.values(unit, "Documentation").iter().any(|page| page.contains("systemd.special"))
+            || graph
+                .values(unit, "Documentation")
+                .iter()
+                .any(|page| page.contains("systemd.special"))
     })
 }
 
 /// Returns whether `unit` is a target that the machine needs in any role: one of systemd's, or an enabled one with
 /// early-boot members, such as `nfs-client.target` or `zfs.target`.
 pub fn is_system_target(graph: &impl UnitGraph, unit: &str) -> bool {
-    let has_early_member =
-        || graph.related(unit, &PULLS_IN).iter().any(|member| !is_target(member) && is_early_boot(graph, member));
-    is_special_target(graph, unit) || (is_target(unit) && has_early_member() && is_enabled(graph, unit))
+    let has_early_member = || {
+        graph
+            .related(unit, &PULLS_IN)
+            .iter()
+            .any(|member| !is_target(member) && is_early_boot(graph, member))
+    };
+    is_special_target(graph, unit)
+        || (is_target(unit) && has_early_member() && is_enabled(graph, unit))
 }
 
 /// Returns whether one of systemd's targets pulls in `unit`, directly or through other units.
 pub fn is_enabled(graph: &impl UnitGraph, unit: &str) -> bool {
     let parents = traverse(vec![unit.to_owned()], &BTreeSet::new(), |unit, _| {
-        if is_special_target(graph, unit) { Vec::new() } else { graph.related(unit, &PULLED_IN_BY) }
+        if is_special_target(graph, unit) {
+            Vec::new()
+        } else {
+            graph.related(unit, &PULLED_IN_BY)
+        }
     });
     // Other special targets, such as sleep.target, are not part of boot.
     let boot = [
@@ -256,17 +390,27 @@ pub fn is_enabled(graph: &impl UnitGraph, unit: &str) -> bool {
         "local-fs",
         "machines",
     ];
-    parents.iter().filter_map(|parent| parent.strip_suffix(".target")).any(|stem| boot.contains(&stem))
+    parents
+        .iter()
+        .filter_map(|parent| parent.strip_suffix(".target"))
+        .any(|stem| boot.contains(&stem))
 }
 
 fn is_early_boot(graph: &impl UnitGraph, unit: &str) -> bool {
     // The drop-in of a gated socket or path unit sets this too.
-    let is_gated = graph.values(unit, "PartOf").iter().any(|whole| whole.starts_with("cluster-primary"));
+    let is_gated = graph
+        .values(unit, "PartOf")
+        .iter()
+        .any(|whole| whole.starts_with("cluster-primary"));
     boolean(&graph.values(unit, "DefaultDependencies")) == Some(false) && !is_gated
 }
 
 /// A service without a readable file counts as long-running, since it is usually a generated container.
 fn is_long_running(graph: &impl UnitGraph, unit: &str) -> bool {
-    let oneshot = graph.values(unit, "Type").last().is_some_and(|kind| kind == "oneshot");
-    unit.ends_with(".service") && (!oneshot || boolean(&graph.values(unit, "RemainAfterExit")) == Some(true))
+    let oneshot = graph
+        .values(unit, "Type")
+        .last()
+        .is_some_and(|kind| kind == "oneshot");
+    unit.ends_with(".service")
+        && (!oneshot || boolean(&graph.values(unit, "RemainAfterExit")) == Some(true))
 }

@@ -33,7 +33,8 @@ pub fn all(group: &Group) -> impl Iterator<Item = &Mount> {
 pub fn outer(group: &Group) -> impl Iterator<Item = &Mount> {
     all(group).filter(|mount| {
         !all(group).any(|other| {
-            other.mount_point != mount.mount_point && Path::new(&mount.mount_point).starts_with(&other.mount_point)
+            other.mount_point != mount.mount_point
+                && Path::new(&mount.mount_point).starts_with(&other.mount_point)
         })
     })
 }
@@ -42,15 +43,37 @@ pub fn outer(group: &Group) -> impl Iterator<Item = &Mount> {
 pub fn with_devices(group: &Group) -> Vec<(&Mount, String)> {
     let mut found: Vec<(&Mount, String)> = Vec::new();
     for volume in &group.volumes {
-        found.extend(volume.mount.iter().map(|mount| (mount, volume.content_device())));
-        found.extend(volume.stack.logical_volumes.iter().map(|logical| (&logical.mount, logical.device.clone())));
+        found.extend(
+            volume
+                .mount
+                .iter()
+                .map(|mount| (mount, volume.content_device())),
+        );
+        found.extend(
+            volume
+                .stack
+                .logical_volumes
+                .iter()
+                .map(|logical| (&logical.mount, logical.device.clone())),
+        );
         for bind in &volume.stack.binds {
-            let logical = volume.stack.logical_volumes.iter().find(|logical| logical.mount == bind.parent);
-            found.push((&bind.mount, logical.map_or_else(|| volume.content_device(), |it| it.device.clone())));
+            let logical = volume
+                .stack
+                .logical_volumes
+                .iter()
+                .find(|logical| logical.mount == bind.parent);
+            found.push((
+                &bind.mount,
+                logical.map_or_else(|| volume.content_device(), |it| it.device.clone()),
+            ));
         }
     }
     for disk in &group.shared {
-        found.extend(disk.mount.iter().map(|mount| (mount, disk.device.to_string_lossy().into_owned())));
+        found.extend(
+            disk.mount
+                .iter()
+                .map(|mount| (mount, disk.device.to_string_lossy().into_owned())),
+        );
     }
     found
 }
@@ -73,7 +96,11 @@ pub(crate) fn render(names: &UnitNames, source: &MountSource, mount: &Mount) -> 
         arguments += &format!(" --protect {}", word(&mount.mount_point));
     }
     if source.path.starts_with("/dev/") {
-        arguments += &format!(" --device {} --fs-type {}", word(source.path), word(&mount.kind));
+        arguments += &format!(
+            " --device {} --fs-type {}",
+            word(source.path),
+            word(&mount.kind)
+        );
         what.insert_str(0, INDIRECT_ROOT);
     }
     let service = format!(
@@ -83,9 +110,17 @@ pub(crate) fn render(names: &UnitNames, source: &MountSource, mount: &Mount) -> 
         names.slice(),
         names.name(),
     );
-    let options = mount.options.as_ref().map(|options| format!("Options={}\n", value(options))).unwrap_or_default();
+    let options = mount
+        .options
+        .as_ref()
+        .map(|options| format!("Options={}\n", value(options)))
+        .unwrap_or_default();
     // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
-    let lazy = if source.replicated { "LazyUnmount=yes\n" } else { "" };
+    let lazy = if source.replicated {
+        "LazyUnmount=yes\n"
+    } else {
+        ""
+    };
     let text = format!(
         "{}[Unit]\nDescription=File system on {}\n{common}Requires={premount}\nAfter={premount}\nWants={}\nOnFailure={}\n\n\
          [Mount]\nWhat={what}\nWhere={place}\nType={}\n{options}{lazy}TimeoutSec=60\n",
@@ -103,7 +138,10 @@ pub(crate) fn render_after_mounts(names: &UnitNames) -> Files {
     if all(names.0).next().is_none() {
         return Files::new();
     }
-    Files::from([(names.mount_check(), check_unit(names)), (names.tmpfiles(), tmpfiles_unit(names))])
+    Files::from([
+        (names.mount_check(), check_unit(names)),
+        (names.tmpfiles(), tmpfiles_unit(names)),
+    ])
 }
 
 fn units(group: &Group) -> String {
@@ -116,7 +154,10 @@ pub(crate) fn member_dependencies(names: &UnitNames) -> String {
     let check = names.mount_check();
     match units(names.0) {
         units if units.is_empty() => String::new(),
-        units => format!("Requires={check}\nAfter={check} {}\nStopPropagatedFrom={units}\n", names.tmpfiles()),
+        units => format!(
+            "Requires={check}\nAfter={check} {}\nStopPropagatedFrom={units}\n",
+            names.tmpfiles()
+        ),
     }
 }
 
@@ -125,7 +166,10 @@ pub(crate) fn member_dependencies(names: &UnitNames) -> String {
 fn check_unit(names: &UnitNames) -> String {
     let mut arguments = String::new();
     for (mount, device) in with_devices(names.0) {
-        arguments += &format!(" --mount {}", word(&format!("{}={device}", mount.mount_point)));
+        arguments += &format!(
+            " --mount {}",
+            word(&format!("{}={device}", mount.mount_point))
+        );
     }
     format!(
         "{}[Unit]\nDescription=Verify the mounts of group {name}\nDocumentation=man:hotspare-gate(8)\n{}{}\
@@ -145,9 +189,12 @@ fn check_unit(names: &UnitNames) -> String {
 /// Renders the service that applies tmpfiles.d to the mounted file systems, which were absent when it ran at boot.
 fn tmpfiles_unit(names: &UnitNames) -> String {
     let (gate, mounts) = (names.gate(), units(names.0));
-    let mounted: String =
-        all(names.0).map(|mount| format!("ConditionPathIsMountPoint={}\n", value(&mount.mount_point))).collect();
-    let prefixes: String = all(names.0).map(|mount| format!(" --prefix {}", word(&mount.mount_point))).collect();
+    let mounted: String = all(names.0)
+        .map(|mount| format!("ConditionPathIsMountPoint={}\n", value(&mount.mount_point)))
+        .collect();
+    let prefixes: String = all(names.0)
+        .map(|mount| format!(" --prefix {}", word(&mount.mount_point)))
+        .collect();
     format!(
         "{}[Unit]\nDescription=Create the files and directories of group {}\nDocumentation=man:tmpfiles.d(5)\n{}{mounted}\
          DefaultDependencies=no\nAfter={gate} {mounts}\nStopPropagatedFrom={gate} {mounts}\nPartOf={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
@@ -172,10 +219,16 @@ mod tests {
                 .replace(r#"mount "/srv/shop/log" type="ext4";"#, layers);
             let config = Config::parse("cluster.kdl", &text).unwrap();
             let found = with_devices(&config.groups[0]);
-            found.iter().map(|(mount, device)| format!("{}={device}", mount.mount_point)).collect::<Vec<_>>().join(" ")
+            found
+                .iter()
+                .map(|(mount, device)| format!("{}={device}", mount.mount_point))
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         assert_eq!(
-            devices(r#"luks key-file="/etc/log.key"; mount "/srv/a" type="ext4"; bind "/srv/a/www" "/srv/www";"#),
+            devices(
+                r#"luks key-file="/etc/log.key"; mount "/srv/a" type="ext4"; bind "/srv/a/www" "/srv/www";"#
+            ),
             "/srv/shop=/dev/hotspare/data /srv/a=/dev/mapper/hotspare_log /srv/www=/dev/mapper/hotspare_log"
         );
         let lvm = r#"lvm "vg" { mount "/srv/a" type="ext4" lv="a"; mount "/srv/b" type="ext4" lv="b"; };"#;

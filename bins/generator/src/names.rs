@@ -38,15 +38,26 @@ impl UnitNames<'_> {
     }
     /// Returns the service that prepares `mount`. A path that is too long for a unit name is replaced by its hash.
     pub fn premount(&self, mount: &Mount) -> String {
-        let named = format!("hotspare-fsck@{}", unit_of_path(&mount.mount_point, "service"));
+        let named = format!(
+            "hotspare-fsck@{}",
+            unit_of_path(&mount.mount_point, "service")
+        );
         let hash = hotspare_daemon::active_config::digest_of(mount.mount_point.as_bytes());
-        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-fsck@{hash}.service") }
+        if named.len() <= UNIT_NAME_MAX {
+            named
+        } else {
+            format!("hotspare-fsck@{hash}.service")
+        }
     }
     /// Returns the service that prepares the stop of `service`.
     pub fn cleanup(&self, service: &str) -> String {
         let named = format!("hotspare-cleanup@{service}");
         let hash = hotspare_daemon::active_config::digest_of(service.as_bytes());
-        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-cleanup@{hash}.service") }
+        if named.len() <= UNIT_NAME_MAX {
+            named
+        } else {
+            format!("hotspare-cleanup@{hash}.service")
+        }
     }
     pub fn up(&self) -> String {
         self.unit("cluster-up", "service")
@@ -76,6 +87,10 @@ impl UnitNames<'_> {
     /// unless the result would be too long for systemd.
     pub fn give_up(&self, unit: &str) -> String {
         let named = format!("hotspare-giveup@{}:{unit}.service", self.name());
-        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-giveup@{}.service", self.name()) }
+        if named.len() <= UNIT_NAME_MAX {
+            named
+        } else {
+            format!("hotspare-giveup@{}.service", self.name())
+        }
     }
 }

@@ -8,9 +8,19 @@ use hotspare_config::{Probe, ProbeKind};
 /// Renders a service probe. It runs as a dynamic user unless one is configured. Its failure is a failure of the group.
 pub fn probe_unit(names: &UnitNames, unit: &str, probe: &Probe, addresses: &[String]) -> String {
     let (gate, group) = (names.gate(), names.0);
-    let after: Vec<&str> = group.units.iter().chain(addresses).map(String::as_str).collect();
+    let after: Vec<&str> = group
+        .units
+        .iter()
+        .chain(addresses)
+        .map(String::as_str)
+        .collect();
     let (what, command) = probe_arguments(probe);
-    let user = probe.user.as_ref().map_or("DynamicUser=yes".to_owned(), |user| format!("User={}", value(user)));
+    let user = probe
+        .user
+        .as_ref()
+        .map_or("DynamicUser=yes".to_owned(), |user| {
+            format!("User={}", value(user))
+        });
     format!(
         "{}[Unit]\nDescription=Probe {} of group {}\nDocumentation=man:hotspare-probe(8)\n{assert}After={gate} {}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
@@ -42,7 +52,11 @@ fn probe_arguments(probe: &Probe) -> (String, String) {
         ProbeKind::Tcp(address) => ("tcp", vec![address.to_string()]),
         ProbeKind::Exec(words) => ("exec", words.clone()),
     };
-    let command: Vec<String> = [how].into_iter().chain(what.iter().map(String::as_str)).map(word).collect();
+    let command: Vec<String> = [how]
+        .into_iter()
+        .chain(what.iter().map(String::as_str))
+        .map(word)
+        .collect();
     (what[0].clone(), command.join(" "))
 }
 

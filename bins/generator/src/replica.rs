@@ -6,17 +6,27 @@ use crate::text::word;
 use hotspare_config::{Group, Replica};
 
 /// The adapter's runtime directory, which holds credentials and is shared by its units.
-const RUNTIME: &str = "RuntimeDirectory=hotspare-database\nRuntimeDirectoryPreserve=yes\nLimitCORE=0\n";
+const RUNTIME: &str =
+    "RuntimeDirectory=hotspare-database\nRuntimeDirectoryPreserve=yes\nLimitCORE=0\n";
 
 /// Returns the argument that puts the replica unit under the gate's control.
 pub fn gate_argument(group: &Group) -> String {
-    group.replica.as_ref().map(|replica| format!(" --replica {}", word(&replica.unit))).unwrap_or_default()
+    group
+        .replica
+        .as_ref()
+        .map(|replica| format!(" --replica {}", word(&replica.unit)))
+        .unwrap_or_default()
 }
 
 pub fn render(names: &UnitNames) -> Files {
     let (group, mut files) = (names.0, Files::new());
-    let (Some(replica), Some(demote)) = (&group.replica, group.demote_unit()) else { return files };
-    files.insert(format!("{}.d/50-hotspare.conf", replica.unit), drop_in(names, replica));
+    let (Some(replica), Some(demote)) = (&group.replica, group.demote_unit()) else {
+        return files;
+    };
+    files.insert(
+        format!("{}.d/50-hotspare.conf", replica.unit),
+        drop_in(names, replica),
+    );
     files.insert(demote.clone(), demote_unit(names));
     let header = header("The replica unit runs in both roles");
     let mut wants = format!("{header}[Unit]\nWants={}\n", replica.unit);
@@ -26,21 +36,35 @@ pub fn render(names: &UnitNames) -> Files {
         files.insert(follow.clone(), follow_unit(names));
         wants.push_str(&format!("Upholds={follow}\n"));
     }
-    files.insert(format!("hotspare-leased.service.d/55-{}-replica.conf", group.name), wants);
+    files.insert(
+        format!("hotspare-leased.service.d/55-{}-replica.conf", group.name),
+        wants,
+    );
     files
 }
 
 /// The adapter's step is told the unit, so that it works even if the configuration has changed or cannot be read.
 fn drop_in(names: &UnitNames, replica: &Replica) -> String {
     let prepare = replica.adapter.as_ref().map(|adapter| {
-        format!("ExecStartPre=+{BINDIR}/hotspare-database prepare {} {adapter} {}\n", names.name(), word(&replica.unit))
+        format!(
+            "ExecStartPre=+{BINDIR}/hotspare-database prepare {} {adapter} {}\n",
+            names.name(),
+            word(&replica.unit)
+        )
     });
     // On SIGTERM, MariaDB can acknowledge the commits that are waiting for its standby.
-    let quiesce = (replica.adapter.as_deref() == Some("mariadb"))
-        .then(|| format!("ExecStop=-+{BINDIR}/hotspare-database quiesce {} {}\n", names.name(), word(&replica.unit)));
+    let quiesce = (replica.adapter.as_deref() == Some("mariadb")).then(|| {
+        format!(
+            "ExecStop=-+{BINDIR}/hotspare-database quiesce {} {}\n",
+            names.name(),
+            word(&replica.unit)
+        )
+    });
     format!(
         "{}[Unit]\nIgnoreOnIsolate=yes\n\n[Service]\nSlice={}\n{}{}",
-        header("This unit runs in both roles and starts read-only; the gate kills it when the lease ends"),
+        header(
+            "This unit runs in both roles and starts read-only; the gate kills it when the lease ends"
+        ),
         Group::replica_slice(names.name()),
         prepare.unwrap_or_default(),
         quiesce.unwrap_or_default(),
@@ -86,7 +110,9 @@ fn follow_unit(names: &UnitNames) -> String {
         "{}[Unit]\nDescription=Keep the replica of group {name} up to date\nDocumentation=man:hotspare-database(8)\n\
          After=hotspare-leased.service network.target\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
          [Service]\nExecStart={BINDIR}/hotspare-database follow {name}\nRestart=on-failure\nRestartSec=1\nTimeoutStopSec=5\n{RUNTIME}",
-        header("Replicates from the primary, repairs the replica and reports whether it can be promoted"),
+        header(
+            "Replicates from the primary, repairs the replica and reports whether it can be promoted"
+        ),
         name = names.name(),
     )
 }

@@ -8,9 +8,18 @@ use hotspare_config::{Address, Route};
 /// Returns the `--route` arguments of `vip-claim` for one address.
 pub fn route_arguments(address: &Address) -> String {
     let argument = |route: &Route| {
-        let via = route.via.map(|via| format!(" via {via}")).unwrap_or_default();
-        let metric = route.metric.map(|metric| format!(" metric {metric}")).unwrap_or_default();
-        let text = format!("{}@{}={}{via}{metric}", address.net, address.interface, route.destination);
+        let via = route
+            .via
+            .map(|via| format!(" via {via}"))
+            .unwrap_or_default();
+        let metric = route
+            .metric
+            .map(|metric| format!(" metric {metric}"))
+            .unwrap_or_default();
+        let text = format!(
+            "{}@{}={}{via}{metric}",
+            address.net, address.interface, route.destination
+        );
         format!(" --route {}", word(&text))
     };
     address.routes.iter().map(argument).collect()
@@ -21,7 +30,11 @@ pub fn route_arguments(address: &Address) -> String {
 pub fn attach_units(names: &UnitNames, addresses: &[String]) -> Files {
     let (gate, group, mut files) = (names.gate(), names.name(), Files::new());
     for (unit, address, attach) in names.0.attachments() {
-        let command: Vec<String> = attach.command.iter().map(|argument| word(argument)).collect();
+        let command: Vec<String> = attach
+            .command
+            .iter()
+            .map(|argument| word(argument))
+            .collect();
         let text = format!(
             "{}[Unit]\nDescription=Attach address {} of group {group}\nDocumentation=man:vip-claim(8)\n{assert}\
              After={gate} {}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nStartLimitIntervalSec=0\n\n\

@@ -37,14 +37,19 @@ impl ConfigLoader {
             return Ok(config.clone());
         }
         validate_in_child(file, &text)?;
-        let config = Rc::new(hotspare_config::load_from(file, &text).map_err(|error| truncate_error(&error))?);
+        let config = Rc::new(
+            hotspare_config::load_from(file, &text).map_err(|error| truncate_error(&error))?,
+        );
         self.cache.push((text, config.clone()));
         Ok(config)
     }
 
     /// Returns the text that `config` was loaded from.
     pub fn text_of(&self, config: &Config) -> Option<&[u8]> {
-        self.cache.iter().find(|(_, cached)| **cached == *config).map(|(text, _)| text.as_slice())
+        self.cache
+            .iter()
+            .find(|(_, cached)| **cached == *config)
+            .map(|(text, _)| text.as_slice())
     }
 }
 
@@ -84,8 +89,14 @@ pub fn validate_stdin(file: &Path) -> ExitCode {
 fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
     let words = [OsStr::new(VALIDATE_VERB), file.as_os_str()];
     let mut command = Command::new("/proc/self/exe");
-    command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| format!("{}: cannot start the parser: {error}", file.display()))?;
+    command
+        .args(words)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
+    let mut child = command
+        .spawn()
+        .map_err(|error| format!("{}: cannot start the parser: {error}", file.display()))?;
     // Pass the text instead of the path, because the file may change. A thread is needed if it exceeds the pipe buffer.
     if let Some(mut pipe) = child.stdin.take() {
         let text = text.to_owned();
@@ -101,7 +112,10 @@ fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
             _ => {
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(format!("{}: parsing timed out; is this a hotspare configuration?", file.display()));
+                return Err(format!(
+                    "{}: parsing timed out; is this a hotspare configuration?",
+                    file.display()
+                ));
             }
         }
     };
@@ -109,12 +123,23 @@ fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     let mut why = String::new();
-    let _ = child.stdout.take().map(|mut stdout| stdout.read_to_string(&mut why));
-    Err(if why.is_empty() { format!("{}: the parser failed ({status})", file.display()) } else { why })
+    let _ = child
+        .stdout
+        .take()
+        .map(|mut stdout| stdout.read_to_string(&mut why));
+    Err(if why.is_empty() {
+        format!("{}: the parser failed ({status})", file.display())
+    } else {
+        why
+    })
 }
 
 /// Returns the CPU time that `child` has used, from `/proc/PID/schedstat`.
 fn cpu_time(child: &Child) -> Duration {
-    let text = std::fs::read_to_string(format!("/proc/{}/schedstat", child.id())).unwrap_or_default();
-    text.split(' ').next().and_then(|spent| spent.parse().ok()).map_or(Duration::ZERO, Duration::from_nanos)
+    let text =
+        std::fs::read_to_string(format!("/proc/{}/schedstat", child.id())).unwrap_or_default();
+    text.split(' ')
+        .next()
+        .and_then(|spent| spent.parse().ok())
+        .map_or(Duration::ZERO, Duration::from_nanos)
 }

@@ -9,21 +9,58 @@ use hotspare_config::Volume;
 
 pub(crate) fn render(names: &UnitNames, volume: &Volume) -> Files {
     let mut files = Files::new();
-    files.extend(volume.stack_unit().map(|unit| (unit.clone(), activation_unit(names, volume, &unit))));
-    files.extend(volume.cleanup_unit().map(|unit| (unit, cleanup_unit(names, volume))));
+    files.extend(
+        volume
+            .stack_unit()
+            .map(|unit| (unit.clone(), activation_unit(names, volume, &unit))),
+    );
+    files.extend(
+        volume
+            .cleanup_unit()
+            .map(|unit| (unit, cleanup_unit(names, volume))),
+    );
 
-    let (unit, mut ready) = (&volume.stack_unit().unwrap_or_else(|| volume.unit()), assert_volume_open(volume));
+    let (unit, mut ready) = (
+        &volume.stack_unit().unwrap_or_else(|| volume.unit()),
+        assert_volume_open(volume),
+    );
     if volume.stack.has_devices() {
         ready += &format!("AssertPathExists=/run/hotspare-stack/{}\n", volume.name);
     }
     let content = volume.content_device();
-    let logical = volume.stack.logical_volumes.iter().map(|logical| (&logical.device, &logical.mount));
-    for (path, mount) in volume.mount.iter().map(|mount| (&content, mount)).chain(logical) {
-        files.extend(mounts::render(names, &MountSource { path, unit, ready: &ready, replicated: true }, mount));
+    let logical = volume
+        .stack
+        .logical_volumes
+        .iter()
+        .map(|logical| (&logical.device, &logical.mount));
+    for (path, mount) in volume
+        .mount
+        .iter()
+        .map(|mount| (&content, mount))
+        .chain(logical)
+    {
+        files.extend(mounts::render(
+            names,
+            &MountSource {
+                path,
+                unit,
+                ready: &ready,
+                replicated: true,
+            },
+            mount,
+        ));
     }
     for bind in &volume.stack.binds {
-        let ready = &format!("{ready}AssertPathIsMountPoint={}\n", value(&bind.parent.mount_point));
-        let source = MountSource { path: &bind.source, unit: &bind.parent.unit(), ready, replicated: true };
+        let ready = &format!(
+            "{ready}AssertPathIsMountPoint={}\n",
+            value(&bind.parent.mount_point)
+        );
+        let source = MountSource {
+            path: &bind.source,
+            unit: &bind.parent.unit(),
+            ready,
+            replicated: true,
+        };
         files.extend(mounts::render(names, &source, &bind.mount));
     }
     files

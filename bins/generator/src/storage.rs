@@ -15,7 +15,10 @@ const VOLUME_SANDBOX: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDe
 /// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
 /// fails over to a healthy replica. If it is killed, its `OnFailure=` handler removes the leftover device.
 pub fn volume_unit(names: &UnitNames, volume: &Volume) -> String {
-    let (gate, replica) = (names.gate(), format!("hotspare-replicate@{}.service", volume.name));
+    let (gate, replica) = (
+        names.gate(),
+        format!("hotspare-replicate@{}.service", volume.name),
+    );
     // The drivers may be modules. modprobe@.service tolerates one that is built in or missing.
     let module = match volume.frontend {
         Frontend::Device => " modprobe@ublk_drv.service modprobe@nbd.service",
@@ -41,21 +44,31 @@ pub fn volume_unit(names: &UnitNames, volume: &Volume) -> String {
 }
 
 pub fn assert_volume_open(volume: &Volume) -> String {
-    format!("AssertPathExists=/run/hotspare-replicate/{}.open\n", volume.name)
+    format!(
+        "AssertPathExists=/run/hotspare-replicate/{}.open\n",
+        volume.name
+    )
 }
 
 pub fn assert_disk_reserved(group: &Group, n: usize) -> String {
-    format!("AssertPathExists=/run/hotspare-disk/{}-{}\n", group.name, n + 1)
+    format!(
+        "AssertPathExists=/run/hotspare-disk/{}-{}\n",
+        group.name,
+        n + 1
+    )
 }
 
 /// Renders assertions that all of the group's storage is available and mounted.
 pub fn assert_storage_ready(group: &Group) -> String {
     let mounted = |mount: &Mount| format!("AssertPathIsMountPoint={}\n", value(&mount.mount_point));
     let volumes = group.volumes.iter();
-    let volumes = volumes.map(|volume| assert_volume_open(volume) + &volume.mounts().map(mounted).collect::<String>());
+    let volumes = volumes.map(|volume| {
+        assert_volume_open(volume) + &volume.mounts().map(mounted).collect::<String>()
+    });
     let disks = group.shared.iter().enumerate();
-    let disks =
-        disks.map(|(n, disk)| assert_disk_reserved(group, n) + &disk.mount.as_ref().map(mounted).unwrap_or_default());
+    let disks = disks.map(|(n, disk)| {
+        assert_disk_reserved(group, n) + &disk.mount.as_ref().map(mounted).unwrap_or_default()
+    });
     volumes.chain(disks).collect()
 }
 

@@ -10,8 +10,16 @@ fn is_plain(character: char) -> bool {
 /// Escapes a value that fills the rest of its line, such as a path or a description. Control characters and a trailing
 /// backslash (a line continuation) cannot be escaped and become question marks.
 pub fn value(text: &str) -> String {
-    let mut value: String =
-        text.chars().map(|character| if character.is_control() { '?' } else { character }).collect();
+    let mut value: String = text
+        .chars()
+        .map(|character| {
+            if character.is_control() {
+                '?'
+            } else {
+                character
+            }
+        })
+        .collect();
     if value.ends_with('\\') {
         value.pop();
         value.push('?');

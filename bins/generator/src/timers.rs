@@ -8,15 +8,26 @@ use crate::text::word;
 /// Renders the service that updates the timers' stamps, and drop-ins that start it first. It has no default
 /// dependencies, because an enabled timer pulls it in during early boot.
 pub fn render(names: &UnitNames, members: &Members) -> Files {
-    let timers: Vec<&String> =
-        names.0.units.iter().chain(members.keys()).filter(|unit| unit.ends_with(".timer")).collect();
+    let timers: Vec<&String> = names
+        .0
+        .units
+        .iter()
+        .chain(members.keys())
+        .filter(|unit| unit.ends_with(".timer"))
+        .collect();
     if timers.is_empty() {
         return Files::new();
     }
-    let (group, header) = (names.name(), header("Tells systemd when the group's timers last ran on another node"));
+    let (group, header) = (
+        names.name(),
+        header("Tells systemd when the group's timers last ran on another node"),
+    );
     let service = format!("hotspare-timers@{group}.service");
     let drop_in = format!("{header}[Unit]\nWants={service}\nAfter={service}\n");
-    let arguments: String = timers.iter().map(|timer| format!(" --timer {}", word(timer))).collect();
+    let arguments: String = timers
+        .iter()
+        .map(|timer| format!(" --timer {}", word(timer)))
+        .collect();
     let text = format!(
         "{header}[Unit]\nDescription=Update the timer stamps of group {group}\nDocumentation=man:hotspare-gate(8)\n{}\
          DefaultDependencies=no\nAfter={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\

@@ -13,7 +13,11 @@ const DEFAULT_PATH: &str = "/etc/systemd/system:/etc/systemd/system.attached:/ru
 /// Larger files are ignored, in bytes.
 const SIZE_MAX: u64 = 1 << 20;
 /// Directories of links, with the directive that each is equivalent to.
-const LINK_DIRECTORIES: [(&str, &str); 3] = [("wants", "Wants"), ("requires", "Requires"), ("upholds", "Upholds")];
+const LINK_DIRECTORIES: [(&str, &str); 3] = [
+    ("wants", "Wants"),
+    ("requires", "Requires"),
+    ("upholds", "Upholds"),
+];
 /// Directives that make a unit require the mounts of a path, with the base of their relative paths.
 const PATH_DIRECTIVES: [(&str, &str); 5] = [
     ("RequiresMountsFor", ""),
@@ -45,7 +49,9 @@ impl UnitFiles {
     /// Lists the unit files in systemd's search path.
     #[must_use]
     pub fn system() -> UnitFiles {
-        UnitFiles::new(&search_path(std::env::var("SYSTEMD_UNIT_PATH").ok().as_deref()))
+        UnitFiles::new(&search_path(
+            std::env::var("SYSTEMD_UNIT_PATH").ok().as_deref(),
+        ))
     }
 
     pub(crate) fn new(directories: &[PathBuf]) -> UnitFiles {
@@ -54,10 +60,20 @@ impl UnitFiles {
             entries.entry(name).or_default().push(path);
         }
         let aliases = entries.iter().filter_map(|(name, paths)| {
-            let target = std::fs::read_link(&paths[0]).ok()?.file_name()?.to_str()?.to_owned();
-            (target != *name && !target.contains("@.") && entries.contains_key(&target)).then(|| (name.clone(), target))
+            let target = std::fs::read_link(&paths[0])
+                .ok()?
+                .file_name()?
+                .to_str()?
+                .to_owned();
+            (target != *name && !target.contains("@.") && entries.contains_key(&target))
+                .then(|| (name.clone(), target))
         });
-        UnitFiles { aliases: aliases.collect(), entries, parsed: RefCell::default(), references: OnceCell::new() }
+        UnitFiles {
+            aliases: aliases.collect(),
+            entries,
+            parsed: RefCell::default(),
+            references: OnceCell::new(),
+        }
     }
 
     pub(crate) fn exists(&self, unit: &str) -> bool {
@@ -69,17 +85,27 @@ impl UnitFiles {
     }
 
     pub(crate) fn aliases_of<'a>(&'a self, unit: &'a str) -> impl Iterator<Item = &'a str> {
-        self.aliases.iter().filter(move |(_, target)| *target == unit).map(|(alias, _)| alias.as_str())
+        self.aliases
+            .iter()
+            .filter(move |(_, target)| *target == unit)
+            .map(|(alias, _)| alias.as_str())
     }
 
     /// Returns the directives of `unit`, plus the implicit `Triggers` and the mounts that it `Requires`.
     pub(crate) fn directives(&self, unit: &str) -> Rc<Directives> {
-        self.parsed.borrow_mut().entry(unit.to_owned()).or_insert_with(|| Rc::new(self.parse(unit))).clone()
+        self.parsed
+            .borrow_mut()
+            .entry(unit.to_owned())
+            .or_insert_with(|| Rc::new(self.parse(unit)))
+            .clone()
     }
 
     /// Returns every mention of `unit` in another unit. The first call parses all unit files.
     pub(crate) fn references_to(&self, unit: &str) -> &[Reference] {
-        self.references.get_or_init(|| self.index_references()).get(unit).map_or(&[], Vec::as_slice)
+        self.references
+            .get_or_init(|| self.index_references())
+            .get(unit)
+            .map_or(&[], Vec::as_slice)
     }
 
     fn index_references(&self) -> BTreeMap<String, Vec<Reference>> {
@@ -88,11 +114,23 @@ impl UnitFiles {
             _ => name,
         });
         let mut index: BTreeMap<String, Vec<Reference>> = BTreeMap::new();
-        for unit in units.map(|unit| self.resolve_alias(unit)).collect::<BTreeSet<_>>() {
+        for unit in units
+            .map(|unit| self.resolve_alias(unit))
+            .collect::<BTreeSet<_>>()
+        {
             for (directive, values) in self.directives(unit).iter() {
-                for value in values.iter().filter(|value| value.contains('.') && !value.contains('/')) {
-                    let reference = Reference { unit: unit.to_owned(), directive: directive.clone() };
-                    index.entry(self.resolve_alias(value).to_owned()).or_default().push(reference);
+                for value in values
+                    .iter()
+                    .filter(|value| value.contains('.') && !value.contains('/'))
+                {
+                    let reference = Reference {
+                        unit: unit.to_owned(),
+                        directive: directive.clone(),
+                    };
+                    index
+                        .entry(self.resolve_alias(value).to_owned())
+                        .or_default()
+                        .push(reference);
                 }
             }
         }
@@ -102,22 +140,43 @@ impl UnitFiles {
     /// Returns the names under which systemd looks for the files of `unit`.
     fn names(&self, unit: &str) -> Vec<String> {
         let name = UnitName::parse(unit);
-        let template = name.instance.map(|_| format!("{}@.{}", name.prefix, name.kind));
-        [unit.to_owned()].into_iter().chain(template).chain(self.aliases_of(unit).map(str::to_owned)).collect()
+        let template = name
+            .instance
+            .map(|_| format!("{}@.{}", name.prefix, name.kind));
+        [unit.to_owned()]
+            .into_iter()
+            .chain(template)
+            .chain(self.aliases_of(unit).map(str::to_owned))
+            .collect()
     }
 
     /// Lists the files in the directories `NAME.suffix`.
     fn children(&self, names: &[String], suffix: &str) -> BTreeMap<String, PathBuf> {
-        let directories = names.iter().filter_map(|name| self.entries.get(&format!("{name}.{suffix}")));
+        let directories = names
+            .iter()
+            .filter_map(|name| self.entries.get(&format!("{name}.{suffix}")));
         // Collected in reverse, so that a file overrides those of the same name with lower priority.
-        directories.flatten().rev().flat_map(|directory| list(directory)).collect()
+        directories
+            .flatten()
+            .rev()
+            .flat_map(|directory| list(directory))
+            .collect()
     }
 
     /// Reads the unit file and the drop-ins of `names`, in the order in which they apply.
     fn texts(&self, names: &[String]) -> Vec<String> {
-        let fragment = names.iter().find_map(|name| self.entries.get(name)?.first().cloned());
-        let drop_ins = self.children(names, "d").into_iter().filter(|(file, _)| file.ends_with(".conf"));
-        fragment.into_iter().chain(drop_ins.map(|(_, path)| path)).filter_map(|path| read(&path)).collect()
+        let fragment = names
+            .iter()
+            .find_map(|name| self.entries.get(name)?.first().cloned());
+        let drop_ins = self
+            .children(names, "d")
+            .into_iter()
+            .filter(|(file, _)| file.ends_with(".conf"));
+        fragment
+            .into_iter()
+            .chain(drop_ins.map(|(_, path)| path))
+            .filter_map(|path| read(&path))
+            .collect()
     }
 
     /// Returns the unexpanded assignments of a service's `[Service]` section that no empty assignment has reset.
@@ -130,12 +189,19 @@ impl UnitFiles {
             return settings;
         }
         let prefix = UnitName::parse(unit).prefix;
-        names.extend(prefix.rmatch_indices('-').map(|(at, _)| format!("{}-.service", &prefix[..at])));
+        names.extend(
+            prefix
+                .rmatch_indices('-')
+                .map(|(at, _)| format!("{}-.service", &prefix[..at])),
+        );
         names.push("service".into());
         let mut section = "";
         let texts = self.texts(&names);
         for line in texts.iter().flat_map(|text| text.lines()).map(str::trim) {
-            match line.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
+            match line
+                .split_once('=')
+                .map(|(key, value)| (key.trim(), value.trim()))
+            {
                 _ if line.starts_with('[') => section = line,
                 Some((key, "")) if section == "[Service]" => drop(settings.remove(key)),
                 Some((key, value)) if section == "[Service]" => {
@@ -154,15 +220,27 @@ impl UnitFiles {
         for text in self.texts(&names) {
             for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
                 let values = value.split_whitespace().map(|value| name.expand(value));
-                directives.entry(key.trim().to_owned()).or_default().extend(values);
+                directives
+                    .entry(key.trim().to_owned())
+                    .or_default()
+                    .extend(values);
             }
         }
         for (suffix, directive) in LINK_DIRECTORIES {
-            let links = self.children(&names, suffix).into_keys().map(|link| name.expand(&link));
-            directives.entry(directive.into()).or_default().extend(links);
+            let links = self
+                .children(&names, suffix)
+                .into_keys()
+                .map(|link| name.expand(&link));
+            directives
+                .entry(directive.into())
+                .or_default()
+                .extend(links);
         }
         let mounts = required_mounts(&directives);
-        directives.entry("Requires".into()).or_default().extend(mounts);
+        directives
+            .entry("Requires".into())
+            .or_default()
+            .extend(mounts);
         if matches!(name.kind, "socket" | "timer" | "path") {
             directives.insert("Triggers".into(), vec![triggered_unit(&name, &directives)]);
         }
@@ -181,8 +259,15 @@ pub(crate) struct UnitName<'a> {
 impl UnitName<'_> {
     pub fn parse(unit: &str) -> UnitName<'_> {
         let (stem, kind) = unit.rsplit_once('.').unwrap_or((unit, ""));
-        let (prefix, instance) = stem.split_once('@').map_or((stem, None), |(prefix, rest)| (prefix, Some(rest)));
-        UnitName { stem, prefix, instance, kind }
+        let (prefix, instance) = stem
+            .split_once('@')
+            .map_or((stem, None), |(prefix, rest)| (prefix, Some(rest)));
+        UnitName {
+            stem,
+            prefix,
+            instance,
+            kind,
+        }
     }
 
     /// Expands the specifiers that derive from this name, and instantiates a template as systemd does in a dependency.
@@ -201,18 +286,35 @@ impl UnitName<'_> {
 
 /// Returns whether the last of a directive's values is true, or `None` if it has none.
 pub(crate) fn boolean(values: &[String]) -> Option<bool> {
-    values.last().map(|value| ["yes", "y", "true", "t", "on", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes)))
+    values.last().map(|value| {
+        ["yes", "y", "true", "t", "on", "1"]
+            .iter()
+            .any(|yes| value.eq_ignore_ascii_case(yes))
+    })
 }
 
 /// Interprets `SYSTEMD_UNIT_PATH`, in which a trailing colon appends the default directories.
 fn search_path(variable: Option<&str>) -> Vec<PathBuf> {
-    let defaults = if variable.is_none_or(|path| path.ends_with(':')) { DEFAULT_PATH } else { "" };
-    let directories = variable.unwrap_or_default().split(':').chain(defaults.split(':'));
-    directories.filter(|directory| !directory.is_empty()).map(PathBuf::from).collect()
+    let defaults = if variable.is_none_or(|path| path.ends_with(':')) {
+        DEFAULT_PATH
+    } else {
+        ""
+    };
+    let directories = variable
+        .unwrap_or_default()
+        .split(':')
+        .chain(defaults.split(':'));
+    directories
+        .filter(|directory| !directory.is_empty())
+        .map(PathBuf::from)
+        .collect()
 }
 
 fn triggered_unit(name: &UnitName, directives: &Directives) -> String {
-    match ["Service", "Unit"].iter().find_map(|key| directives.get(*key)?.last()) {
+    match ["Service", "Unit"]
+        .iter()
+        .find_map(|key| directives.get(*key)?.last())
+    {
         Some(unit) => unit.clone(),
         None if directives.get("Accept").and_then(|values| boolean(values)) == Some(true) => {
             format!("{}@.service", name.prefix)
@@ -227,8 +329,13 @@ fn required_mounts(directives: &Directives) -> Vec<String> {
     for (key, base) in PATH_DIRECTIVES {
         for value in directives.get(key).into_iter().flatten() {
             let path = Path::new(base).join(value.trim_matches('"').trim_end_matches('/'));
-            let ancestors = path.ancestors().filter(|path| path.is_absolute() && path.parent().is_some());
-            mounts.extend(ancestors.map(|path| hotspare_config::unit_of_path(&path.to_string_lossy(), "mount")));
+            let ancestors = path
+                .ancestors()
+                .filter(|path| path.is_absolute() && path.parent().is_some());
+            mounts.extend(
+                ancestors
+                    .map(|path| hotspare_config::unit_of_path(&path.to_string_lossy(), "mount")),
+            );
         }
     }
     mounts
@@ -241,10 +348,15 @@ fn list(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
 
 /// Reads a unit file, drops its comments (which need not be UTF-8) and joins continued lines.
 fn read(file: &Path) -> Option<String> {
-    std::fs::metadata(file).ok().filter(|metadata| metadata.is_file() && metadata.len() <= SIZE_MAX)?;
+    std::fs::metadata(file)
+        .ok()
+        .filter(|metadata| metadata.is_file() && metadata.len() <= SIZE_MAX)?;
     let bytes = std::fs::read(file).ok()?;
     let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';'])).collect();
+    let lines: Vec<&str> = text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
+        .collect();
     Some(lines.join("\n").replace("\\\n", " "))
 }
 
@@ -255,7 +367,10 @@ mod tests {
     #[test]
     fn a_trailing_colon_appends_the_default_path() {
         assert_eq!(search_path(Some("/extra")), [Path::new("/extra")]);
-        assert_eq!(search_path(Some("/extra:")), [vec!["/extra".into()], search_path(None)].concat());
+        assert_eq!(
+            search_path(Some("/extra:")),
+            [vec!["/extra".into()], search_path(None)].concat()
+        );
         assert_eq!(search_path(None)[0], Path::new("/etc/systemd/system"));
     }
 }

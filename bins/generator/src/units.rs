@@ -3,12 +3,16 @@
 //! The gate and `vip-claim` start while clients wait. Setting up a mount namespace takes longer than either program
 //! needs, so they are confined by capabilities instead.
 
-use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header, skip_in_maintenance, skip_unless_gate_open};
+use crate::fragments::{
+    BINDIR, Files, SANDBOX, assert_gate_open, header, skip_in_maintenance, skip_unless_gate_open,
+};
 use crate::membership::{MemberKind, Members};
 use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::probes::{check_unit, probe_unit, uplink_unit};
-use crate::storage::{assert_disk_reserved, assert_storage_ready, disk_free_unit, disk_unit, volume_unit};
+use crate::storage::{
+    assert_disk_reserved, assert_storage_ready, disk_free_unit, disk_unit, volume_unit,
+};
 use crate::text::{value, word};
 use hotspare_config::Group;
 use std::path::Path;
@@ -27,8 +31,9 @@ pub struct ConfigSource<'a> {
 /// Renders all units and drop-ins of `group`.
 pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> Files {
     let (names, mut files) = (UnitNames(group), Files::new());
-    let mut addresses: Vec<String> =
-        (0..group.addresses.len().min(ADDRESS_UNITS_MAX)).map(|n| names.address(n)).collect();
+    let mut addresses: Vec<String> = (0..group.addresses.len().min(ADDRESS_UNITS_MAX))
+        .map(|n| names.address(n))
+        .collect();
     if !addresses.is_empty() {
         addresses.insert(0, names.served());
         files.insert(names.served(), served(&names));
@@ -44,20 +49,28 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     files.insert(names.slice(), slice(&names));
     files.insert(names.enter(), enter(&names));
     files.insert(names.yield_target(), yield_target(&names));
-    for (what, condition, target) in
-        [("take", "PathExists", names.primary()), ("yield", "PathChanged", names.yield_target())]
-    {
+    for (what, condition, target) in [
+        ("take", "PathExists", names.primary()),
+        ("yield", "PathChanged", names.yield_target()),
+    ] {
         files.insert(names.path(what), path(&names, what, condition, &target));
     }
     let storage = group.data_units();
     for (n, unit) in group.units.iter().enumerate() {
-        let before = n.checked_sub(1).map_or(storage.as_slice(), |n| &group.units[n..=n]);
-        files.insert(format!("{unit}.d/50-hotspare.conf"), member_drop_in(&names, unit, before));
+        let before = n
+            .checked_sub(1)
+            .map_or(storage.as_slice(), |n| &group.units[n..=n]);
+        files.insert(
+            format!("{unit}.d/50-hotspare.conf"),
+            member_drop_in(&names, unit, before),
+        );
     }
     for (unit, kind) in members {
         let text = match kind {
             MemberKind::Essential => member_drop_in(&names, unit, &storage),
-            MemberKind::Auxiliary | MemberKind::EnabledDependent => implicit_member_drop_in(&names, unit),
+            MemberKind::Auxiliary | MemberKind::EnabledDependent => {
+                implicit_member_drop_in(&names, unit)
+            }
         };
         files.insert(format!("{unit}.d/50-hotspare.conf"), text);
     }
@@ -71,20 +84,39 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
         if let Some(mount) = &disk.mount {
             let device = disk.device.to_string_lossy();
             let (unit, ready) = (&group.disk_unit(n), &assert_disk_reserved(group, n));
-            files.extend(mounts::render(&names, &MountSource { path: &device, unit, ready, replicated: false }, mount));
+            files.extend(mounts::render(
+                &names,
+                &MountSource {
+                    path: &device,
+                    unit,
+                    ready,
+                    replicated: false,
+                },
+                mount,
+            ));
         }
     }
     files.extend(mounts::render_after_mounts(&names));
     for unit in &group.standby_units {
-        files.insert(format!("{unit}.d/50-hotspare.conf"), standby_drop_in(&names, &addresses));
+        files.insert(
+            format!("{unit}.d/50-hotspare.conf"),
+            standby_drop_in(&names, &addresses),
+        );
     }
     for n in 0..group.addresses.len() {
         let claimer = n % ADDRESS_UNITS_MAX;
-        let text = if n == claimer { address_unit(&names, n) } else { format!("link:{}", names.address(claimer)) };
+        let text = if n == claimer {
+            address_unit(&names, n)
+        } else {
+            format!("link:{}", names.address(claimer))
+        };
         files.insert(names.address(n), text);
     }
     for (n, probe) in group.probes.iter().enumerate() {
-        files.insert(group.probe_unit(n), probe_unit(&names, &group.probe_unit(n), probe, &addresses));
+        files.insert(
+            group.probe_unit(n),
+            probe_unit(&names, &group.probe_unit(n), probe, &addresses),
+        );
     }
     for (n, uplink) in group.uplinks.iter().enumerate() {
         files.insert(group.uplink_unit(n), uplink_unit(&names, uplink));
@@ -108,16 +140,30 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
         .collect::<Vec<_>>()
         .join(" ");
     let header = header("The units that the lease client needs for this group");
-    let free: String = (0..group.shared.len()).map(|n| format!(" {}", group.disk_free_unit(n))).collect();
-    let replicas: String =
-        group.volumes.iter().map(|volume| format!(" hotspare-replicate@{}.service", volume.name)).collect();
+    let free: String = (0..group.shared.len())
+        .map(|n| format!(" {}", group.disk_free_unit(n)))
+        .collect();
+    let replicas: String = group
+        .volumes
+        .iter()
+        .map(|volume| format!(" hotspare-replicate@{}.service", volume.name))
+        .collect();
     files.insert(
         format!("hotspare-leased.service.d/50-{}.conf", group.name),
-        format!("{header}[Unit]\nUpholds={paths}\nWants={}{free}{replicas}\n", names.enter()),
+        format!(
+            "{header}[Unit]\nUpholds={paths}\nWants={}{free}{replicas}\n",
+            names.enter()
+        ),
     );
-    files.insert(format!("multi-user.target.wants/{}", names.enter()), format!("link:../{}", names.enter()));
+    files.insert(
+        format!("multi-user.target.wants/{}", names.enter()),
+        format!("link:../{}", names.enter()),
+    );
     // Drop-ins get no SourcePath=, because their units come from elsewhere.
-    let source = format!("[Unit]\nSourcePath={}\n", value(&origin.file.to_string_lossy()));
+    let source = format!(
+        "[Unit]\nSourcePath={}\n",
+        value(&origin.file.to_string_lossy())
+    );
     for (_, text) in files.iter_mut().filter(|(name, _)| !name.contains('/')) {
         *text = text.replacen("[Unit]\n", &source, 1);
     }
@@ -126,17 +172,33 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
 
 /// Renders drop-ins that keep the services of `group` stopped on a machine that matches no configured node.
 pub fn render_blocked(group: &Group, members: &Members) -> Files {
-    let header = header("This machine matches no node in the configuration, so this unit must not start");
-    let text = format!("{header}[Unit]\n{}", skip_unless_gate_open(&UnitNames(group)));
-    let units = group.units.iter().chain(members.keys()).chain(group.replica.iter().map(|replica| &replica.unit));
-    units.map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone())).collect()
+    let header =
+        header("This machine matches no node in the configuration, so this unit must not start");
+    let text = format!(
+        "{header}[Unit]\n{}",
+        skip_unless_gate_open(&UnitNames(group))
+    );
+    let units = group
+        .units
+        .iter()
+        .chain(members.keys())
+        .chain(group.replica.iter().map(|replica| &replica.unit));
+    units
+        .map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone()))
+        .collect()
 }
 
 /// Lists the storage units, services, addresses and probes in start order.
 fn start_order(group: &Group, addresses: &[String]) -> String {
     let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
     let units = group.units.iter().chain(addresses).cloned();
-    group.data_units().into_iter().chain(units).chain(probes).collect::<Vec<_>>().join(" ")
+    group
+        .data_units()
+        .into_iter()
+        .chain(units)
+        .chain(probes)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn primary(names: &UnitNames, addresses: &[String]) -> String {
@@ -161,7 +223,15 @@ fn allows_isolate(names: &UnitNames) -> bool {
 }
 
 fn role_dependencies(names: &UnitNames) -> String {
-    format!("Requires={}\n{}", names.role(), if allows_isolate(names) { "AllowIsolate=yes\n" } else { "" })
+    format!(
+        "Requires={}\n{}",
+        names.role(),
+        if allows_isolate(names) {
+            "AllowIsolate=yes\n"
+        } else {
+            ""
+        }
+    )
 }
 
 /// Renders the target through which both roles depend on multi-user.target. A direct dependency would order them after
@@ -172,14 +242,32 @@ fn role(names: &UnitNames) -> String {
          {}=multi-user.target\nStopWhenUnneeded=yes\nIgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
         header("The roles stop with multi-user.target, but do not wait for it"),
         names.name(),
-        if allows_isolate(names) { "Requires" } else { "PartOf" },
+        if allows_isolate(names) {
+            "Requires"
+        } else {
+            "PartOf"
+        },
     )
 }
 
 fn standby(names: &UnitNames) -> String {
     let free = (0..names.0.shared.len()).map(|n| names.0.disk_free_unit(n));
-    let free = free.chain(names.0.volumes.iter().filter_map(|volume| volume.cleanup_unit()));
-    let wants = match names.0.standby_units.iter().cloned().chain(free).collect::<Vec<_>>().join(" ") {
+    let free = free.chain(
+        names
+            .0
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.cleanup_unit()),
+    );
+    let wants = match names
+        .0
+        .standby_units
+        .iter()
+        .cloned()
+        .chain(free)
+        .collect::<Vec<_>>()
+        .join(" ")
+    {
         units if units.is_empty() => String::new(),
         units => format!("Wants={units}\n"),
     };
@@ -195,15 +283,22 @@ fn standby(names: &UnitNames) -> String {
 }
 
 fn address_arguments(group: &Group) -> String {
-    group.addresses.iter().map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface)))).collect()
+    group
+        .addresses
+        .iter()
+        .map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface))))
+        .collect()
 }
 
 fn gate(names: &UnitNames, origin: ConfigSource) -> String {
     let addresses = address_arguments(names.0) + &crate::replica::gate_argument(names.0);
     let program = format!("{BINDIR}/hotspare-gate {}", names.name());
     // The gate saves a copy of the configuration that its units were generated from.
-    let fallback =
-        if origin.fallback { format!(" --config {}", word(&origin.file.to_string_lossy())) } else { String::new() };
+    let fallback = if origin.fallback {
+        format!(" --config {}", word(&origin.file.to_string_lossy()))
+    } else {
+        String::new()
+    };
     format!(
         "{}[Unit]\nDescription=Lease gate of group {}\nDocumentation=man:hotspare-gate(8)\n\
          After=hotspare-leased.service {slice} {prove}\nWants={slice}\nPartOf={}\nOnFailure={prove} {}\n\
@@ -215,7 +310,9 @@ fn gate(names: &UnitNames, origin: ConfigSource) -> String {
          LimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\nRuntimeDirectory=hotspare-gate\nRuntimeDirectoryPreserve=yes\n\
          RuntimeDirectoryMode=0755\nUMask=0022\nCapabilityBoundingSet=CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH\n\
          NoNewPrivileges=yes\n{SANDBOX}",
-        header("Enforces the lease: the primary role cannot start without the gate and stops with it"),
+        header(
+            "Enforces the lease: the primary role cannot start without the gate and stops with it"
+        ),
         names.name(),
         names.primary(),
         names.standby(),
@@ -242,8 +339,12 @@ fn prove(names: &UnitNames) -> String {
 
 /// Renders the service that reports the group as up. It also pulls in the enabled dependents, without waiting for them.
 fn up(names: &UnitNames, addresses: &[String], members: &Members) -> String {
-    let dependents = members.iter().filter(|(_, kind)| **kind == MemberKind::EnabledDependent);
-    let wants: String = dependents.map(|(unit, _)| format!("Wants={unit}\n")).collect();
+    let dependents = members
+        .iter()
+        .filter(|(_, kind)| **kind == MemberKind::EnabledDependent);
+    let wants: String = dependents
+        .map(|(unit, _)| format!("Wants={unit}\n"))
+        .collect();
     let gate = names.gate();
     format!(
         "{}[Unit]\nDescription=Report that group {} is up\n{assert}{wants}After={gate} {}\n\
@@ -261,10 +362,21 @@ fn up(names: &UnitNames, addresses: &[String], members: &Members) -> String {
 /// Renders the drop-in with which the gate names the resources of these units to the lease client. `group` must not
 /// have a node's interface overrides applied.
 pub fn render_resources(group: &Group) -> (String, String) {
-    let ids: Vec<String> = group.resources().iter().map(|resource| format!("{:x}", resource.0)).collect();
-    let header = header("The addresses, units and disks that the lease must cover before the gate opens");
-    let text = format!("{header}[Service]\nEnvironment=HOTSPARE_RESOURCES={}\n", ids.join(","));
-    (format!("{}.d/50-resources.conf", UnitNames(group).gate()), text)
+    let ids: Vec<String> = group
+        .resources()
+        .iter()
+        .map(|resource| format!("{:x}", resource.0))
+        .collect();
+    let header =
+        header("The addresses, units and disks that the lease must cover before the gate opens");
+    let text = format!(
+        "{header}[Service]\nEnvironment=HOTSPARE_RESOURCES={}\n",
+        ids.join(",")
+    );
+    (
+        format!("{}.d/50-resources.conf", UnitNames(group).gate()),
+        text,
+    )
 }
 
 fn slice(names: &UnitNames) -> String {
@@ -293,9 +405,16 @@ fn seal(names: &UnitNames) -> String {
 fn services_variable(names: &UnitNames, files: &Files) -> String {
     let in_slice = format!("\nSlice={}\n", names.slice());
     let files = files.iter().filter(|(_, text)| text.contains(&in_slice));
-    let services: Vec<&str> =
-        files.map(|(file, _)| file.split_once(".d/").map_or(file.as_str(), |(unit, _)| unit)).collect();
-    format!("Environment={}\n", word(&format!("HOTSPARE_SERVICES={}", services.join(" "))))
+    let services: Vec<&str> = files
+        .map(|(file, _)| {
+            file.split_once(".d/")
+                .map_or(file.as_str(), |(unit, _)| unit)
+        })
+        .collect();
+    format!(
+        "Environment={}\n",
+        word(&format!("HOTSPARE_SERVICES={}", services.join(" ")))
+    )
 }
 
 /// Renders a target that stops the gate, enters standby and becomes inactive again, so that it can be triggered repeatedly.
@@ -335,7 +454,12 @@ fn enter(names: &UnitNames) -> String {
 }
 
 fn storage_dependencies(names: &UnitNames) -> String {
-    [skip_in_maintenance(names), assert_storage_ready(names.0), mounts::member_dependencies(names)].concat()
+    [
+        skip_in_maintenance(names),
+        assert_storage_ready(names.0),
+        mounts::member_dependencies(names),
+    ]
+    .concat()
 }
 
 /// Renders the drop-in for a listed unit, which runs only while the gate is open.
@@ -356,7 +480,10 @@ fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
     );
     if unit.ends_with(".service") {
         // With RestartMode=direct, OnFailure= is not triggered as long as Restart= recovers the service.
-        text.push_str(&format!("\n[Service]\nSlice={}\nRestartMode=direct\n", names.slice()));
+        text.push_str(&format!(
+            "\n[Service]\nSlice={}\nRestartMode=direct\n",
+            names.slice()
+        ));
     }
     text + late_trigger(unit)
 }
@@ -364,7 +491,12 @@ fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
 /// Renders the drop-in for an implicit member. Its failure is left to the unit that pulled it in.
 fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
     let gate = names.gate();
-    let storage: String = names.0.data_units().iter().map(|unit| format!(" {unit}")).collect();
+    let storage: String = names
+        .0
+        .data_units()
+        .iter()
+        .map(|unit| format!(" {unit}"))
+        .collect();
     let mut text = format!(
         "{}[Unit]\n{}{}After={gate}{storage}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
         header("This unit is tied to a unit of the group, so it runs only on the primary"),
@@ -385,13 +517,21 @@ fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
 /// systemd would break that cycle at shutdown by dropping an arbitrary stop job.
 fn late_trigger(unit: &str) -> &'static str {
     match unit.ends_with(".socket") || unit.ends_with(".path") {
-        true => "DefaultDependencies=no\nAfter=sysinit.target\nConflicts=shutdown.target\nBefore=shutdown.target\n",
+        true => {
+            "DefaultDependencies=no\nAfter=sysinit.target\nConflicts=shutdown.target\nBefore=shutdown.target\n"
+        }
         false => "",
     }
 }
 
 fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {
-    let others: Vec<&str> = names.0.units.iter().chain(addresses).map(String::as_str).collect();
+    let others: Vec<&str> = names
+        .0
+        .units
+        .iter()
+        .chain(addresses)
+        .map(String::as_str)
+        .collect();
     format!(
         "{}[Unit]\nPartOf={}\nAfter={} {} {}\nIgnoreOnIsolate=yes\n",
         header("This unit runs only on a standby, after the primary role has stopped"),
@@ -406,7 +546,12 @@ fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {
 fn served(names: &UnitNames) -> String {
     let (gate, group) = (names.gate(), names.0);
     let services = group.units.iter().filter(|_| !group.addresses_first);
-    let all = group.data_units().into_iter().chain(services.cloned()).collect::<Vec<_>>().join(" ");
+    let all = group
+        .data_units()
+        .into_iter()
+        .chain(services.cloned())
+        .collect::<Vec<_>>()
+        .join(" ");
     format!(
         "{}[Unit]\nDescription=Readiness marker of group {name}\nDocumentation=man:vip-claim(8)\n{assert}After={gate} {all}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nDefaultDependencies=no\nConflicts=shutdown.target\n\
@@ -423,8 +568,14 @@ fn served(names: &UnitNames) -> String {
 fn addresses_first_drop_ins(group: &Group, members: &Members, addresses: &[String]) -> Files {
     let header = header("The service addresses exist before this unit starts");
     let text = format!("{header}[Unit]\nAfter={}\n", addresses.join(" "));
-    let units = group.units.iter().chain(members.keys()).filter(|_| group.addresses_first && !addresses.is_empty());
-    units.map(|unit| (format!("{unit}.d/50-hotspare-addresses.conf"), text.clone())).collect()
+    let units = group
+        .units
+        .iter()
+        .chain(members.keys())
+        .filter(|_| group.addresses_first && !addresses.is_empty());
+    units
+        .map(|unit| (format!("{unit}.d/50-hotspare-addresses.conf"), text.clone()))
+        .collect()
 }
 
 fn marker_path(names: &UnitNames) -> String {
@@ -435,13 +586,35 @@ fn marker_path(names: &UnitNames) -> String {
 /// start those first. `Wants=` creates the marker if the unit is restarted after an upgrade from a version without one.
 fn address_unit(names: &UnitNames, first: usize) -> String {
     let gate = names.gate();
-    let mut mine = names.0.addresses.iter().enumerate().skip(first).step_by(ADDRESS_UNITS_MAX);
-    let routes: String = mine.clone().map(|(_, address)| crate::routing::route_arguments(address)).collect();
-    let place = mine.next().map(|(_, address)| format!("{} --interface {}", address.net, word(&address.interface)));
+    let mut mine = names
+        .0
+        .addresses
+        .iter()
+        .enumerate()
+        .skip(first)
+        .step_by(ADDRESS_UNITS_MAX);
+    let routes: String = mine
+        .clone()
+        .map(|(_, address)| crate::routing::route_arguments(address))
+        .collect();
+    let place = mine
+        .next()
+        .map(|(_, address)| format!("{} --interface {}", address.net, word(&address.interface)));
     let place = place.expect("one for each unit");
-    let others = mine.map(|(n, address)| word(&format!("{}={}@{}", names.address(n), address.net, address.interface)));
+    let others = mine.map(|(n, address)| {
+        word(&format!(
+            "{}={}@{}",
+            names.address(n),
+            address.net,
+            address.interface
+        ))
+    });
     let others: Vec<String> = others.map(|other| format!(" --also {other}")).collect();
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let more = if others.is_empty() {
+        String::new()
+    } else {
+        format!(" and {} more", others.len())
+    };
     format!(
         "{}[Unit]\nDescription=Address {place}{more} of group {}\nDocumentation=man:vip-claim(8)\n{assert}Wants={}\nAfter={gate}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nStartLimitIntervalSec=0\n\n\

@@ -9,8 +9,8 @@ use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_wire::disk::{
-    BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat, decode_pill,
-    decode_slot_table, encode_disk_beat, encode_slot_table,
+    BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,
+    decode_pill, decode_slot_table, encode_disk_beat, encode_slot_table,
 };
 use std::fs::File;
 use std::io;
@@ -54,17 +54,24 @@ impl HeartbeatDisk {
         let cluster = config.disk_id();
         let first = disk.read(0).map_err(|error| format!("{shown}: {error}"))?;
         let help = "hotspare-heartbeat format";
-        let slots =
-            decode_slot_table(cluster, &first).map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
+        let slots = decode_slot_table(cluster, &first)
+            .map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
         let mine = slots.iter().position(|node| *node == me);
-        let me =
-            mine.ok_or_else(|| format!("{shown} has no slot for this node\nReinitialise it with: {help} --again"))?;
-        Ok(HeartbeatDisk { disk, cluster, slots, me })
+        let me = mine.ok_or_else(|| {
+            format!("{shown} has no slot for this node\nReinitialise it with: {help} --again")
+        })?;
+        Ok(HeartbeatDisk {
+            disk,
+            cluster,
+            slots,
+            me,
+        })
     }
 
     /// Writes this node's heartbeat and reads those of the other nodes.
     fn run_round(&self, own: &DiskHeartbeat) -> io::Result<DiskRound> {
-        self.disk.write(beat_block(self.me), &encode_disk_beat(self.cluster, own))?;
+        self.disk
+            .write(beat_block(self.me), &encode_disk_beat(self.cluster, own))?;
         let mut found = DiskRound::default();
         for (slot, node) in self.slots.iter().enumerate() {
             if slot == self.me {
@@ -75,7 +82,11 @@ impl HeartbeatDisk {
             }
             // A torn block is skipped and read again in the next round.
             let page = self.disk.read(beat_block(slot))?;
-            found.beats.extend(decode_disk_beat(self.cluster, &page).ok().filter(|beat| beat.node == *node));
+            found.beats.extend(
+                decode_disk_beat(self.cluster, &page)
+                    .ok()
+                    .filter(|beat| beat.node == *node),
+            );
         }
         Ok(found)
     }
@@ -87,9 +98,10 @@ impl HeartbeatDisk {
         std::thread::spawn(move || {
             while let Ok(own) = pending.recv() {
                 let began = Instant::now();
-                let mut found = self
-                    .run_round(&own)
-                    .unwrap_or_else(|error| DiskRound { failed: Some(error.to_string()), ..DiskRound::default() });
+                let mut found = self.run_round(&own).unwrap_or_else(|error| DiskRound {
+                    failed: Some(error.to_string()),
+                    ..DiskRound::default()
+                });
                 found.elapsed = began.elapsed();
                 if answers.blocking_send(found).is_err() {
                     return;
@@ -125,31 +137,51 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
     let refused = |what: String| {
         Failure::new(
             Exit::No,
-            format!("cannot format {shown}: {what}; nothing was written\nUse --again to overwrite it."),
+            format!(
+                "cannot format {shown}: {what}; nothing was written\nUse --again to overwrite it."
+            ),
         )
     };
     if !again {
         match decode_slot_table(config.disk_id(), &first) {
             Err(BlockError::Blank) => {}
             Ok(slots) => {
-                return Err(refused(format!("it already has slots for {} nodes of this cluster", slots.len())));
+                return Err(refused(format!(
+                    "it already has slots for {} nodes of this cluster",
+                    slots.len()
+                )));
             }
             Err(why) => return Err(refused(format!("it is not empty: {why}"))),
         }
         // Many file systems leave the first blocks unused.
         for block in 1..BLOCKS {
-            if disk.read(block).map_err(failed("read"))?.iter().any(|byte| *byte != 0) {
-                return Err(refused(format!("it contains data at byte offset {}", block * BLOCK as u64)));
+            if disk
+                .read(block)
+                .map_err(failed("read"))?
+                .iter()
+                .any(|byte| *byte != 0)
+            {
+                return Err(refused(format!(
+                    "it contains data at byte offset {}",
+                    block * BLOCK as u64
+                )));
             }
         }
     }
     let nodes: Vec<NodeId> = config.nodes.iter().map(|node| node.id).collect();
-    assert!(nodes.len() <= SLOTS_MAX, "the configuration has been checked");
+    assert!(
+        nodes.len() <= SLOTS_MAX,
+        "the configuration has been checked"
+    );
     for block in 1..BLOCKS {
         disk.write(block, &[0; BLOCK]).map_err(failed("write"))?;
     }
-    disk.write(0, &encode_slot_table(config.disk_id(), &nodes)).map_err(failed("write"))?;
-    say!("Formatted {shown} with {} slots. Run on each node: systemctl restart hotspare-heartbeat", nodes.len());
+    disk.write(0, &encode_slot_table(config.disk_id(), &nodes))
+        .map_err(failed("write"))?;
+    say!(
+        "Formatted {shown} with {} slots. Run on each node: systemctl restart hotspare-heartbeat",
+        nodes.len()
+    );
     drop(exclusive);
     Ok(Exit::Done)
 }
@@ -172,8 +204,16 @@ mod tests {
         assert_eq!(disk.read(16).unwrap(), [1; BLOCK]);
         format(&config, true).unwrap();
         assert_eq!(disk.read(16).unwrap(), [0; BLOCK]);
-        assert_eq!(decode_slot_table(config.disk_id(), &disk.read(0).unwrap()).unwrap().len(), 3);
+        assert_eq!(
+            decode_slot_table(config.disk_id(), &disk.read(0).unwrap())
+                .unwrap()
+                .len(),
+            3
+        );
         let message = format(&config, false).unwrap_err().message;
-        assert!(message.contains("already has slots for 3 nodes"), "{message}");
+        assert!(
+            message.contains("already has slots for 3 nodes"),
+            "{message}"
+        );
     }
 }

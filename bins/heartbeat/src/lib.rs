@@ -20,7 +20,9 @@ use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
-use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, resolver, run, say, try_print};
+use hotspare_daemon::{
+    Exit, Failure, clock, identity, journal, notify, resolver, run, say, try_print,
+};
 use hotspare_local::listener::{ControlConnection, ControlListener};
 use hotspare_local::status::links::LinkStatus;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
@@ -50,7 +52,11 @@ pub fn main() -> ExitCode {
         if let Some(Command::Listen { json, once }) = args.command {
             return listen(json, once);
         }
-        let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
+        let load = if args.check {
+            hotspare_config::load
+        } else {
+            hotspare_daemon::active_config::load
+        };
         let config = load(&args.config)?;
         if let Some(Command::Format { again }) = args.command {
             return disk::format(&config, again);
@@ -58,20 +64,35 @@ pub fn main() -> ExitCode {
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
         let key = identity::load_key(&config, &me)?;
         if args.check {
-            say!("{}: node {} of cluster {}", args.config.display(), me.name, config.cluster);
+            say!(
+                "{}: node {} of cluster {}",
+                args.config.display(),
+                me.name,
+                config.cluster
+            );
             return Ok(Exit::Done);
         }
         journal::init();
-        let endpoint = identity::endpoint(&config, &key, Service::Heartbeat, config.heartbeat.interval * 2);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(&config, &me, endpoint))
+        let endpoint = identity::endpoint(
+            &config,
+            &key,
+            Service::Heartbeat,
+            config.heartbeat.interval * 2,
+        );
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime
+            .map_err(Exit::OsErr.context("cannot start the async runtime"))?
+            .block_on(serve(&config, &me, endpoint))
     })
 }
 
 async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exit, Failure> {
     let port = Port::Heartbeat.number(config);
     let socket = UdpSockets::bind(port, config);
-    let mut socket = socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
+    let mut socket =
+        socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
     let mut routes = Routes::new(config, me, Port::Heartbeat);
     let mut disk_link = DiskLink::open(config, me);
     let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
@@ -80,7 +101,8 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot ID"))?;
     let (bus, updates) = channel(16);
     tokio::spawn(publish(peers.bus_objects(), updates));
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut terminate =
+        signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
     let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     let mut next_beat = clock::now();
     notify::ready("listening");
@@ -155,9 +177,14 @@ struct DiskLink {
 
 impl DiskLink {
     fn open(config: &Config, me: &Node) -> DiskLink {
-        let disk = config.disk.as_ref().map(|_| disk::HeartbeatDisk::from_systemd(config, me.id));
-        let disk =
-            disk.and_then(|disk| disk.inspect_err(|why| tracing::warn!("disk heartbeats are disabled: {why}")).ok());
+        let disk = config
+            .disk
+            .as_ref()
+            .map(|_| disk::HeartbeatDisk::from_systemd(config, me.id));
+        let disk = disk.and_then(|disk| {
+            disk.inspect_err(|why| tracing::warn!("disk heartbeats are disabled: {why}"))
+                .ok()
+        });
         DiskLink {
             thread: disk.map(disk::HeartbeatDisk::serve),
             late: config.heartbeat.late,
@@ -168,7 +195,9 @@ impl DiskLink {
 
     /// Passes a heartbeat to the I/O thread if it is idle.
     fn beat(&mut self, beat: impl FnOnce() -> DiskHeartbeat, now: Timestamp) {
-        let Some((requests, _)) = &self.thread else { return };
+        let Some((requests, _)) = &self.thread else {
+            return;
+        };
         let waits = self.since.map(|since| now.longest_since(since));
         if let Some(waits) = waits.filter(|waits| *waits > self.late / 2 && !self.warned) {
             self.warned = true;
@@ -194,7 +223,9 @@ impl DiskLink {
         self.since = None;
         match &found.failed {
             Some(why) if !self.warned => tracing::warn!("I/O error on the heartbeat disk: {why}"),
-            None if self.warned && found.elapsed < self.late / 2 => tracing::info!("the heartbeat disk has recovered"),
+            None if self.warned && found.elapsed < self.late / 2 => {
+                tracing::info!("the heartbeat disk has recovered")
+            }
             _ => {}
         }
         self.warned = found.failed.is_some() || found.elapsed >= self.late / 2;
@@ -232,8 +263,11 @@ fn accept() -> Receiver<(bool, ControlConnection)> {
                 match once {
                     Ok(once) => drop(sender.send((once, connection)).await),
                     Err(reason) => {
-                        let reply =
-                            serde_json::to_string(&ControlReply::Error { reason, denied: false }).expect("plain data");
+                        let reply = serde_json::to_string(&ControlReply::Error {
+                            reason,
+                            denied: false,
+                        })
+                        .expect("plain data");
                         let _ = connection.answer(format!("{reply}\n").as_bytes()).await;
                     }
                 }
@@ -250,7 +284,10 @@ fn stream_events(
     mut events: broadcast::Receiver<String>,
 ) {
     tokio::spawn(async move {
-        let mut text: String = state.iter().map(|line| format!("{}\n", json!(line))).collect();
+        let mut text: String = state
+            .iter()
+            .map(|line| format!("{}\n", json!(line)))
+            .collect();
         loop {
             // Writes have no timeout. A slow listener receives a count of the events it missed.
             if connection.send(text.as_bytes()).await.is_err() || once {
@@ -262,7 +299,9 @@ fn stream_events(
             };
             text = match event {
                 Ok(event) => format!("{event}\n"),
-                Err(broadcast::error::RecvError::Lagged(missed)) => format!("{{\"missed\":{missed}}}\n"),
+                Err(broadcast::error::RecvError::Lagged(missed)) => {
+                    format!("{{\"missed\":{missed}}}\n")
+                }
                 Err(broadcast::error::RecvError::Closed) => return,
             };
         }
@@ -288,18 +327,39 @@ async fn publish(mut state: BusObjects, mut updates: Receiver<BusObjects>) {
     }
 }
 
-async fn publish_once(state: &mut BusObjects, updates: &mut Receiver<BusObjects>) -> zbus::Result<()> {
+async fn publish_once(
+    state: &mut BusObjects,
+    updates: &mut Receiver<BusObjects>,
+) -> zbus::Result<()> {
     let connection = zbus::Connection::system().await?;
     for (name, peer) in state.iter() {
-        connection.object_server().at(heartbeat1::path(name), peer.clone()).await?;
+        connection
+            .object_server()
+            .at(heartbeat1::path(name), peer.clone())
+            .await?;
     }
-    let refused =
-        |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name {} yet: {error}", heartbeat1::NAME);
-    tokio::spawn(hotspare_bus::own(connection.clone(), heartbeat1::NAME.into(), refused));
+    let refused = |error: &zbus::Error| {
+        tracing::warn!(
+            "cannot acquire the D-Bus name {} yet: {error}",
+            heartbeat1::NAME
+        )
+    };
+    tokio::spawn(hotspare_bus::own(
+        connection.clone(),
+        heartbeat1::NAME.into(),
+        refused,
+    ));
     while let Some(newer) = updates.recv().await {
         for (name, peer) in &newer {
-            let interface = connection.object_server().interface::<_, Heartbeat1>(heartbeat1::path(name)).await?;
-            interface.get_mut().await.update(peer.clone(), interface.signal_emitter()).await?;
+            let interface = connection
+                .object_server()
+                .interface::<_, Heartbeat1>(heartbeat1::path(name))
+                .await?;
+            interface
+                .get_mut()
+                .await
+                .update(peer.clone(), interface.signal_emitter())
+                .await?;
         }
         *state = newer;
     }
@@ -314,11 +374,18 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
         _ => Failure::new(Exit::Unavailable, error),
     };
     let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").map_err(failed)?;
-    let sent = client.send(if once { &ControlRequest::Status } else { &ControlRequest::Listen });
+    let sent = client.send(if once {
+        &ControlRequest::Status
+    } else {
+        &ControlRequest::Listen
+    });
     if once {
         client
             .wait(REPLY_TIMEOUT, || {
-                eprintln!("hotspare-heartbeat: waiting up to {} s for the daemon", REPLY_TIMEOUT.as_secs())
+                eprintln!(
+                    "hotspare-heartbeat: waiting up to {} s for the daemon",
+                    REPLY_TIMEOUT.as_secs()
+                )
             })
             .map_err(failed)?;
     }
@@ -340,13 +407,33 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
 
 fn format_event(line: &str) -> String {
     let Ok(event) = serde_json::from_str::<LinkStatus>(line) else {
-        let missed = line.trim_end().strip_prefix("{\"missed\":").and_then(|rest| rest.strip_suffix('}'));
-        return missed.map_or_else(|| line.to_owned(), |missed| format!("({missed} events were missed)\n"));
+        let missed = line
+            .trim_end()
+            .strip_prefix("{\"missed\":")
+            .and_then(|rest| rest.strip_suffix('}'));
+        return missed.map_or_else(
+            || line.to_owned(),
+            |missed| format!("({missed} events were missed)\n"),
+        );
     };
-    let LinkStatus { peer, link, loss_percent, .. } = &event;
-    let rtt = event.round_trip_usec.map_or("-".into(), |usec| format!("{usec} us"));
-    let last_seen = if event.hears_us { "receives our heartbeats" } else { "misses our heartbeats" };
+    let LinkStatus {
+        peer,
+        link,
+        loss_percent,
+        ..
+    } = &event;
+    let rtt = event
+        .round_trip_usec
+        .map_or("-".into(), |usec| format!("{usec} us"));
+    let last_seen = if event.hears_us {
+        "receives our heartbeats"
+    } else {
+        "misses our heartbeats"
+    };
     let state = peers::state_name(event.state);
-    let was = event.was.map(|was| format!(" (was {})", peers::state_name(was))).unwrap_or_default();
+    let was = event
+        .was
+        .map(|was| format!(" (was {})", peers::state_name(was)))
+        .unwrap_or_default();
     format!("{peer} {link} {state}{was}, {last_seen}, round trip {rtt}, loss {loss_percent} %\n")
 }

@@ -32,7 +32,9 @@ struct Link {
 
 impl Link {
     fn name(&self) -> String {
-        self.address.as_ref().map_or_else(|| DISK.to_owned(), ToString::to_string)
+        self.address
+            .as_ref()
+            .map_or_else(|| DISK.to_owned(), ToString::to_string)
     }
 }
 
@@ -76,15 +78,37 @@ impl Peers {
             last: None,
         };
         let disk = disk.then_some(None);
-        let peers = config.active_nodes().filter(|node| node.id != me.id).map(|node| {
-            let links = node.links.iter().cloned().map(Some).chain(disk.clone()).map(link).collect();
-            (
-                node.id,
-                Peer { name: node.name.clone(), links, sequence: now.boot / 1000, config: None, equivalent: None },
-            )
-        });
+        let peers = config
+            .active_nodes()
+            .filter(|node| node.id != me.id)
+            .map(|node| {
+                let links = node
+                    .links
+                    .iter()
+                    .cloned()
+                    .map(Some)
+                    .chain(disk.clone())
+                    .map(link)
+                    .collect();
+                (
+                    node.id,
+                    Peer {
+                        name: node.name.clone(),
+                        links,
+                        sequence: now.boot / 1000,
+                        config: None,
+                        equivalent: None,
+                    },
+                )
+            });
         let (interval, digest) = (config.heartbeat.interval, config.digest);
-        Peers { peers: peers.collect(), interval, digest, settings: config.settings, sequence: now.boot / 1000 }
+        Peers {
+            peers: peers.collect(),
+            interval,
+            digest,
+            settings: config.settings,
+            sequence: now.boot / 1000,
+        }
     }
 
     /// Returns the heartbeats to send now, each with its destination.
@@ -93,21 +117,33 @@ impl Peers {
         for (id, peer) in &mut self.peers {
             peer.sequence += 1;
             for (number, link) in peer.links.iter().enumerate() {
-                let Some(address) = link.address.clone() else { continue };
+                let Some(address) = link.address.clone() else {
+                    continue;
+                };
                 let beat = Heartbeat {
                     link: u8::try_from(number).unwrap_or(u8::MAX),
                     sequence: peer.sequence,
                     hears_you: link.detector.health() == Health::Alive,
                     sent: now,
-                    echo: link.last.map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
+                    echo: link
+                        .last
+                        .map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
                     config: self.digest,
                 };
                 if peer.config != Some(self.digest) {
-                    let report = Heartbeat { link: SETTINGS_REPORT, sequence: self.settings, ..beat };
+                    let report = Heartbeat {
+                        link: SETTINGS_REPORT,
+                        sequence: self.settings,
+                        ..beat
+                    };
                     beats.push((*id, address.clone(), report));
                 }
                 if let Some(percent) = link.estimator.inbound_loss() {
-                    let report = Heartbeat { link: beat.link | LOSS_REPORT, sequence: percent, ..beat };
+                    let report = Heartbeat {
+                        link: beat.link | LOSS_REPORT,
+                        sequence: percent,
+                        ..beat
+                    };
                     beats.push((*id, address.clone(), report));
                 }
                 beats.push((*id, address, beat));
@@ -118,13 +154,18 @@ impl Peers {
 
     /// Processes a received heartbeat and returns state changes as JSON events.
     pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<LinkStatus> {
-        let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
+        let Some(peer) = self.peers.get_mut(&from) else {
+            return Vec::new();
+        };
         peer.config = Some(beat.config);
         if beat.link == SETTINGS_REPORT {
             peer.equivalent = (beat.sequence == self.settings).then_some(beat.config);
             return Vec::new();
         }
-        let link = peer.links.get_mut(usize::from(beat.link & !LOSS_REPORT)).filter(|link| link.address.is_some());
+        let link = peer
+            .links
+            .get_mut(usize::from(beat.link & !LOSS_REPORT))
+            .filter(|link| link.address.is_some());
         let Some(link) = link else { return Vec::new() };
         if beat.link & LOSS_REPORT != 0 {
             link.estimator.on_loss_report(beat.sequence);
@@ -132,21 +173,47 @@ impl Peers {
         }
         // Clock drift distorts the round trip of a heartbeat that the peer has held for long.
         let echo = beat.echo.filter(|(_, held)| *held <= self.interval * 2);
-        link.estimator.on_beat(beat.sequence, echo.map(|(sent, held)| now.longest_since(sent).saturating_sub(held)));
+        link.estimator.on_beat(
+            beat.sequence,
+            echo.map(|(sent, held)| now.longest_since(sent).saturating_sub(held)),
+        );
         let was = (link.detector.health(), link.detector.hears_us);
-        let sample = Sample { sequence: beat.sequence, hears_us: beat.hears_you, echo: beat.echo };
+        let sample = Sample {
+            sequence: beat.sequence,
+            hears_us: beat.hears_you,
+            echo: beat.echo,
+        };
         link.last = Some((beat.sent, now));
         link.detector.on_beat(now, sample);
         let changed = was != (link.detector.health(), link.detector.hears_us);
-        if changed { vec![log_change(&peer.name, link, was.0, now)] } else { Vec::new() }
+        if changed {
+            vec![log_change(&peer.name, link, was.0, now)]
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns the next heartbeat to write to the disk.
     pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskHeartbeat {
         self.sequence += 1;
-        let last_seen = |peer: &Peer| peer.links.iter().any(|link| link.address.is_none() && alive(link));
-        let hears = self.peers.iter().filter(|(_, peer)| last_seen(peer)).map(|(id, _)| *id).collect();
-        DiskHeartbeat { node, boot, sequence: self.sequence, config: self.digest, hears }
+        let last_seen = |peer: &Peer| {
+            peer.links
+                .iter()
+                .any(|link| link.address.is_none() && alive(link))
+        };
+        let hears = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| last_seen(peer))
+            .map(|(id, _)| *id)
+            .collect();
+        DiskHeartbeat {
+            node,
+            boot,
+            sequence: self.sequence,
+            config: self.digest,
+            hears,
+        }
     }
 
     /// Processes the heartbeats read in one disk round and returns state changes.
@@ -159,11 +226,17 @@ impl Peers {
     ) -> Vec<LinkStatus> {
         let mut events = Vec::new();
         for beat in beats {
-            let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
+            let Some(peer) = self.peers.get_mut(&beat.node) else {
+                continue;
+            };
             peer.config = Some(beat.config);
             for link in peer.links.iter_mut().filter(|link| link.address.is_none()) {
                 let was = (link.detector.health(), link.detector.hears_us);
-                let sample = Sample { sequence: beat.sequence, hears_us: beat.hears.contains(&me), echo: None };
+                let sample = Sample {
+                    sequence: beat.sequence,
+                    hears_us: beat.hears.contains(&me),
+                    echo: None,
+                };
                 link.detector.on_beat(now, sample);
                 link.detector.round_trip = Some(elapsed);
                 if was != (link.detector.health(), link.detector.hears_us) {
@@ -178,7 +251,10 @@ impl Peers {
     pub fn tick(&mut self, now: Timestamp) -> Vec<LinkStatus> {
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
-            let working = peer.links.iter().filter(|link| link.detector.health() <= Health::Suspect);
+            let working = peer
+                .links
+                .iter()
+                .filter(|link| link.detector.health() <= Health::Suspect);
             let fastest = working.filter_map(|link| link.estimator.round_trip()).min();
             for link in &mut peer.links {
                 link.estimator.compare(fastest);
@@ -193,7 +269,13 @@ impl Peers {
 
     /// Returns the digest of a peer's configuration, or that of this node if their settings are the same.
     fn config_of(&self, peer: &Peer) -> Option<u64> {
-        peer.config.map(|digest| if peer.equivalent == Some(digest) { self.digest } else { digest })
+        peer.config.map(|digest| {
+            if peer.equivalent == Some(digest) {
+                self.digest
+            } else {
+                digest
+            }
+        })
     }
 
     pub fn interval(&self) -> Duration {
@@ -208,22 +290,43 @@ impl Peers {
             line.config = self.config_of(peer).map(|digest| format!("{digest:016x}"));
             line
         };
-        self.peers.values().flat_map(|peer| peer.links.iter().map(move |link| one(peer, link))).collect()
+        self.peers
+            .values()
+            .flat_map(|peer| peer.links.iter().map(move |link| one(peer, link)))
+            .collect()
     }
 
     /// Returns the D-Bus object of each peer.
     pub fn bus_objects(&self) -> Vec<(String, hotspare_bus::heartbeat1::Heartbeat1)> {
-        let usec = |span: Option<Duration>| span.map_or(0, |span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
+        let usec = |span: Option<Duration>| {
+            span.map_or(0, |span| {
+                u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+            })
+        };
         let one = |peer: &Peer| {
-            let best = peer.links.iter().map(|link| link.detector.health()).min().unwrap_or(Health::Unknown);
+            let best = peer
+                .links
+                .iter()
+                .map(|link| link.detector.health())
+                .min()
+                .unwrap_or(Health::Unknown);
             let links = peer.links.iter().map(|link| {
                 let detector = &link.detector;
                 let state = state_name(detector.health()).to_owned();
-                (link.name(), state, usec(detector.round_trip), detector.loss_percent(), detector.hears_us)
+                (
+                    link.name(),
+                    state,
+                    usec(detector.round_trip),
+                    detector.loss_percent(),
+                    detector.hears_us,
+                )
             });
             (
                 peer.name.clone(),
-                hotspare_bus::heartbeat1::Heartbeat1 { state: state_name(best).into(), links: links.collect() },
+                hotspare_bus::heartbeat1::Heartbeat1 {
+                    state: state_name(best).into(),
+                    links: links.collect(),
+                },
             )
         };
         self.peers.values().map(one).collect()
@@ -233,7 +336,10 @@ impl Peers {
     pub fn summary(&self) -> String {
         let one = |peer: &Peer| {
             let alive = peer.links.iter().filter(|link| alive(link)).count();
-            let drift = if self.config_of(peer).is_some_and(|digest| digest != self.digest) {
+            let drift = if self
+                .config_of(peer)
+                .is_some_and(|digest| digest != self.digest)
+            {
                 ", different configuration"
             } else {
                 ""
@@ -259,7 +365,9 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Lin
         link: link.name(),
         state: detector.health(),
         was,
-        round_trip_usec: detector.round_trip.map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
+        round_trip_usec: detector
+            .round_trip
+            .map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
         loss_percent: detector.loss_percent(),
         hears_us: detector.hears_us,
         silent_ms: detector.silence(now).map(milliseconds),
@@ -277,9 +385,17 @@ fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> LinkStatu
         Health::Late | Health::Suspect | Health::Unknown => (message_id::PEER_LATE, Priority::Info),
         Health::Dead => (message_id::PEER_DEAD, Priority::Notice),
     };
-    let one_way =
-        if health == Health::Alive && !link.detector.hears_us { ", but it misses our heartbeats" } else { "" };
-    let message = format!("{peer} over {}: {} (was {}){one_way}", link.name(), state_name(health), state_name(was));
+    let one_way = if health == Health::Alive && !link.detector.hears_us {
+        ", but it misses our heartbeats"
+    } else {
+        ""
+    };
+    let message = format!(
+        "{peer} over {}: {} (was {}){one_way}",
+        link.name(),
+        state_name(health),
+        state_name(was)
+    );
     let silence = link.detector.silence(now).unwrap_or_default();
     let fields = [
         ("PEER", peer.to_owned()),

@@ -15,7 +15,12 @@ pub fn trigger_reset(config: &Config, pill: PoisonPill) {
     LOGGED.call_once(|| {
         let by = config.node_name(pill.by).to_owned();
         let message = format!("resetting this node: {by} wrote a poison pill to the shared disk");
-        record_now(message_id::PILL, Priority::Critical, message, &[("PEER", by)]);
+        record_now(
+            message_id::PILL,
+            Priority::Critical,
+            message,
+            &[("PEER", by)],
+        );
     });
     if let Err(error) = std::fs::write(Path::new(PILL), "") {
         tracing::error!("cannot reset this node: cannot write {PILL}: {error}");

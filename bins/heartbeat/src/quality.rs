@@ -50,23 +50,37 @@ pub struct QualityEstimator {
 impl QualityEstimator {
     /// Records a received heartbeat.
     pub fn on_beat(&mut self, sequence: u64, round_trip: Option<Duration>) {
-        if self.sequence.is_some_and(|last| sequence <= last && last - sequence <= LONGEST_GAP) {
+        if self
+            .sequence
+            .is_some_and(|last| sequence <= last && last - sequence <= LONGEST_GAP)
+        {
             return; // duplicated or overtaken
         }
-        let step = self.sequence.replace(sequence).and_then(|last| sequence.checked_sub(last));
-        let lost = step.map(|step| step - 1).filter(|lost| *lost <= LONGEST_GAP).unwrap_or(0);
+        let step = self
+            .sequence
+            .replace(sequence)
+            .and_then(|last| sequence.checked_sub(last));
+        let lost = step
+            .map(|step| step - 1)
+            .filter(|lost| *lost <= LONGEST_GAP)
+            .unwrap_or(0);
         self.position += lost + 1;
         if lost > 0 {
-            self.gaps.push_front(Gap { position: self.position, lost });
+            self.gaps.push_front(Gap {
+                position: self.position,
+                lost,
+            });
             self.gaps.truncate(GAPS_MAX);
         }
-        self.gaps.retain(|gap| self.position - gap.position < LOSS_WINDOW);
+        self.gaps
+            .retain(|gap| self.position - gap.position < LOSS_WINDOW);
         self.update_loss();
         if let Some(round_trip) = round_trip {
             self.round_trips.push_front(round_trip);
             self.round_trips.truncate(ROUND_TRIPS);
             if self.round_trips.len() == ROUND_TRIPS {
-                let mut samples: [Duration; ROUND_TRIPS] = std::array::from_fn(|n| self.round_trips[n]);
+                let mut samples: [Duration; ROUND_TRIPS] =
+                    std::array::from_fn(|n| self.round_trips[n]);
                 self.typical_round_trip = Some(*samples.select_nth_unstable(ROUND_TRIPS / 4).1);
             }
         }
@@ -84,11 +98,24 @@ impl QualityEstimator {
             self.gaps.clear();
             self.inbound_loss = None;
         } else if self.gaps.iter().filter(|gap| gap.lost <= SHORT_GAP).count() >= LOSSY_GAPS {
-            let percent = 100 * self.gaps.iter().take(intervals).map(|gap| gap.lost).sum::<u64>() / span;
+            let percent = 100
+                * self
+                    .gaps
+                    .iter()
+                    .take(intervals)
+                    .map(|gap| gap.lost)
+                    .sum::<u64>()
+                / span;
             // Every change is logged and notified, so the figure follows only large ones and those of the grade.
             let was_heavy = self.inbound_loss >= Some(HEAVY_LOSS_PERCENT);
-            let is_heavy = percent >= if was_heavy { HEAVY_LOSS_PERCENT * 3 / 4 } else { HEAVY_LOSS_PERCENT };
-            let is_close = |known: &u64| is_heavy == was_heavy && percent < known * 2 && *known < percent * 2;
+            let is_heavy = percent
+                >= if was_heavy {
+                    HEAVY_LOSS_PERCENT * 3 / 4
+                } else {
+                    HEAVY_LOSS_PERCENT
+                };
+            let is_close =
+                |known: &u64| is_heavy == was_heavy && percent < known * 2 && *known < percent * 2;
             self.inbound_loss = self.inbound_loss.filter(is_close).or(Some(percent));
         }
     }
@@ -109,12 +136,18 @@ impl QualityEstimator {
 
     /// Compares the link with the fastest working one to the same peer.
     pub fn compare(&mut self, fastest: Option<Duration>) {
-        let limit = fastest.map(|fastest| (fastest * SLOW_FACTOR + SLOW_MARGIN) / if self.slow { 2 } else { 1 });
-        self.slow = self.round_trip().zip(limit).is_some_and(|(own, limit)| own >= limit);
+        let limit = fastest
+            .map(|fastest| (fastest * SLOW_FACTOR + SLOW_MARGIN) / if self.slow { 2 } else { 1 });
+        self.slow = self
+            .round_trip()
+            .zip(limit)
+            .is_some_and(|(own, limit)| own >= limit);
     }
 
     pub fn quality(&self) -> LinkQuality {
-        let outbound = self.outbound_loss.filter(|(_, at)| self.position - at <= REPORT_LIFETIME);
+        let outbound = self
+            .outbound_loss
+            .filter(|(_, at)| self.position - at <= REPORT_LIFETIME);
         LinkQuality {
             loss_percent: self.inbound_loss.max(outbound.map(|(percent, _)| percent)),
             round_trip_usec: self.round_trip().map(|time| time.as_micros() as u64),
@@ -139,8 +172,14 @@ mod tests {
             for seed in 0..20 {
                 let mut rng = Rng::new(seed);
                 let mut link = QualityEstimator::default();
-                let loss = receive(&mut link, (0..beats).filter(|_| rng.bits() % 100 >= percent));
-                assert!(loss.is_some_and(|loss| (percent / 3..percent * 3).contains(&loss)), "{percent}: {loss:?}");
+                let loss = receive(
+                    &mut link,
+                    (0..beats).filter(|_| rng.bits() % 100 >= percent),
+                );
+                assert!(
+                    loss.is_some_and(|loss| (percent / 3..percent * 3).contains(&loss)),
+                    "{percent}: {loss:?}"
+                );
                 assert_eq!(receive(&mut link, beats..2 * beats), None);
             }
         }
@@ -166,7 +205,11 @@ mod tests {
         ];
         for pattern in patterns {
             let mut link = QualityEstimator::default();
-            assert!(pattern.into_iter().all(|n| receive(&mut link, n..=n).is_none()));
+            assert!(
+                pattern
+                    .into_iter()
+                    .all(|n| receive(&mut link, n..=n).is_none())
+            );
         }
     }
 
@@ -174,7 +217,10 @@ mod tests {
     fn loss_in_the_other_direction_counts_while_the_peer_reports_it() {
         let mut link = QualityEstimator::default();
         link.on_loss_report(25);
-        assert_eq!((receive(&mut link, 0..5), link.inbound_loss()), (Some(25), None));
+        assert_eq!(
+            (receive(&mut link, 0..5), link.inbound_loss()),
+            (Some(25), None)
+        );
         assert_eq!(receive(&mut link, 5..15), None);
     }
 

@@ -251,7 +251,12 @@ pub enum Command {
         #[arg(long)]
         dry_run: bool,
         /// File to evaluate with --dry-run.
-        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl", requires = "dry_run")]
+        #[arg(
+            long,
+            value_name = "FILE",
+            default_value = "/etc/hotspare/cluster.kdl",
+            requires = "dry_run"
+        )]
         file: PathBuf,
     },
     /// Show the health of this node.
@@ -331,7 +336,11 @@ pub enum Command {
         yes: bool,
     },
     /// Manage replicated volumes.
-    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+    #[command(
+        args_conflicts_with_subcommands = true,
+        subcommand_negates_reqs = true,
+        disable_help_subcommand = true
+    )]
     #[command(after_help = FORWARDED_VOLUME_COMMANDS, override_usage = "hotspare volume <COMMAND>")]
     Volume {
         #[command(subcommand)]
@@ -555,7 +564,9 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 /// Parses a service name and strips its suffix.
 fn parse_service(text: &str) -> Result<String, String> {
     let name = text.strip_suffix(".service").unwrap_or(text);
-    let plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.@".contains(letter));
+    let plain = name
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_.@".contains(letter));
     (plain && !name.is_empty())
         .then(|| name.to_owned())
         .ok_or_else(|| "expected a service name, for example page".into())

@@ -53,10 +53,18 @@ pub struct Report(pub Vec<Finding>);
 
 impl Report {
     fn add(&mut self, grade: Grade, what: &str, text: impl Into<String>) {
-        self.0.push(Finding { grade, what: what.into(), text: text.into() });
+        self.0.push(Finding {
+            grade,
+            what: what.into(),
+            text: text.into(),
+        });
     }
     pub fn texts(&self, grade: Grade) -> Vec<String> {
-        self.0.iter().filter(|finding| finding.grade == grade).map(|finding| finding.text.clone()).collect()
+        self.0
+            .iter()
+            .filter(|finding| finding.grade == grade)
+            .map(|finding| finding.text.clone())
+            .collect()
     }
     pub fn passed(&mut self, what: &str, text: impl Into<String>) {
         self.add(Grade::Passed, what, text);
@@ -71,7 +79,9 @@ impl Report {
 
 /// Returns the problems of this node's configured units, to be shown when the configuration changes.
 pub fn notes(config: &Config) -> Vec<String> {
-    let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
+    let Ok(me) = identity::this_node(config, None) else {
+        return Vec::new();
+    };
     let mut report = Report::default();
     check_units(&config.groups_of(&me.name).collect::<Vec<_>>(), &mut report);
     report.texts(Grade::Bad)
@@ -80,7 +90,9 @@ pub fn notes(config: &Config) -> Vec<String> {
 /// Returns the problems of this node's links and interfaces.
 pub fn network_errors(config: &Config) -> Vec<String> {
     let mut report = Report::default();
-    identity::this_node(config, None).iter().for_each(|me| host::links(config, me, &mut report));
+    identity::this_node(config, None)
+        .iter()
+        .for_each(|me| host::links(config, me, &mut report));
     report.texts(Grade::Bad)
 }
 
@@ -90,7 +102,9 @@ fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
     let members = all_members(&loaded, groups);
     for group in groups {
         units::check_listed(&loaded, group, report);
-        members[&group.name].keys().for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
+        members[&group.name]
+            .keys()
+            .for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
         dependencies::check_group(&loaded, group, &members[&group.name], report);
         hostname::check_group(&loaded, group, &members[&group.name], report);
     }
@@ -115,12 +129,17 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), F
             .and_then(|before| before.group(&group.name))
             .is_none_or(|old| old.units != group.units || !mounts::all(old).eq(mounts::all(group)))
     };
-    let groups =
-        || config.groups.iter().filter(is_new).filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
+    let groups = || {
+        config
+            .groups
+            .iter()
+            .filter(is_new)
+            .filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)))
+    };
     let mut report = Report::default();
     // Other distributions run the server in postgresql.service itself.
-    let dummy =
-        Path::new("/etc/debian_version").exists() && !Path::new("/etc/systemd/system/postgresql.service").is_file();
+    let dummy = Path::new("/etc/debian_version").exists()
+        && !Path::new("/etc/systemd/system/postgresql.service").is_file();
     if dummy && groups().any(|group| group.units.iter().any(|unit| unit == "postgresql.service")) {
         report.bad(
             "unit",
@@ -139,7 +158,9 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), F
     }
     let is_moved = |group: &&Group| {
         is_new(group)
-            || before.and_then(|it| it.group(&group.name)).is_some_and(|old| old.candidates != group.candidates)
+            || before
+                .and_then(|it| it.group(&group.name))
+                .is_some_and(|old| old.candidates != group.candidates)
     };
     if let Some(me) = me.filter(|me| !former::foreign_groups(config, &me.name).is_empty())
         && config.groups_of(&me.name).next().is_some()
@@ -147,22 +168,37 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), F
     {
         let local: Vec<&Group> = config.groups_of(&me.name).collect();
         for (group, members) in membership::resolve(&LoadedUnits::prefetch(&local), &local) {
-            shared_members(config, &me.name, &group, &members).into_iter().for_each(|text| report.bad("unit", text));
+            shared_members(config, &me.name, &group, &members)
+                .into_iter()
+                .for_each(|text| report.bad("unit", text));
         }
     }
-    report.texts(Grade::Warn).iter().for_each(|text| say!("note: {text}"));
+    report
+        .texts(Grade::Warn)
+        .iter()
+        .for_each(|text| say!("note: {text}"));
     let refused = report.texts(Grade::Bad);
-    if refused.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, refused.join("\nhotspare: "))) }
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::Config, refused.join("\nhotspare: ")))
+    }
 }
 
 /// Describes the implicit `members` of a local group that a group of other nodes lists. Both groups would run them.
 pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members) -> Vec<String> {
-    let listed =
-        former::foreign_groups(config, me).into_iter().flat_map(|it| it.units.iter().map(|unit| (unit, &it.name)));
+    let listed = former::foreign_groups(config, me)
+        .into_iter()
+        .flat_map(|it| it.units.iter().map(|unit| (unit, &it.name)));
     let describe = |(unit, other)| {
-        format!("{unit} can run twice: group {other} lists it, and {group} includes it here (remove that dependency)")
+        format!(
+            "{unit} can run twice: group {other} lists it, and {group} includes it here (remove that dependency)"
+        )
     };
-    listed.filter(|(unit, _)| members.contains_key(*unit)).map(describe).collect()
+    listed
+        .filter(|(unit, _)| members.contains_key(*unit))
+        .map(describe)
+        .collect()
 }
 
 /// Returns the problems that `doctor` would report for a planned group, as far as they show without the daemons.
@@ -173,7 +209,12 @@ pub fn preview(config: &Config, me: &Node, group: &Group) -> BTreeSet<String> {
         let loaded = check_units(&[group], &mut report);
         start::preview(config, me, group, &loaded, &mut report);
     }
-    report.0.into_iter().filter(|it| it.grade > Grade::Passed).map(|it| format!("{}: {}", it.what, it.text)).collect()
+    report
+        .0
+        .into_iter()
+        .filter(|it| it.grade > Grade::Passed)
+        .map(|it| format!("{}: {}", it.what, it.text))
+        .collect()
 }
 
 /// Runs the checks of the host that need no installed configuration.
@@ -182,8 +223,12 @@ fn check_host(config: &Config, me: &Node, report: &mut Report) {
     host::selinux(Path::new("/sys/fs/selinux/enforce"), report);
     host::tools(report);
     host::links(config, me, report);
-    locations::problems(config).iter().for_each(|text| report.warn("storage", text.replace('\n', ". ")));
-    devices::problems(config).iter().for_each(|text| report.warn("configuration", text.replace('\n', ". ")));
+    locations::problems(config)
+        .iter()
+        .for_each(|text| report.warn("storage", text.replace('\n', ". ")));
+    devices::problems(config)
+        .iter()
+        .for_each(|text| report.warn("configuration", text.replace('\n', ". ")));
     host::clocks(report);
     host::pauses(config, report);
     host::run_directory(report);

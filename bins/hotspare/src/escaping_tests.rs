@@ -19,13 +19,25 @@ fn control_characters_are_escaped_and_json_round_trips() {
     awkward(2, |words| {
         for colours in [false, true] {
             let shown = escape_controls(&words.concat(), colours);
-            let mut escapes = shown.split('\u{1b}').skip(1).filter(|rest| !colours || !rest.starts_with("[1m"));
+            let mut escapes = shown
+                .split('\u{1b}')
+                .skip(1)
+                .filter(|rest| !colours || !rest.starts_with("[1m"));
             assert_eq!(escapes.next(), None, "{shown:?}");
-            assert!(!shown.contains(['\u{7}', '\r', '\0', '\u{9b}', '\u{202e}']), "{shown:?}");
+            assert!(
+                !shown.contains(['\u{7}', '\r', '\0', '\u{9b}', '\u{202e}']),
+                "{shown:?}"
+            );
         }
         let value = json!({ &words[0]: words });
-        for text in [value.to_string(), serde_json::to_string_pretty(&value).unwrap()] {
-            assert_eq!(serde_json::from_str::<Value>(&escape_controls(&text, false)).unwrap(), value);
+        for text in [
+            value.to_string(),
+            serde_json::to_string_pretty(&value).unwrap(),
+        ] {
+            assert_eq!(
+                serde_json::from_str::<Value>(&escape_controls(&text, false)).unwrap(),
+                value
+            );
         }
     });
 }
@@ -36,11 +48,17 @@ fn a_force_reason_is_one_kdl_value() {
     awkward(1, |words| {
         let reason = format!("because {}", edit::plain(&words[0]));
         let (lost, none) = (vec!["beta".to_owned()], Vec::new());
-        let forced = QuorumOverride { count: 1, reason, lost, back: none.clone(), votes: none };
+        let forced = QuorumOverride {
+            count: 1,
+            reason,
+            lost,
+            back: none.clone(),
+            votes: none,
+        };
         let mut document = KdlDocument::parse_v2(THREE).unwrap();
         document.nodes_mut().push(force::forced_node(&forced));
-        let after =
-            Config::parse("after", &document.to_string()).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        let after = Config::parse("after", &document.to_string())
+            .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert_eq!(after.forced, Some(forced));
         assert_eq!(after.nodes, before.nodes);
     });
@@ -51,19 +69,37 @@ fn an_abandon_reason_is_one_kdl_value() {
     let before = Config::parse("before", VOLUME).unwrap();
     awkward(1, |words| {
         let mut document = KdlDocument::parse_v2(VOLUME).unwrap();
-        force::abandon(&mut document, "data", "ab", "alpha", &format!("because {}", edit::plain(&words[0])));
-        let after =
-            Config::parse("after", &document.to_string()).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        force::abandon(
+            &mut document,
+            "data",
+            "ab",
+            "alpha",
+            &format!("because {}", edit::plain(&words[0])),
+        );
+        let after = Config::parse("after", &document.to_string())
+            .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert!(after.volumes().all(|(_, volume)| volume.abandon.is_some()));
-        assert_eq!((after.nodes, after.groups.len()), (before.nodes.clone(), before.groups.len()));
+        assert_eq!(
+            (after.nodes, after.groups.len()),
+            (before.nodes.clone(), before.groups.len())
+        );
     });
 }
 
 #[test]
 fn arguments_of_suggested_commands_are_quoted() {
     awkward(1, |words| {
-        let suggested = escape_controls(&format!("printf '[%s]' {}", hotspare_daemon::shell_quote(&words[0])), false);
-        let typed = std::process::Command::new("sh").args(["-c", &suggested]).output().unwrap();
-        assert_eq!(String::from_utf8(typed.stdout).unwrap(), format!("[{}]", escape_controls(&words[0], false)));
+        let suggested = escape_controls(
+            &format!("printf '[%s]' {}", hotspare_daemon::shell_quote(&words[0])),
+            false,
+        );
+        let typed = std::process::Command::new("sh")
+            .args(["-c", &suggested])
+            .output()
+            .unwrap();
+        assert_eq!(
+            String::from_utf8(typed.stdout).unwrap(),
+            format!("[{}]", escape_controls(&words[0], false))
+        );
     });
 }

@@ -36,8 +36,9 @@ use args::{Args, Command, Explain, VolumeCommand};
 use change::distribute::RolloutOptions;
 use change::{apply, edit, impact, switchover};
 use commands::{
-    check, doctor, drill, events, explain, force, health, install, keep, keygen, maintenance, members, metrics, node,
-    notify, pause, push, replace_peer, setup, status, timeline, volume, what_if,
+    check, doctor, drill, events, explain, force, health, install, keep, keygen, maintenance,
+    members, metrics, node, notify, pause, push, replace_peer, setup, status, timeline, volume,
+    what_if,
 };
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, print, run};
@@ -73,7 +74,10 @@ fn main() -> ExitCode {
                 interface,
                 attach,
                 units: unit,
-                outage_budget: outage_budget.as_deref().map(setup::parse_budget).transpose()?,
+                outage_budget: outage_budget
+                    .as_deref()
+                    .map(setup::parse_budget)
+                    .transpose()?,
                 database,
                 strict,
                 witnesses: witness,
@@ -85,15 +89,29 @@ fn main() -> ExitCode {
                 destinations: Default::default(),
             };
             setup::pair::check_count(&options.pair, &options.nodes)?;
-            if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&mut options, dry_run, yes) }
+            if by_hand {
+                Ok(setup::print_manual_steps(&options))
+            } else {
+                setup::setup(&mut options, dry_run, yes)
+            }
         }
-        Command::Push { dry_run, yes, force } => {
-            push::push(RolloutOptions { dry_run, yes, force, ..Default::default() })
-        }
+        Command::Push {
+            dry_run,
+            yes,
+            force,
+        } => push::push(RolloutOptions {
+            dry_run,
+            yes,
+            force,
+            ..Default::default()
+        }),
         Command::Config(command) => commands::config::run(command),
         Command::RotateKey { nodes, yes } => commands::rotate_key::rotate(nodes, yes),
         Command::Voters { nodes, .. } if nodes.is_empty() => commands::voters::show(),
-        Command::Voters { nodes, confirmation } => commands::voters::change(&nodes, confirmation),
+        Command::Voters {
+            nodes,
+            confirmation,
+        } => commands::voters::change(&nodes, confirmation),
         Command::AddNode { node, yes } => members::add(&node, yes),
         Command::RemoveNode { node, yes } => members::remove(&node, yes),
         Command::ReplaceNode { node, yes } => members::replace(&node, yes),
@@ -113,9 +131,15 @@ fn main() -> ExitCode {
         Command::Status { check: true, .. } => Ok(status::check()),
         Command::Status { watch: true, .. } if local::node::config().is_some() => status::watch(),
         Command::Status { json, verbose, .. } => status::show_status(json, verbose),
-        Command::Switchover { group, to: Some(to) } => switchover::switchover_to(group, to),
+        Command::Switchover {
+            group,
+            to: Some(to),
+        } => switchover::switchover_to(group, to),
         Command::Switchover { group, to: None } => switchover::switchover(group, None),
-        Command::Apply { dry_run: true, file } => impact::predict(&file, call),
+        Command::Apply {
+            dry_run: true,
+            file,
+        } => impact::predict(&file, call),
         Command::Apply { .. } => {
             // These checks are not part of `apply`, because they must not interrupt `force`.
             let config = hotspare_config::load(Path::new(PATH))?;
@@ -130,27 +154,68 @@ fn main() -> ExitCode {
             let _ = local::revisions::ConfigState::read();
             apply::apply(call).inspect(|_| drop(local::revisions::ConfigState::read()))
         }
-        Command::Force { takeover_from: Some(name), reason, yes, .. } => {
-            force::take_over(&name, &edit::plain(reason.as_deref().unwrap_or_default()), yes)
-        }
-        Command::Force { back: Some(name), .. } => force::rejoin(&name, call),
+        Command::Force {
+            takeover_from: Some(name),
+            reason,
+            yes,
+            ..
+        } => force::take_over(
+            &name,
+            &edit::plain(reason.as_deref().unwrap_or_default()),
+            yes,
+        ),
+        Command::Force {
+            back: Some(name), ..
+        } => force::rejoin(&name, call),
         Command::Force { vote: true, .. } => force::restore_vote(&arbiter_status()?, call),
-        Command::Force { volume: Some(name), reason, .. } => {
-            force::promote_replica(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
-        }
-        Command::Force { replica: Some(group), reason, .. } => {
-            force::promote_replica_unit(&group, &edit::plain(reason.as_deref().unwrap_or_default()), call)
-        }
-        Command::Force { lost, reason, .. } => {
-            force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
-        }
-        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes),
-        Command::Doctor { config, json, start } => doctor::run(&config, json, start),
+        Command::Force {
+            volume: Some(name),
+            reason,
+            ..
+        } => force::promote_replica(
+            &name,
+            &edit::plain(reason.as_deref().unwrap_or_default()),
+            call,
+        ),
+        Command::Force {
+            replica: Some(group),
+            reason,
+            ..
+        } => force::promote_replica_unit(
+            &group,
+            &edit::plain(reason.as_deref().unwrap_or_default()),
+            call,
+        ),
+        Command::Force { lost, reason, .. } => force::declare_lost(
+            &lost,
+            &edit::plain(reason.as_deref().unwrap_or_default()),
+            call,
+        ),
+        Command::ReplacePeer {
+            volume,
+            old,
+            new,
+            yes,
+        } => replace_peer::replace(&volume, &old, &new, yes),
+        Command::Doctor {
+            config,
+            json,
+            start,
+        } => doctor::run(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
-        Command::Volume { command: Some(VolumeCommand::Repair { group, done, confirmation }), .. } => {
-            commands::storage_maintenance::run(!done, group.as_deref(), confirmation)
-        }
-        Command::Volume { command: Some(command), .. } => volume::run(command),
+        Command::Volume {
+            command:
+                Some(VolumeCommand::Repair {
+                    group,
+                    done,
+                    confirmation,
+                }),
+            ..
+        } => commands::storage_maintenance::run(!done, group.as_deref(), confirmation),
+        Command::Volume {
+            command: Some(command),
+            ..
+        } => volume::run(command),
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
         Command::Pause { pin: true } => pause::pin(),
         Command::Pause { pin: false } => pause::set_paused(true),
@@ -160,8 +225,19 @@ fn main() -> ExitCode {
         Command::Back => maintenance::leave(),
         Command::Metrics { http } => metrics::metrics(http),
         Command::Notify(args) => notify::notify(&args),
-        Command::Timeline { group, list: true, json, .. } => timeline::list(&group, json),
-        Command::Timeline { group, epoch, json, html, .. } => timeline::show(&group, epoch, json, html.as_deref()),
+        Command::Timeline {
+            group,
+            list: true,
+            json,
+            ..
+        } => timeline::list(&group, json),
+        Command::Timeline {
+            group,
+            epoch,
+            json,
+            html,
+            ..
+        } => timeline::show(&group, epoch, json, html.as_deref()),
         Command::WhatIf { event } => what_if::what_if(&event),
         Command::Maintenance { mode, group } => {
             commands::storage_maintenance::run_by_former_name(mode == "on", group.as_deref())
@@ -170,11 +246,18 @@ fn main() -> ExitCode {
         Command::ControlBus => commands::control_bus::serve(),
         Command::Keep => keep::keep(),
         Command::Hostname(command) => commands::hostname::run(command),
-        Command::Explain { what: Explain::Timing { config } } => {
+        Command::Explain {
+            what: Explain::Timing { config },
+        } => {
             print(explain::explain(&local::node::load(&config)?));
             Ok(Exit::Done)
         }
-        Command::Events { follow, group, json, explain } => events::show(follow, group.as_deref(), json, explain),
+        Command::Events {
+            follow,
+            group,
+            json,
+            explain,
+        } => events::show(follow, group.as_deref(), json, explain),
     });
     remote::login::close_all();
     status

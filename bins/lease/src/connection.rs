@@ -36,10 +36,21 @@ fn reconnect(reattach: &ControlRequest) -> Client {
 
 /// Reports that no process runs under the lock any more.
 pub fn send_proof(group: &str, proof: StopProof) {
-    let request = ControlRequest::Emptied { group: group.into(), proof };
-    let send = |mut client: Client| client.set_timeout(Some(PROOF_TIMEOUT)).and_then(|()| client.call(&request));
+    let request = ControlRequest::Emptied {
+        group: group.into(),
+        proof,
+    };
+    let send = |mut client: Client| {
+        client
+            .set_timeout(Some(PROOF_TIMEOUT))
+            .and_then(|()| client.call(&request))
+    };
     let began = Instant::now();
-    while !matches!(Client::leased().and_then(send), Ok(ControlReply::Done { .. })) && began.elapsed() < PROOF_TIMEOUT {
+    while !matches!(
+        Client::leased().and_then(send),
+        Ok(ControlReply::Done { .. })
+    ) && began.elapsed() < PROOF_TIMEOUT
+    {
         std::thread::sleep(RECONNECT_INTERVAL);
     }
 }

@@ -7,7 +7,9 @@ use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::{Exit, Failure, clock, say};
 use hotspare_local::page::{LeaseState, LeaseWatch, PageReader};
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
+use hotspare_local::{
+    Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof,
+};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -36,13 +38,17 @@ enum HoldOutcome {
 }
 
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
-    nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.context("cannot become a subreaper"))?;
+    nix::sys::prctl::set_child_subreaper(true)
+        .map_err(Exit::OsErr.context("cannot become a subreaper"))?;
     ensure_children_are_listed(Path::new("/proc"))?;
     let signals = signals()?;
     let (client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
-    let mine = Incarnation { boot: number(&incarnation_id.boot)?, nonce: number(&incarnation_id.nonce)? };
-    let page =
-        PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
+    let mine = Incarnation {
+        boot: number(&incarnation_id.boot)?,
+        nonce: number(&incarnation_id.nonce)?,
+    };
+    let page = PageReader::open(&hotspare_local::page::path(group))
+        .map_err(|error| Failure::new(Exit::OsErr, error))?;
     let mut lease = LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine);
     let mut supervisor = None;
     if let (Some(lease), Some((program, rest))) = (&mut lease, command.split_first()) {
@@ -55,13 +61,16 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
             ForkResult::Parent { child } => supervisor = Some(child),
             ForkResult::Child => {
                 drop(client); // The lease client must notice when the holder exits.
-                return supervise(holder, lease, &signals, || start(group, epoch, process_group, program, rest));
+                return supervise(holder, lease, &signals, || {
+                    start(group, epoch, process_group, program, rest)
+                });
             }
         }
     }
     let name = group.to_owned();
     let term = incarnation_id.clone();
-    let follower = std::thread::Builder::new().spawn(move || connection::follow(client, name, term));
+    let follower =
+        std::thread::Builder::new().spawn(move || connection::follow(client, name, term));
     follower.map_err(Exit::OsErr.context("cannot start a thread"))?;
     let outcome = match &mut lease {
         Some(lease) => {
@@ -77,18 +86,29 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         }
         None => HoldOutcome::Lost, // lost since the reply; the proof is still sent below
     };
-    let how = if matches!(outcome, HoldOutcome::Lost) { GateExit::Expired } else { GateExit::Stopped };
+    let how = if matches!(outcome, HoldOutcome::Lost) {
+        GateExit::Expired
+    } else {
+        GateExit::Stopped
+    };
     kill_all();
-    connection::send_proof(group, StopProof { incarnation_id, how });
+    connection::send_proof(
+        group,
+        StopProof {
+            incarnation_id,
+            how,
+        },
+    );
     if matches!(outcome, HoldOutcome::ReleaseRequested) && supervisor.is_some() {
         eprintln!("warning: released {group} on request; the command was interrupted");
     }
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),
-        HoldOutcome::Lost => {
-            Err(Failure::new(Exit::Unavailable, format!("lost the lease of {group}; the command was killed")))
-        }
+        HoldOutcome::Lost => Err(Failure::new(
+            Exit::Unavailable,
+            format!("lost the lease of {group}; the command was killed"),
+        )),
     }
 }
 
@@ -125,7 +145,9 @@ fn isolate() -> nix::Result<()> {
     SigSet::all().thread_block()?;
     setpgid(Pid::this(), Pid::this())?;
     if replace_command_line().is_none() {
-        eprintln!("warning: cannot rename the supervisor, so `pkill -KILL -f` can leave the job's workers running");
+        eprintln!(
+            "warning: cannot rename the supervisor, so `pkill -KILL -f` can leave the job's workers running"
+        );
     }
     nix::sys::prctl::set_name(SUPERVISOR_NAME)
 }
@@ -134,11 +156,23 @@ fn isolate() -> nix::Result<()> {
 fn replace_command_line() -> Option<()> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The fields after the name begin with the third. 48 and 49 are `arg_start` and `arg_end` (proc_pid_stat(5)).
-    let field = |number: usize| stat.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse::<u64>().ok();
+    let field = |number: usize| {
+        stat.rsplit_once(") ")?
+            .1
+            .split(' ')
+            .nth(number - 3)?
+            .parse::<u64>()
+            .ok()
+    };
     let start = field(48)?;
     let mut title = SUPERVISOR_NAME.to_bytes().to_vec();
     title.resize(usize::try_from(field(49)?.checked_sub(start + 1)?).ok()?, 0);
-    std::fs::File::options().write(true).open("/proc/self/mem").ok()?.write_all_at(&title, start).ok()
+    std::fs::File::options()
+        .write(true)
+        .open("/proc/self/mem")
+        .ok()?
+        .write_all_at(&title, start)
+        .ok()
 }
 
 /// Gives the descendants the grace period to exit, for as long as they `may_run`.
@@ -151,19 +185,32 @@ fn await_descendants(mut may_run: impl FnMut() -> bool) {
 }
 
 fn number(text: &str) -> Result<u64, Failure> {
-    text.parse().map_err(Exit::Protocol.context("cannot parse the daemon's reply"))
+    text.parse()
+        .map_err(Exit::Protocol.context("cannot parse the daemon's reply"))
 }
 
 fn signals() -> Result<SignalFd, Failure> {
     let mut set = SigSet::empty();
-    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
+    [
+        Signal::SIGTERM,
+        Signal::SIGINT,
+        Signal::SIGHUP,
+        Signal::SIGCHLD,
+    ]
+    .into_iter()
+    .for_each(|signal| set.add(signal));
+    set.thread_block()
+        .map_err(Exit::OsErr.context("cannot handle signals"))?;
     SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
         .map_err(Exit::OsErr.context("cannot handle signals"))
 }
 
 /// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.
-fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Client, u64, IncarnationJson), Failure> {
+fn acquire(
+    signals: &SignalFd,
+    group: &str,
+    timeout: Option<u64>,
+) -> Result<(Client, u64, IncarnationJson), Failure> {
     let end = timeout.map(|seconds| clock::now().plus(Duration::from_secs(seconds)));
     let mut warned = false;
     loop {
@@ -189,7 +236,9 @@ fn connect(patient: bool) -> Result<Option<Client>, Failure> {
         Ok(client) => Ok(Some(client)),
         Err(ControlError::Stuck { .. }) => Ok(None),
         Err(error @ ControlError::Denied { .. }) => Err(Failure::new(Exit::NoPerm, error)),
-        Err(ControlError::Absent { source, .. }) if patient || source.kind() == ErrorKind::ConnectionRefused => {
+        Err(ControlError::Absent { source, .. })
+            if patient || source.kind() == ErrorKind::ConnectionRefused =>
+        {
             Ok(None)
         }
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
@@ -197,20 +246,39 @@ fn connect(patient: bool) -> Result<Option<Client>, Failure> {
 }
 
 /// Waits briefly and returns whether `client` has a reply.
-fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<Timestamp>) -> Result<bool, Failure> {
-    let longest = if client.is_some() { POLL_INTERVAL * 50 } else { POLL_INTERVAL * 5 };
-    let left = end.map_or(longest, |end| clock::now().longest_until(end)).min(longest);
+fn pause(
+    client: Option<&Client>,
+    signals: &SignalFd,
+    group: &str,
+    end: Option<Timestamp>,
+) -> Result<bool, Failure> {
+    let longest = if client.is_some() {
+        POLL_INTERVAL * 50
+    } else {
+        POLL_INTERVAL * 5
+    };
+    let left = end
+        .map_or(longest, |end| clock::now().longest_until(end))
+        .min(longest);
     if left.is_zero() {
         let message = format!("timed out waiting for the lease of {group}");
         return Err(Failure::new(Exit::TempFail, message));
     }
     let mut ready = vec![PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
     ready.extend(client.map(|client| PollFd::new(client.socket().as_fd(), PollFlags::POLLIN)));
-    let _ = poll(&mut ready, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX));
+    let _ = poll(
+        &mut ready,
+        PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX),
+    );
     if ready[0].any().unwrap_or(false) {
-        return Err(Failure::new(Exit::TempFail, "stopped before the lease was held"));
+        return Err(Failure::new(
+            Exit::TempFail,
+            "stopped before the lease was held",
+        ));
     }
-    Ok(ready.get(1).is_some_and(|socket| socket.any().unwrap_or(false)))
+    Ok(ready
+        .get(1)
+        .is_some_and(|socket| socket.any().unwrap_or(false)))
 }
 
 /// Requests the lease once. Returns `None` if the daemon disconnects first.
@@ -220,24 +288,51 @@ fn ask(
     group: &str,
     end: Option<Timestamp>,
 ) -> Result<Option<(Client, u64, IncarnationJson)>, Failure> {
-    if client.send(&ControlRequest::Attach { group: group.into(), ask: false, wait: true }).is_err() {
+    if client
+        .send(&ControlRequest::Attach {
+            group: group.into(),
+            ask: false,
+            wait: true,
+        })
+        .is_err()
+    {
         return Ok(None);
     }
     while !pause(Some(&client), signals, group, end)? {}
     match client.receive() {
-        Ok(ControlReply::Held { epoch, incarnation_id }) => Ok(Some((client, epoch, incarnation_id))),
-        Ok(ControlReply::Refused { reason, .. }) => Err(Failure::new(Exit::TempFail, format!("not held: {reason}"))),
-        Ok(ControlReply::Error { reason, denied: true }) => Err(Failure::new(Exit::NoPerm, reason)),
+        Ok(ControlReply::Held {
+            epoch,
+            incarnation_id,
+        }) => Ok(Some((client, epoch, incarnation_id))),
+        Ok(ControlReply::Refused { reason, .. }) => {
+            Err(Failure::new(Exit::TempFail, format!("not held: {reason}")))
+        }
+        Ok(ControlReply::Error {
+            reason,
+            denied: true,
+        }) => Err(Failure::new(Exit::NoPerm, reason)),
         Ok(ControlReply::Error { reason, .. }) => Err(Failure::new(Exit::Usage, reason)),
         Err(ControlError::HungUp | ControlError::Lost(_)) => Ok(None),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
-        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+        Ok(other) => Err(Failure::new(
+            Exit::Protocol,
+            format!("unexpected reply {other:?}"),
+        )),
     }
 }
 
-fn start(group: &str, epoch: u64, process_group: Pid, program: &str, rest: &[String]) -> Result<Pid, Failure> {
+fn start(
+    group: &str,
+    epoch: u64,
+    process_group: Pid,
+    program: &str,
+    rest: &[String],
+) -> Result<Pid, Failure> {
     let mut command = Command::new(program);
-    command.args(rest).env("HOTSPARE_GROUP", group).env("HOTSPARE_EPOCH", epoch.to_string());
+    command
+        .args(rest)
+        .env("HOTSPARE_GROUP", group)
+        .env("HOTSPARE_EPOCH", epoch.to_string());
     command.process_group(process_group.as_raw()); // It keeps the terminal and the shell's job control.
     // SAFETY: both calls are async-signal-safe system calls, made between fork and exec.
     #[allow(unsafe_code)]
@@ -248,7 +343,9 @@ fn start(group: &str, epoch: u64, process_group: Pid, program: &str, rest: &[Str
             Ok(())
         });
     }
-    let child = command.spawn().map_err(Exit::Usage.context(format!("cannot run {program}")))?;
+    let child = command
+        .spawn()
+        .map_err(Exit::Usage.context(format!("cannot run {program}")))?;
     Ok(Pid::from_raw(i32::try_from(child.id()).expect("a pid")))
 }
 
@@ -263,16 +360,27 @@ fn watch(lease: &mut LeaseWatch, signals: &SignalFd, child: Option<Pid>) -> Hold
             return HoldOutcome::Lost;
         }
         let mut ready = [PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
-        let _ = poll(&mut ready, PollTimeout::try_from(POLL_INTERVAL).expect("short"));
+        let _ = poll(
+            &mut ready,
+            PollTimeout::try_from(POLL_INTERVAL).expect("short"),
+        );
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo != Signal::SIGCHLD as u32 {
                 // A suspended holder gets SIGHUP when the supervisor has killed the job.
-                return if is_valid(lease) { HoldOutcome::ReleaseRequested } else { HoldOutcome::Lost };
+                return if is_valid(lease) {
+                    HoldOutcome::ReleaseRequested
+                } else {
+                    HoldOutcome::Lost
+                };
             }
         }
         for (pid, code) in reap() {
             if Some(pid) == child {
-                return if is_valid(lease) { HoldOutcome::Ended(code) } else { HoldOutcome::Lost };
+                return if is_valid(lease) {
+                    HoldOutcome::Ended(code)
+                } else {
+                    HoldOutcome::Lost
+                };
             }
         }
     }
@@ -297,16 +405,32 @@ fn ensure_children_are_listed(proc: &Path) -> Result<(), Failure> {
     let path = proc.join(format!("self/task/{}/children", Pid::this()));
     std::fs::read(&path).map(drop).map_err(|error| {
         let help = "Use a kernel with CONFIG_PROC_CHILDREN, and mount /proc in this PID namespace.";
-        Failure::new(Exit::OsErr, format!("cannot track the command's processes: {}: {error}\n{help}", path.display()))
+        Failure::new(
+            Exit::OsErr,
+            format!(
+                "cannot track the command's processes: {}: {error}\n{help}",
+                path.display()
+            ),
+        )
     })
 }
 
 /// Every process below this one. As a subreaper, this process inherits those whose parents are gone.
 fn descendants() -> Vec<Pid> {
     let children = |pid: i32| -> Vec<i32> {
-        let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-        let lists = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok());
-        lists.flat_map(|list| list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>()).collect()
+        let tasks = std::fs::read_dir(format!("/proc/{pid}/task"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let lists =
+            tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok());
+        lists
+            .flat_map(|list| {
+                list.split_whitespace()
+                    .filter_map(|pid| pid.parse().ok())
+                    .collect::<Vec<_>>()
+            })
+            .collect()
     };
     let mut found = children(i32::try_from(std::process::id()).expect("a pid"));
     let mut next = 0;
@@ -344,6 +468,9 @@ mod tests {
     #[test]
     fn a_lock_needs_the_list_of_child_processes() {
         assert!(ensure_children_are_listed(Path::new("/proc")).is_ok());
-        assert!(ensure_children_are_listed(Path::new("/proc/sys")).is_err_and(|failure| failure.exit == Exit::OsErr));
+        assert!(
+            ensure_children_are_listed(Path::new("/proc/sys"))
+                .is_err_and(|failure| failure.exit == Exit::OsErr)
+        );
     }
 }

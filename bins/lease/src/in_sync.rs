@@ -8,7 +8,9 @@ use std::time::Duration;
 
 fn failure(what: &str, error: &ReplicaError) -> Failure {
     let exit = match error {
-        ReplicaError::Control(ControlError::Denied { .. }) | ReplicaError::Denied(_) => Exit::NoPerm,
+        ReplicaError::Control(ControlError::Denied { .. }) | ReplicaError::Denied(_) => {
+            Exit::NoPerm
+        }
         ReplicaError::Control(_) => Exit::Unavailable,
         ReplicaError::Invalid(_) => Exit::Usage,
         ReplicaError::Refused(_) => Exit::No,
@@ -19,8 +21,15 @@ fn failure(what: &str, error: &ReplicaError) -> Failure {
 
 pub fn show(group: &str, timeout: Duration, json: bool) -> Result<Exit, Failure> {
     let record = ReplicaClient::connect(group).and_then(|mut client| client.read(timeout));
-    let ReplicaRecord { node, holder, epoch, generation, in_sync, stamp, .. } =
-        record.map_err(|error| failure(&format!("read the in-sync set of {group}"), &error))?;
+    let ReplicaRecord {
+        node,
+        holder,
+        epoch,
+        generation,
+        in_sync,
+        stamp,
+        ..
+    } = record.map_err(|error| failure(&format!("read the in-sync set of {group}"), &error))?;
     if json {
         let record = json!({
             "node": node, "holder": holder, "epoch": epoch, "generation": generation, "stamp": stamp, "in_sync": in_sync,
@@ -34,7 +43,16 @@ pub fn show(group: &str, timeout: Duration, json: bool) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
-pub fn record(group: &str, epoch: u64, nodes: &[String], stamp: u64, timeout: Duration) -> Result<Exit, Failure> {
-    let recorded = ReplicaClient::connect(group).and_then(|mut client| client.record(epoch, nodes, stamp, timeout));
-    recorded.map(|_| Exit::Done).map_err(|error| failure(&format!("record the in-sync set of {group}"), &error))
+pub fn record(
+    group: &str,
+    epoch: u64,
+    nodes: &[String],
+    stamp: u64,
+    timeout: Duration,
+) -> Result<Exit, Failure> {
+    let recorded = ReplicaClient::connect(group)
+        .and_then(|mut client| client.record(epoch, nodes, stamp, timeout));
+    recorded
+        .map(|_| Exit::Done)
+        .map_err(|error| failure(&format!("record the in-sync set of {group}"), &error))
 }

@@ -30,17 +30,41 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(130);
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.command {
-        Command::Hold { group, timeout, command } => hold::hold(&group, timeout, &command),
+        Command::Hold {
+            group,
+            timeout,
+            command,
+        } => hold::hold(&group, timeout, &command),
         Command::Watch { group, json } => watch(&group, json),
         Command::Release { group } => release(group),
-        Command::InSync { group, nodes, epoch: Some(epoch), stamp, timeout, .. } => {
-            in_sync::record(&group, epoch, &nodes, stamp.unwrap_or(0), Duration::from_secs(timeout))
-        }
-        Command::InSync { group, timeout, json, .. } => in_sync::show(&group, Duration::from_secs(timeout), json),
+        Command::InSync {
+            group,
+            nodes,
+            epoch: Some(epoch),
+            stamp,
+            timeout,
+            ..
+        } => in_sync::record(
+            &group,
+            epoch,
+            &nodes,
+            stamp.unwrap_or(0),
+            Duration::from_secs(timeout),
+        ),
+        Command::InSync {
+            group,
+            timeout,
+            json,
+            ..
+        } => in_sync::show(&group, Duration::from_secs(timeout), json),
         Command::Show { group, json } => {
             let (node, status) = group_status(&group)?;
             say!("{}", line(&node, &status, json));
-            Ok(if status.holder.as_ref() == Some(&node) { Exit::Done } else { Exit::No })
+            Ok(if status.holder.as_ref() == Some(&node) {
+                Exit::Done
+            } else {
+                Exit::No
+            })
         }
     })
 }
@@ -48,33 +72,67 @@ pub fn main() -> ExitCode {
 /// Sends a request to the lease client and prints a notice if the reply is slow.
 fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply, Failure> {
     let failure = |error: ControlError| {
-        let exit = if error.is_transient() { Exit::TempFail } else { Exit::Unavailable };
+        let exit = if error.is_transient() {
+            Exit::TempFail
+        } else {
+            Exit::Unavailable
+        };
         Failure::new(exit, error)
     };
     let mut client = Client::leased().map_err(failure)?;
     let sent = client.send(ask);
-    let waits = || eprintln!("hotspare-lease: waiting for {what} (timeout {} s)", most.as_secs());
+    let waits = || {
+        eprintln!(
+            "hotspare-lease: waiting for {what} (timeout {} s)",
+            most.as_secs()
+        )
+    };
     client.wait(most, waits).map_err(failure)?;
-    client.receive().map_err(|error| failure(sent.err().unwrap_or(error)))
+    client
+        .receive()
+        .map_err(|error| failure(sent.err().unwrap_or(error)))
 }
 
 fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
     let status = match call(&ControlRequest::Status, "hotspare-leased", REPLY_TIMEOUT)? {
         ControlReply::Status(status) => status,
-        ControlReply::Refused { reason, .. } => return Err(Failure::new(Exit::TempFail, format!("refused: {reason}"))),
-        other => return Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+        ControlReply::Refused { reason, .. } => {
+            return Err(Failure::new(Exit::TempFail, format!("refused: {reason}")));
+        }
+        other => {
+            return Err(Failure::new(
+                Exit::Protocol,
+                format!("unexpected reply {other:?}"),
+            ));
+        }
     };
-    let known: Vec<_> = status.groups.iter().map(|group| group.name.clone()).collect();
+    let known: Vec<_> = status
+        .groups
+        .iter()
+        .map(|group| group.name.clone())
+        .collect();
     match status.groups.into_iter().find(|known| known.name == group) {
         Some(found) => Ok((status.node, found)),
-        None => Err(Failure::new(Exit::Usage, format!("unknown group \"{group}\" (available: {})", known.join(", ")))),
+        None => Err(Failure::new(
+            Exit::Usage,
+            format!(
+                "unknown group \"{group}\" (available: {})",
+                known.join(", ")
+            ),
+        )),
     }
 }
 
 fn line(node: &str, status: &GroupStatus, json: bool) -> String {
     let here = status.holder.as_deref() == Some(node);
     if json {
-        let GroupStatus { name, holder, epoch, quorum, .. } = status;
+        let GroupStatus {
+            name,
+            holder,
+            epoch,
+            quorum,
+            ..
+        } = status;
         return json!({"group": name, "holder": holder, "here": here, "epoch": epoch, "quorum": quorum}).to_string();
     }
     let holder = status.holder.as_deref().unwrap_or("nobody");
@@ -105,18 +163,29 @@ fn watch(group: &str, json: bool) -> Result<Exit, Failure> {
 fn release(group: String) -> Result<Exit, Failure> {
     let (node, status) = group_status(&group)?;
     if status.holder.as_ref() != Some(&node) {
-        return Err(Failure::new(Exit::No, format!("this node does not hold {group}")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("this node does not hold {group}"),
+        ));
     }
     let what = format!("{group} to move");
-    match call(&ControlRequest::Switchover { group, to: None }, &what, HANDOVER_TIMEOUT)? {
+    match call(
+        &ControlRequest::Switchover { group, to: None },
+        &what,
+        HANDOVER_TIMEOUT,
+    )? {
         ControlReply::Done { text } => {
             say!("{text}");
             Ok(Exit::Done)
         }
         ControlReply::Refused { reason, .. } => Err(Failure::new(Exit::TempFail, reason)),
-        ControlReply::Error { reason, denied } => {
-            Err(Failure::new(if denied { Exit::NoPerm } else { Exit::Usage }, reason))
-        }
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+        ControlReply::Error { reason, denied } => Err(Failure::new(
+            if denied { Exit::NoPerm } else { Exit::Usage },
+            reason,
+        )),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("unexpected reply {other:?}"),
+        )),
     }
 }

@@ -21,19 +21,35 @@ const PROCESSES_MAX: usize = 16;
 
 impl Accounts {
     /// Compares the accounts that `primary` uses with the local ones. `volume` is one of `group`, if it has any.
-    pub fn mismatches(&self, primary: &str, expected: &Uids, group: &str, volume: Option<&str>) -> Vec<Reason> {
-        let fix =
-            || volume.map(|name| format!(" (hotspare volume add {name} --group {group} --data DIRECTORY --align-ids)"));
+    pub fn mismatches(
+        &self,
+        primary: &str,
+        expected: &Uids,
+        group: &str,
+        volume: Option<&str>,
+    ) -> Vec<Reason> {
+        let fix = || {
+            volume.map(|name| {
+                format!(
+                    " (hotspare volume add {name} --group {group} --data DIRECTORY --align-ids)"
+                )
+            })
+        };
         let compare = |(name, uid): (&String, &u32)| match self.local.get(name) {
-            Some(local) if local != uid => {
-                Some(format!("user {name} has uid {local}, but uid {uid} on {primary}{}", fix().unwrap_or_default()))
-            }
-            None if !self.local.is_empty() => {
-                Some(format!("user {name} does not exist, but has uid {uid} on {primary}"))
-            }
+            Some(local) if local != uid => Some(format!(
+                "user {name} has uid {local}, but uid {uid} on {primary}{}",
+                fix().unwrap_or_default()
+            )),
+            None if !self.local.is_empty() => Some(format!(
+                "user {name} does not exist, but has uid {uid} on {primary}"
+            )),
             _ => None,
         };
-        expected.iter().filter_map(compare).map(|text| Reason::new(Cause::UidDiffers, text)).collect()
+        expected
+            .iter()
+            .filter_map(compare)
+            .map(|text| Reason::new(Cause::UidDiffers, text))
+            .collect()
     }
 }
 
@@ -42,26 +58,44 @@ pub fn watch(config: &Config, me: &str, events: Sender<(GroupId, GroupEvent)>) {
     let groups: Vec<_> = config
         .groups_of(me)
         .filter(|group| !group.storage_units().is_empty())
-        .map(|group| (group.id, cgroup::slice_directory(&format!("cluster-{}.slice", group.name))))
+        .map(|group| {
+            (
+                group.id,
+                cgroup::slice_directory(&format!("cluster-{}.slice", group.name)),
+            )
+        })
         .collect();
     if groups.is_empty() {
         return;
     }
     let poll = move || {
         loop {
-            let local = parse_passwd(&String::from_utf8_lossy(&std::fs::read("/etc/passwd").unwrap_or_default()));
+            let local = parse_passwd(&String::from_utf8_lossy(
+                &std::fs::read("/etc/passwd").unwrap_or_default(),
+            ));
             for (group, slice) in &groups {
                 let running = service_uids(slice);
-                let mut accounts = Accounts { local: local.clone(), in_use: local.clone() };
-                accounts.in_use.retain(|name, uid| *uid != 0 && name != "hotspare" && running.contains(uid));
-                if events.blocking_send((*group, GroupEvent::Accounts(accounts))).is_err() {
+                let mut accounts = Accounts {
+                    local: local.clone(),
+                    in_use: local.clone(),
+                };
+                accounts
+                    .in_use
+                    .retain(|name, uid| *uid != 0 && name != "hotspare" && running.contains(uid));
+                if events
+                    .blocking_send((*group, GroupEvent::Accounts(accounts)))
+                    .is_err()
+                {
                     return;
                 }
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("accounts".into()).spawn(poll) {
+    if let Err(error) = std::thread::Builder::new()
+        .name("accounts".into())
+        .spawn(poll)
+    {
         tracing::warn!("cannot start the thread that compares uids: {error}");
     }
 }
@@ -79,10 +113,21 @@ fn parse_passwd(text: &str) -> Uids {
 fn service_uids(slice: &Path) -> BTreeSet<u32> {
     let uid = |pid: &str| {
         let status = read_to_string(format!("/proc/{pid}/status")).ok()?;
-        status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().next()?.parse::<u32>().ok()
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("Uid:"))?
+            .split_whitespace()
+            .next()?
+            .parse::<u32>()
+            .ok()
     };
     let mut uids = BTreeSet::new();
-    for unit in read_dir(slice).into_iter().flatten().flatten().map(|entry| entry.path()) {
+    for unit in read_dir(slice)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+    {
         if unit.extension().is_some_and(|kind| kind == "service") {
             let pids = read_to_string(unit.join("cgroup.procs")).unwrap_or_default();
             uids.extend(pids.lines().take(PROCESSES_MAX).filter_map(uid));
@@ -99,15 +144,21 @@ mod tests {
     #[test]
     fn reports_different_and_missing_users() {
         let expected = parse_passwd("db:x:101:1\nmail:x:8:8\nweb:x:33:33");
-        let accounts = Accounts { local: parse_passwd("+\ndb:x:102:1\ndb:x:101:1\nweb:x:33:33"), in_use: Uids::new() };
+        let accounts = Accounts {
+            local: parse_passwd("+\ndb:x:102:1\ndb:x:101:1\nweb:x:33:33"),
+            in_use: Uids::new(),
+        };
         assert_eq!(
             describe(&accounts.mismatches("alpha", &expected, "db", None)),
             "user db has uid 102, but uid 101 on alpha; user mail does not exist, but has uid 8 on alpha"
         );
         let reasons = accounts.mismatches("alpha", &expected, "db", Some("data"));
-        assert!(
-            reasons[0].text.ends_with("on alpha (hotspare volume add data --group db --data DIRECTORY --align-ids)")
+        assert!(reasons[0].text.ends_with(
+            "on alpha (hotspare volume add data --group db --data DIRECTORY --align-ids)"
+        ));
+        assert_eq!(
+            Accounts::default().mismatches("alpha", &expected, "db", None),
+            []
         );
-        assert_eq!(Accounts::default().mismatches("alpha", &expected, "db", None), []);
     }
 }

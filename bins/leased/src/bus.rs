@@ -91,23 +91,44 @@ async fn connected(
     for item in watched {
         connection
             .object_server()
-            .at(lease1::path(&item.name), known.states.get(&item.name).cloned().unwrap_or_default())
+            .at(
+                lease1::path(&item.name),
+                known.states.get(&item.name).cloned().unwrap_or_default(),
+            )
             .await?;
     }
-    let refused = |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name {} yet: {error}", lease1::NAME);
-    tokio::spawn(hotspare_bus::own(connection.clone(), lease1::NAME.into(), refused));
+    let refused = |error: &zbus::Error| {
+        tracing::warn!(
+            "cannot acquire the D-Bus name {} yet: {error}",
+            lease1::NAME
+        )
+    };
+    tokio::spawn(hotspare_bus::own(
+        connection.clone(),
+        lease1::NAME.into(),
+        refused,
+    ));
     let manager = ManagerProxy::new(&connection).await?;
     manager.subscribe().await?;
-    let mut pool = ConnectionPool { manager: manager.clone(), left: UNITS_PER_CONNECTION };
+    let mut pool = ConnectionPool {
+        manager: manager.clone(),
+        left: UNITS_PER_CONNECTION,
+    };
     let mut followers = tokio::task::JoinSet::new();
     let groups = u32::try_from(watched.len()).expect("few");
     for item in watched {
         let (stops_reported, first_stops) = tokio::sync::oneshot::channel();
         if !item.standby.is_empty() {
             let interval = strays::idle_interval(groups);
-            followers.spawn(start_path::follow(pool.reserve(1).await?, item.clone(), interval, changes.clone()));
+            followers.spawn(start_path::follow(
+                pool.reserve(1).await?,
+                item.clone(),
+                interval,
+                changes.clone(),
+            ));
             let watches = item.standby.len() + item.standby_units.len() + item.fence_units.len();
-            let (manager, item, changes) = (pool.reserve(watches).await?, item.clone(), changes.clone());
+            let (manager, item, changes) =
+                (pool.reserve(watches).await?, item.clone(), changes.clone());
             followers.spawn(async move {
                 // The prerequisites let the node bid, so the main loop must learn of unfinished stops first.
                 if !item.units.is_empty() && first_stops.await.is_err() {
@@ -118,15 +139,33 @@ async fn connected(
         }
         if !item.units.is_empty() {
             let manager = pool.reserve(1).await?;
-            followers.spawn(stop_commands::follow(manager, item.clone(), changes.clone(), stops_reported));
-            let (manager, item, changes) = (pool.reserve(item.units.len()).await?, item.clone(), changes.clone());
+            followers.spawn(stop_commands::follow(
+                manager,
+                item.clone(),
+                changes.clone(),
+                stops_reported,
+            ));
+            let (manager, item, changes) = (
+                pool.reserve(item.units.len()).await?,
+                item.clone(),
+                changes.clone(),
+            );
             followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
         }
         if !item.units.is_empty() || item.replica.is_some() {
             let manager = pool.reserve(item.units.len() + 1).await?;
-            followers.spawn(services::follower::follow(manager, item.clone(), changes.clone()));
+            followers.spawn(services::follower::follow(
+                manager,
+                item.clone(),
+                changes.clone(),
+            ));
         }
-        for service in item.units.iter().filter(|unit| unit.ends_with(".service")).chain(&item.engines) {
+        for service in item
+            .units
+            .iter()
+            .filter(|unit| unit.ends_with(".service"))
+            .chain(&item.engines)
+        {
             let (manager, service) = (pool.reserve(1).await?, service.clone());
             followers.spawn(async move { restarts::wake_on_restart(manager, &service).await });
         }
@@ -137,10 +176,19 @@ async fn connected(
             Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())), // the connection is gone
             request = requests.recv() => request,
         };
-        let Some(request) = request else { return Ok(()) };
+        let Some(request) = request else {
+            return Ok(());
+        };
         if let BusRequest::Publish(name, state) = &request {
-            let interface = connection.object_server().interface::<_, Lease1>(lease1::path(name)).await?;
-            interface.get_mut().await.update(state.clone(), interface.signal_emitter()).await?;
+            let interface = connection
+                .object_server()
+                .interface::<_, Lease1>(lease1::path(name))
+                .await?;
+            interface
+                .get_mut()
+                .await
+                .update(state.clone(), interface.signal_emitter())
+                .await?;
         }
         known.note(request);
     }

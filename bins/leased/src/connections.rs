@@ -39,16 +39,34 @@ pub struct ConnectionTracker {
 impl ConnectionTracker {
     /// Starts the scanning thread, which exits with the main loop.
     pub fn start(config: &Config, me: &str, updates: EventSender) -> ConnectionTracker {
-        let ips = |group: &Group| group.addresses.iter().map(|address| address.net.ip()).collect();
-        let groups = config.groups_of(me).filter(|group| !group.addresses.is_empty() && group.candidates.len() > 1);
+        let ips = |group: &Group| {
+            group
+                .addresses
+                .iter()
+                .map(|address| address.net.ip())
+                .collect()
+        };
+        let groups = config
+            .groups_of(me)
+            .filter(|group| !group.addresses.is_empty() && group.candidates.len() > 1);
         let groups = groups.map(|group| (group.id, ips(group))).collect();
         let (sender, primary) = channel();
-        let mut scanner = Scanner { groups, announced: BTreeMap::new(), updates, failed: false };
-        let thread = std::thread::Builder::new().name("connections".into()).spawn(move || scanner.run(&primary));
+        let mut scanner = Scanner {
+            groups,
+            announced: BTreeMap::new(),
+            updates,
+            failed: false,
+        };
+        let thread = std::thread::Builder::new()
+            .name("connections".into())
+            .spawn(move || scanner.run(&primary));
         if let Err(error) = thread {
             tracing::warn!("cannot start the connection tracking thread: {error}; {CONSEQUENCE}");
         }
-        ConnectionTracker { primary: BTreeSet::new(), sender }
+        ConnectionTracker {
+            primary: BTreeSet::new(),
+            sender,
+        }
     }
 
     /// Sets the groups to scan. Groups that are handing over are excluded: if the network has failed, their clients may
@@ -82,7 +100,10 @@ impl Scanner {
             match change {
                 Ok(primary) => {
                     self.announced.retain(|group, _| primary.contains(group));
-                    for group in primary.into_iter().filter(|group| self.groups.contains_key(group)) {
+                    for group in primary
+                        .into_iter()
+                        .filter(|group| self.groups.contains_key(group))
+                    {
                         self.announced.entry(group).or_default();
                     }
                 }
@@ -97,7 +118,12 @@ impl Scanner {
     }
 
     fn scan(&mut self) {
-        let ips: Vec<IpAddr> = self.announced.keys().flat_map(|group| &self.groups[group]).copied().collect();
+        let ips: Vec<IpAddr> = self
+            .announced
+            .keys()
+            .flat_map(|group| &self.groups[group])
+            .copied()
+            .collect();
         let found = match hotspare_address::connections(&ips) {
             Ok(found) => found,
             Err(error) => {
@@ -111,7 +137,9 @@ impl Scanner {
             let its_own = |(local, _): &&Connection| self.groups[group].contains(&local.ip());
             let updates = announced.updates(found.iter().filter(its_own).copied().collect());
             if !updates.is_empty() {
-                let _ = self.updates.blocking_send((*group, GroupEvent::Connections(updates)));
+                let _ = self
+                    .updates
+                    .blocking_send((*group, GroupEvent::Connections(updates)));
             }
         }
     }
@@ -135,7 +163,12 @@ impl AnnouncedConnections {
         let mut updates = Vec::new();
         for n in 0..all.len() {
             let stretch = &all[(first + n) % all.len()];
-            if n < again || stretch.connections.iter().any(|connection| !self.known.contains(connection)) {
+            if n < again
+                || stretch
+                    .connections
+                    .iter()
+                    .any(|connection| !self.known.contains(connection))
+            {
                 updates.push(stretch.clone());
             }
             if updates.len() == BURST {
@@ -144,9 +177,15 @@ impl AnnouncedConnections {
             }
         }
         self.next = first + again;
-        let announced: BTreeSet<Connection> =
-            updates.iter().flat_map(|stretch| &stretch.connections).copied().collect();
-        self.known = found.into_iter().filter(|one| self.known.contains(one) || announced.contains(one)).collect();
+        let announced: BTreeSet<Connection> = updates
+            .iter()
+            .flat_map(|stretch| &stretch.connections)
+            .copied()
+            .collect();
+        self.known = found
+            .into_iter()
+            .filter(|one| self.known.contains(one) || announced.contains(one))
+            .collect();
         updates
     }
 }
@@ -158,7 +197,10 @@ pub struct PeerConnections(BTreeSet<Connection>);
 impl PeerConnections {
     pub fn update(&mut self, stretch: ConnectionRange) {
         let last = stretch.connections.last().filter(|_| !stretch.is_last);
-        let within = (stretch.after.map_or(Unbounded, Excluded), last.map_or(Unbounded, |last| Included(*last)));
+        let within = (
+            stretch.after.map_or(Unbounded, Excluded),
+            last.map_or(Unbounded, |last| Included(*last)),
+        );
         self.0.retain(|connection| !within.contains(connection));
         self.0.extend(stretch.connections);
         while self.0.len() > MAX_CONNECTIONS {
@@ -186,7 +228,10 @@ mod tests {
         let mut last_seen = PeerConnections::default();
         let mut scan = |found: &BTreeSet<Connection>, last_seen: &mut PeerConnections| {
             let updates = announced.updates(found.clone());
-            updates.iter().cloned().for_each(|stretch| last_seen.update(stretch));
+            updates
+                .iter()
+                .cloned()
+                .for_each(|stretch| last_seen.update(stretch));
             updates.len()
         };
         for few in [of([1, 3]), of([2, 3]), of([])] {
@@ -194,12 +239,21 @@ mod tests {
         }
         let many = of(1..=400);
         assert_eq!((scan(&many, &mut last_seen), &last_seen.0), (8, &many));
-        assert_eq!(scan(&many, &mut last_seen), 1, "unchanged ranges are announced in rotation");
+        assert_eq!(
+            scan(&many, &mut last_seen),
+            1,
+            "unchanged ranges are announced in rotation"
+        );
         let more = of((1..=400).chain([500]));
         assert_eq!((scan(&more, &mut last_seen), &last_seen.0), (2, &more));
         // A receiver that lost its state recovers.
         last_seen = PeerConnections::default();
-        assert_eq!((0..REPEAT_SCANS).map(|_| scan(&more, &mut last_seen)).sum::<usize>(), REPEAT_SCANS);
+        assert_eq!(
+            (0..REPEAT_SCANS)
+                .map(|_| scan(&more, &mut last_seen))
+                .sum::<usize>(),
+            REPEAT_SCANS
+        );
         assert_eq!(last_seen.0, more);
     }
 
@@ -211,12 +265,25 @@ mod tests {
         for scan in 1..=5 {
             let updates = announced.updates(crowd.clone());
             assert!(updates.len() <= BURST);
-            updates.into_iter().for_each(|stretch| last_seen.update(stretch));
-            assert!(last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each scan announces different ranges");
+            updates
+                .into_iter()
+                .for_each(|stretch| last_seen.update(stretch));
+            assert!(
+                last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800),
+                "each scan announces different ranges"
+            );
         }
         assert_eq!(last_seen.0, of(1..=4096));
         let one = of([9999]).pop_first().unwrap();
-        last_seen.update(ConnectionRange { after: last_seen.0.last().copied(), is_last: true, connections: vec![one] });
-        assert_eq!(last_seen.0.len(), MAX_CONNECTIONS, "the limit applies to any peer's updates");
+        last_seen.update(ConnectionRange {
+            after: last_seen.0.last().copied(),
+            is_last: true,
+            connections: vec![one],
+        });
+        assert_eq!(
+            last_seen.0.len(),
+            MAX_CONNECTIONS,
+            "the limit applies to any peer's updates"
+        );
     }
 }

@@ -71,24 +71,41 @@ struct Outgoing {
 
 impl Daemon {
     /// Opens every group of this node. The receiver is for the D-Bus task.
-    pub fn open(config: Config, me: Node, key: &Key) -> Result<(Daemon, Receiver<BusRequest>), Failure> {
+    pub fn open(
+        config: Config,
+        me: Node,
+        key: &Key,
+    ) -> Result<(Daemon, Receiver<BusRequest>), Failure> {
         let endpoint = |service| identity::endpoint(&config, key, service, config.shortest_step());
         let (voters, peers) = (endpoint(Service::Vote), endpoint(Service::Lease));
         let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
         let running = group::RunningGroup::find_all(&config);
-        let groups = config
-            .groups_of(&me.name)
-            .map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot, &running)?)));
+        let groups = config.groups_of(&me.name).map(|group| {
+            Ok((
+                group.id,
+                GroupDriver::open(&config, &me, group, boot, &running)?,
+            ))
+        });
         let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         let machine = hotspare_daemon::machine::MachineCheck::open(&pause::state_directory(), &me);
-        groups.values_mut().for_each(|run| run.eligibility.machine = machine.clone());
+        groups
+            .values_mut()
+            .for_each(|run| run.eligibility.machine = machine.clone());
         machine.start()?;
         // The gate reads this to identify the active configuration.
         let digest = std::path::Path::new(hotspare_local::page::DIRECTORY).join("digest");
-        if let Err(error) = atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {
-            tracing::warn!("cannot write {}: {error}; units may be older than the configuration", digest.display());
+        if let Err(error) =
+            atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644)
+        {
+            tracing::warn!(
+                "cannot write {}: {error}; units may be older than the configuration",
+                digest.display()
+            );
         }
-        let (to_voters, to_peers) = (Routes::new(&config, &me, Port::Arbiter), Routes::new(&config, &me, Port::Lease));
+        let (to_voters, to_peers) = (
+            Routes::new(&config, &me, Port::Arbiter),
+            Routes::new(&config, &me, Port::Lease),
+        );
         let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
         let _ = hotspare_local::strays::prepare(); // errors are logged on first use
         FenceActions::forget(config.nodes.iter().map(|node| node.name.clone()));
@@ -123,11 +140,20 @@ impl Daemon {
                 group: *id,
                 name,
                 target: run.config.unit_name("cluster-primary", "target"),
-                followed_target: (run.config.follows.as_ref())
-                    .and_then(|name| Some(self.config.group(name)?.unit_name("cluster-primary", "target"))),
+                followed_target: (run.config.follows.as_ref()).and_then(|name| {
+                    Some(
+                        self.config
+                            .group(name)?
+                            .unit_name("cluster-primary", "target"),
+                    )
+                }),
                 standby,
                 units: run.units_that_may_fail(),
-                replica: run.config.replica.as_ref().map(|replica| replica.unit.clone()),
+                replica: run
+                    .config
+                    .replica
+                    .as_ref()
+                    .map(|replica| replica.unit.clone()),
                 standby_units: run.config.standby_units.clone(),
                 fence_units: pair_units(&self.config, &self.me),
                 engines: (run.config.volumes.iter())
@@ -140,7 +166,9 @@ impl Daemon {
     }
 
     fn input(&mut self, group: GroupId, input: Input, out: &mut Outgoing) {
-        let Some(run) = self.groups.get_mut(&group) else { return };
+        let Some(run) = self.groups.get_mut(&group) else {
+            return;
+        };
         let mut commands = run.handle(&self.config, &self.me, clock::now(), input);
         if let Some(claimed) = run.claimed() {
             commands.extend(run.handle(&self.config, &self.me, clock::now(), claimed));
@@ -148,20 +176,39 @@ impl Daemon {
         for command in commands {
             match command {
                 GroupAction::ToVoter { to, message } => {
-                    out.voters.entry(to).or_default().push(Frame { group, body: FrameBody::ToVoter(message) });
+                    out.voters.entry(to).or_default().push(Frame {
+                        group,
+                        body: FrameBody::ToVoter(message),
+                    });
                 }
-                GroupAction::ToPeer { to, message: message @ PeerMessage::Pin { .. } } => {
+                GroupAction::ToPeer {
+                    to,
+                    message: message @ PeerMessage::Pin { .. },
+                } => {
                     let mut releases = self.peers.releases(Duration::from_nanos(clock::now().boot));
                     if releases.any(|(node, release)| node == to && release.is_some()) {
-                        out.unbatched.push((to, Frame { group, body: FrameBody::Peer(message) }));
+                        out.unbatched.push((
+                            to,
+                            Frame {
+                                group,
+                                body: FrameBody::Peer(message),
+                            },
+                        ));
                     }
                 }
                 GroupAction::ToPeer { to, message } => {
-                    out.peers.entry(to).or_default().push(Frame { group, body: FrameBody::Peer(message) });
+                    out.peers.entry(to).or_default().push(Frame {
+                        group,
+                        body: FrameBody::Peer(message),
+                    });
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::CheckFailedUnits => {
-                    if self.bus.try_send(BusRequest::CheckFailedUnits(group)).is_err() {
+                    if self
+                        .bus
+                        .try_send(BusRequest::CheckFailedUnits(group))
+                        .is_err()
+                    {
                         tracing::warn!("cannot check for failed services: the D-Bus queue is full");
                     }
                 }

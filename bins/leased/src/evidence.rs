@@ -26,7 +26,8 @@ impl EvidenceCollector {
         // A recent result applies while a restarted arbiter runs its first test.
         let is_recent = |(at, _): &(Duration, VoteEvidence)| now < *at + DISK_TEST_INTERVAL;
         if disk != Some(VoteEvidence::Untested) || !self.disks.get(&voter).is_some_and(is_recent) {
-            self.disks.insert(voter, (now, disk.unwrap_or(VoteEvidence::OlderRelease)));
+            self.disks
+                .insert(voter, (now, disk.unwrap_or(VoteEvidence::OlderRelease)));
         }
     }
 
@@ -35,7 +36,13 @@ impl EvidenceCollector {
     }
 
     /// Like [`fence_evidence`], but the result may be a second old.
-    pub fn poll_fence(&mut self, config: &Config, group: &Group, me: &Node, now: Timestamp) -> Option<FenceEvidence> {
+    pub fn poll_fence(
+        &mut self,
+        config: &Config,
+        group: &Group,
+        me: &Node,
+        now: Timestamp,
+    ) -> Option<FenceEvidence> {
         if now.boot >= self.next_fence_poll {
             self.next_fence_poll = now.plus(FENCE_POLL_INTERVAL).boot;
             self.fence = fence_evidence(config, group, me, now);
@@ -51,20 +58,46 @@ pub fn read_fence_test(node: &str) -> Option<FenceTest> {
 
 /// Returns the other voter if this is a fence pair.
 pub fn fence_peer<'a>(config: &'a Config, me: &Node) -> Option<&'a Node> {
-    config.node(config.voters.iter().find(|voter| **voter != me.name).filter(|_| config.fence_votes())?)
+    config.node(
+        config
+            .voters
+            .iter()
+            .find(|voter| **voter != me.name)
+            .filter(|_| config.fence_votes())?,
+    )
 }
 
 /// Returns whether the fence devices would get this node its peer's vote, if this is a fence pair.
-pub fn fence_evidence(config: &Config, group: &Group, me: &Node, now: Timestamp) -> Option<FenceEvidence> {
+pub fn fence_evidence(
+    config: &Config,
+    group: &Group,
+    me: &Node,
+    now: Timestamp,
+) -> Option<FenceEvidence> {
     let peer = fence_peer(config, me)?;
-    Some(assess_fence(config, group, peer, read_fence_test(&peer.name), Duration::from_nanos(now.boot)))
+    Some(assess_fence(
+        config,
+        group,
+        peer,
+        read_fence_test(&peer.name),
+        Duration::from_nanos(now.boot),
+    ))
 }
 
-fn assess_fence(config: &Config, group: &Group, peer: &Node, test: Option<FenceTest>, now: Duration) -> FenceEvidence {
+fn assess_fence(
+    config: &Config,
+    group: &Group,
+    peer: &Node,
+    test: Option<FenceTest>,
+    now: Duration,
+) -> FenceEvidence {
     match test {
         _ if !group.can_fence_without_power(peer) => FenceEvidence::NoProof,
         Some(test) if !test.wrong.is_empty() => FenceEvidence::Failed,
-        Some(test) if now.saturating_sub(Duration::from_secs(test.at_s)) <= config.fence_test_lifetime() => {
+        Some(test)
+            if now.saturating_sub(Duration::from_secs(test.at_s))
+                <= config.fence_test_lifetime() =>
+        {
             FenceEvidence::Passed
         }
         _ => FenceEvidence::Untested,
@@ -79,10 +112,14 @@ mod tests {
     fn a_passed_fence_test_counts_only_while_it_is_recent_and_can_give_a_proof() {
         let pair = include_str!("../../../kdl-examples/two-nodes.kdl");
         let pill = |level: &str| {
-            let text = pair.replace("link \"192.0.2.1\"", &format!("link \"192.0.2.1\"; fence \"pill\" {level}"));
+            let text = pair.replace(
+                "link \"192.0.2.1\"",
+                &format!("link \"192.0.2.1\"; fence \"pill\" {level}"),
+            );
             text + "heartbeat { disk \"/dev/sdx\"; }\n"
         };
-        let proof = |kinds: &str| pair.replace("outage-budget", &format!("proof {kinds}; outage-budget"));
+        let proof =
+            |kinds: &str| pair.replace("outage-budget", &format!("proof {kinds}; outage-budget"));
         for (text, age, expected) in [
             (pair.to_owned(), 1280, FenceEvidence::Passed),
             (pair.to_owned(), 1281, FenceEvidence::Untested),
@@ -93,8 +130,17 @@ mod tests {
         ] {
             let config = Config::parse("cluster.kdl", &text).unwrap();
             let peer = fence_peer(&config, config.node("beta").unwrap()).unwrap();
-            let test = Some(FenceTest { at_s: 5, wrong: Vec::new() });
-            let evidence = assess_fence(&config, &config.groups[0], peer, test, Duration::from_secs(5 + age));
+            let test = Some(FenceTest {
+                at_s: 5,
+                wrong: Vec::new(),
+            });
+            let evidence = assess_fence(
+                &config,
+                &config.groups[0],
+                peer,
+                test,
+                Duration::from_secs(5 + age),
+            );
             assert_eq!(evidence, expected, "after {age} s:\n{text}");
         }
     }
@@ -111,7 +157,11 @@ mod tests {
         };
         let (written, untested) = (VoteEvidence::Written { ms: 1 }, VoteEvidence::Untested);
         let mut collector = EvidenceCollector::default();
-        for (second, reply, expected) in [(0, written, written), (9, untested, written), (10, untested, untested)] {
+        for (second, reply, expected) in [
+            (0, written, written),
+            (9, untested, written),
+            (10, untested, untested),
+        ] {
             collector.record_reply(Duration::from_secs(second), voter.node, Some(reply));
             assert_eq!(collector.vote(&voter), expected, "at {second} s");
         }

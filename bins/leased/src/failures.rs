@@ -25,7 +25,11 @@ pub async fn check(
         if let Some(item) = item.filter(|_| units.iter().any(|unit| unit.ends_with(".target"))) {
             failed.extend(failed_members(manager, &dependencies(manager, item).await?).await?);
         }
-        for unit in failed.clone().iter().filter(|unit| unit.ends_with(".service")) {
+        for unit in failed
+            .clone()
+            .iter()
+            .filter(|unit| unit.ends_with(".service"))
+        {
             if last_invocation(manager, unit).await?.was_stopped() {
                 failed.retain(|other| other != unit);
             }

@@ -23,8 +23,13 @@ pub struct FenceActions {
 
 /// Returns the units through which this node fences its peer in a fence pair.
 pub fn pair_units(config: &Config, me: &Node) -> Vec<String> {
-    let units = |peer: &Node| ["path", "service"].map(|kind| format!("hotspare-fence@{}.{kind}", peer.name));
-    crate::evidence::fence_peer(config, me).into_iter().flat_map(units).collect()
+    let units = |peer: &Node| {
+        ["path", "service"].map(|kind| format!("hotspare-fence@{}.{kind}", peer.name))
+    };
+    crate::evidence::fence_peer(config, me)
+        .into_iter()
+        .flat_map(units)
+        .collect()
 }
 
 impl FenceActions {

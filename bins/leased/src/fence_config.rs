@@ -10,13 +10,25 @@ pub fn fence_config(config: &Config, me: &Node, group: &Group) -> Option<FenceCo
     if config.is_manual_pair() {
         return None;
     }
-    let others = config.fenceable().filter(|node| node.id != me.id && group.candidates.contains(&node.name));
-    let devices = NodeSet::from_nodes(others.map(|node| node.id)).filter(|devices| devices.iter().next().is_some())?;
-    let rank = group.candidates.iter().position(|name| *name == me.name).and_then(|rank| u32::try_from(rank).ok());
+    let others = config
+        .fenceable()
+        .filter(|node| node.id != me.id && group.candidates.contains(&node.name));
+    let devices = NodeSet::from_nodes(others.map(|node| node.id))
+        .filter(|devices| devices.iter().next().is_some())?;
+    let rank = group
+        .candidates
+        .iter()
+        .position(|name| *name == me.name)
+        .and_then(|rank| u32::try_from(rank).ok());
     let lease = group.timetable.lease;
     let delay = lease * rank.unwrap_or_default() / 8;
     // In a fence pair the proof must arrive before this node's own lease expires.
     let votes = config.fence_votes();
     let silence = if votes { lease / 4 } else { lease / 2 };
-    Some(FenceConfig { silence, delay, votes, devices })
+    Some(FenceConfig {
+        silence,
+        delay,
+        votes,
+        devices,
+    })
 }

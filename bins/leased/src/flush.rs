@@ -18,7 +18,12 @@ pub struct Flushers {
 
 impl Flushers {
     /// Registers a server as idle, with the result of its last flush.
-    pub fn on_idle(&mut self, caller: Caller, answer: Sender<ControlReply>, flushed: Option<bool>) -> Input {
+    pub fn on_idle(
+        &mut self,
+        caller: Caller,
+        answer: Sender<ControlReply>,
+        flushed: Option<bool>,
+    ) -> Input {
         self.servers.insert(caller, answer);
         if self.busy.remove(&caller) {
             self.success = self.success.map(|success| success && flushed == Some(true));
@@ -29,7 +34,9 @@ impl Flushers {
     /// Removes a server. Its device is gone, so there is nothing left to wait for.
     pub fn on_disconnect(&mut self, caller: Caller) -> Option<Input> {
         self.busy.remove(&caller);
-        self.servers.remove(&caller).map(|_| Input::FlushRequired(!self.servers.is_empty()))
+        self.servers
+            .remove(&caller)
+            .map(|_| Input::FlushRequired(!self.servers.is_empty()))
     }
 
     /// Starts a flush if one is `wanted`, and returns its result once all servers have reported.
@@ -44,6 +51,8 @@ impl Flushers {
                 }
             }
         }
-        self.success.take_if(|_| self.busy.is_empty()).map(Input::Flushed)
+        self.success
+            .take_if(|_| self.busy.is_empty())
+            .map(Input::Flushed)
     }
 }

@@ -32,7 +32,8 @@ use crate::services::supervisor::Supervisor;
 use gate_files::{file, is_stale, read_job, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
-    Command, GuardAbsence, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState, Request,
+    Command, GuardAbsence, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName,
+    ReplicaState, Request,
 };
 use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
 use hotspare_core::{Incarnation, NodeId, Timestamp};
@@ -128,12 +129,17 @@ impl GroupDriver {
         running: &[RunningGroup],
     ) -> Result<GroupDriver, Failure> {
         let path = hotspare_local::page::path(&group.name);
-        let (page, former) = PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
+        let (page, former) =
+            PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
         let (pin_file, pin_record) = pin::PinFile::open(&group.name)?;
         let lease = Lease::new(
             LeaseConfig {
                 me: me.id,
-                candidates: group.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
+                candidates: group
+                    .candidates
+                    .iter()
+                    .map(|name| NodeId::from_name(name))
+                    .collect(),
                 voters: config.voter_ids(),
                 timetable: group.timetable,
                 boot_grace: group.boot_grace,
@@ -145,9 +151,14 @@ impl GroupDriver {
                 moves_per_hour: group.moves_per_hour,
                 epoch_floor: config.epoch_floor(),
                 // Unusable until the volume daemons report otherwise.
-                data: group.has_data().then_some(ReplicaState { is_initial: false, promotable: false }),
-                abandoned: (group.abandoned().map(|abandon| (abandon.generation, abandon.to == me.name)))
-                    .or(group.removed_data.map(|generation| (generation, true))),
+                data: group.has_data().then_some(ReplicaState {
+                    is_initial: false,
+                    promotable: false,
+                }),
+                abandoned: (group
+                    .abandoned()
+                    .map(|abandon| (abandon.generation, abandon.to == me.name)))
+                .or(group.removed_data.map(|generation| (generation, true))),
                 fence: crate::fence_config::fence_config(config, me, group),
             },
             clock::now(),
@@ -158,7 +169,10 @@ impl GroupDriver {
         .with_manual_failover(config.is_manual_pair())
         .with_pin(pin_record, config.unfinished_voter_change().is_some());
         let former = former.filter(|lease_term| lease_term.value.incarnation.boot == boot);
-        let evidence = GuardEvidence { claimed: file(&group.name, "claim").exists(), proof: read_proof(group) };
+        let evidence = GuardEvidence {
+            claimed: file(&group.name, "claim").exists(),
+            proof: read_proof(group),
+        };
         let mut lease = lease.with_job(read_job(group)).resume(former, evidence);
         let lock = former.filter(|term| lease.is_lock_term(term));
         if lock.is_some() && !group.is_lock() {
@@ -178,7 +192,12 @@ impl GroupDriver {
             pin_file,
             lease_term: former,
             gate: None,
-            gate_gone: lock.map(|term| (term.value.incarnation, GuardAbsence::Reconnecting(clock::now()))),
+            gate_gone: lock.map(|term| {
+                (
+                    term.value.incarnation,
+                    GuardAbsence::Reconnecting(clock::now()),
+                )
+            }),
             gate_awaits_grant: false,
             coverage: resources::Coverage::new(group, running),
             prestarted,
@@ -197,7 +216,10 @@ impl GroupDriver {
             replicas: VolumeClients::new(group),
             replica_unit: replica_unit::ReplicaUnit::new(config, group),
             eligibility: eligibility::Eligibility::default(),
-            strays: strays::StrayTracker::new(group, former.map(|lease_term| lease_term.value.epoch)),
+            strays: strays::StrayTracker::new(
+                group,
+                former.map(|lease_term| lease_term.value.epoch),
+            ),
             starts: start::StartTracker::default(),
             recovery: recovery::FailureTracker::new(config),
             addresses: addresses::AddressProblems::default(),
@@ -209,7 +231,9 @@ impl GroupDriver {
         };
         if !group.is_lock() {
             // Errors are retried and logged when the trigger is set.
-            ["take", "yield"].iter().for_each(|what| drop(Trigger::new(&group.name, what).prepare()));
+            ["take", "yield"]
+                .iter()
+                .for_each(|what| drop(Trigger::new(&group.name, what).prepare()));
         }
         run.set_trigger("take", false);
         run.stale |= run.coverage.has_predecessor();
@@ -223,7 +247,13 @@ impl GroupDriver {
     }
 
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
-    pub fn handle(&mut self, config: &Config, me: &Node, now: Timestamp, input: Input) -> Vec<GroupAction> {
+    pub fn handle(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        now: Timestamp,
+        input: Input,
+    ) -> Vec<GroupAction> {
         if let Input::Voter { from, .. } = input {
             if self.eligibility.machine.difference().is_some() {
                 return Vec::new(); // M4: a possible copy has no quorum.
@@ -241,7 +271,10 @@ impl GroupDriver {
         // its removal. On a primary, each of them is followed by a repeated claim.
         let quiet = |input: &Input| match input {
             Input::Claimed(_) => self.lease.is_claimed(),
-            _ => matches!(input, Input::Tick | Input::Voter { .. } | Input::Peer { .. }),
+            _ => matches!(
+                input,
+                Input::Tick | Input::Voter { .. } | Input::Peer { .. }
+            ),
         };
         if self.stale || !inputs.iter().all(quiet) {
             let stale = is_stale(&self.config.name) || self.coverage.has_predecessor();
@@ -252,14 +285,26 @@ impl GroupDriver {
         }
         inputs.extend(self.pin_file.poll(now));
         let mut actions = Vec::new();
-        for input in self.evaluate_eligibility(config, now).into_iter().chain(self.poll_replica(me)).chain(inputs) {
+        for input in self
+            .evaluate_eligibility(config, now)
+            .into_iter()
+            .chain(self.poll_replica(me))
+            .chain(inputs)
+        {
             for command in self.lease.handle(now, input) {
                 self.execute(config, me, command, &mut actions);
             }
         }
         let deferred = self.deferred_requests();
         let flushed = self.flushers.poll(self.lease.is_flushing());
-        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten().chain(flushed).chain(deferred) {
+        for wanted in self
+            .replicas
+            .wanted(&self.lease)
+            .into_iter()
+            .flatten()
+            .chain(flushed)
+            .chain(deferred)
+        {
             for command in self.lease.handle(now, wanted) {
                 self.execute(config, me, command, &mut actions);
             }
@@ -273,7 +318,13 @@ impl GroupDriver {
         actions
     }
 
-    fn execute(&mut self, config: &Config, me: &Node, command: Command, actions: &mut Vec<GroupAction>) {
+    fn execute(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        command: Command,
+        actions: &mut Vec<GroupAction>,
+    ) {
         match command {
             Command::Publish(lease_term) => {
                 self.page.publish(&lease_term);
@@ -311,9 +362,15 @@ impl GroupDriver {
                 let cut = &self.addresses.uplink_problem();
                 let restrictions = &self.eligibility.observed;
                 let unhealthy = self.only_unhealthy.then_some(self.unhealthy.as_str());
-                self.why =
-                    MessageContext { config, group: &self.config, failed: &self.failed, cut, unhealthy, restrictions }
-                        .log(&me.name, event);
+                self.why = MessageContext {
+                    config,
+                    group: &self.config,
+                    failed: &self.failed,
+                    cut,
+                    unhealthy,
+                    restrictions,
+                }
+                .log(&me.name, event);
             }
             Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
             Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
@@ -325,7 +382,10 @@ impl GroupDriver {
     /// Notifies the gate or script that guards the lease.
     fn notify_gate(&self, reason: &str) {
         if let Some((_, gate)) = &self.gate {
-            let _ = gate.try_send(ControlReply::Refused { reason: reason.into(), retry: true });
+            let _ = gate.try_send(ControlReply::Refused {
+                reason: reason.into(),
+                retry: true,
+            });
         }
     }
 
@@ -343,9 +403,17 @@ impl GroupDriver {
         }
     }
 
-    fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: hotspare_core::lease::Verdict) {
+    fn answer(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        request: u64,
+        verdict: hotspare_core::lease::Verdict,
+    ) {
         use hotspare_core::lease::Verdict;
-        let Some(waiting) = self.waiting.remove(&request) else { return };
+        let Some(waiting) = self.waiting.remove(&request) else {
+            return;
+        };
         let words = MessageContext {
             config,
             group: &self.config,
@@ -354,19 +422,35 @@ impl GroupDriver {
             unhealthy: None,
             restrictions: &[],
         };
-        let text = self.explain_refusal(config, me, verdict).unwrap_or_else(|| words.verdict(verdict));
+        let text = self
+            .explain_refusal(config, me, verdict)
+            .unwrap_or_else(|| words.verdict(verdict));
         let control_reply = match verdict {
-            Verdict::Held(_) if waiting.gate => return self.set_guard(waiting.caller, waiting.answer),
+            Verdict::Held(_) if waiting.gate => {
+                return self.set_guard(waiting.caller, waiting.answer);
+            }
             Verdict::Held(_) | Verdict::HandedTo(_) => ControlReply::Done { text },
-            _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
+            _ => ControlReply::Refused {
+                reason: text,
+                retry: may_retry(verdict),
+            },
         };
         let _ = waiting.answer.try_send(control_reply);
     }
 
     /// Attaches a gate or `hotspare-lease hold` and returns the resulting inputs.
-    pub fn attach(&mut self, caller: Caller, answer: Sender<ControlReply>, ask: bool, hold: bool) -> Vec<Input> {
+    pub fn attach(
+        &mut self,
+        caller: Caller,
+        answer: Sender<ControlReply>,
+        ask: bool,
+        hold: bool,
+    ) -> Vec<Input> {
         let refuse = |reason: &str| {
-            let _ = answer.try_send(ControlReply::Refused { reason: reason.into(), retry: false });
+            let _ = answer.try_send(ControlReply::Refused {
+                reason: reason.into(),
+                retry: false,
+            });
             Vec::new()
         };
         if hold != self.config.is_lock() {
@@ -377,10 +461,15 @@ impl GroupDriver {
             });
         }
         let has_old_term = self.lease.is_claimed() || self.lease.phase() == PhaseName::Lost;
-        let is_reconnecting = has_old_term && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_)));
+        let is_reconnecting =
+            has_old_term && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_)));
         let has_waiter = self.gate.is_none() && self.waiting.values().any(|waiting| waiting.gate);
         if hold && (is_reconnecting || has_waiter) {
-            let id = self.request(PendingReply { caller, answer, gate: true });
+            let id = self.request(PendingReply {
+                caller,
+                answer,
+                gate: true,
+            });
             self.deferred.push(Request { id, to: None, ask });
             return Vec::new();
         }
@@ -390,7 +479,9 @@ impl GroupDriver {
         if !hold {
             self.coverage.add_gate(&self.config.name);
         }
-        let held = self.lease_term.filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
+        let held = self
+            .lease_term
+            .filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
         if let Some(lease_term) = held {
             self.set_guard(caller, answer);
             self.set_trigger("take", false);
@@ -407,23 +498,45 @@ impl GroupDriver {
         if self.full {
             return refuse("this node is at its `room` limit");
         }
-        let id = self.request(PendingReply { caller, answer, gate: true });
-        vec![Input::GateWaiting(true), Input::Request(Request { id, to: None, ask })]
+        let id = self.request(PendingReply {
+            caller,
+            answer,
+            gate: true,
+        });
+        vec![
+            Input::GateWaiting(true),
+            Input::Request(Request { id, to: None, ask }),
+        ]
     }
 
     /// Counts the scripts that hold or wait for this lock.
     pub fn locks(&self) -> usize {
-        if self.config.is_lock() { self.waiting.len() + usize::from(self.gate.is_some()) } else { 0 }
+        if self.config.is_lock() {
+            self.waiting.len() + usize::from(self.gate.is_some())
+        } else {
+            0
+        }
     }
 
     /// Returns the input that reports that a waiting gate has received the lease.
     pub fn claimed(&self) -> Option<Input> {
-        let lease_term = self.lease_term.filter(|lease_term| lease_term.held && self.gate.is_some())?;
+        let lease_term = self
+            .lease_term
+            .filter(|lease_term| lease_term.held && self.gate.is_some())?;
         Some(Input::Claimed(lease_term.value.incarnation))
     }
 
-    pub fn switchover(&mut self, caller: Caller, answer: Sender<ControlReply>, to: Option<NodeId>) -> Input {
-        let id = self.request(PendingReply { caller, answer, gate: false });
+    pub fn switchover(
+        &mut self,
+        caller: Caller,
+        answer: Sender<ControlReply>,
+        to: Option<NodeId>,
+    ) -> Input {
+        let id = self.request(PendingReply {
+            caller,
+            answer,
+            gate: false,
+        });
         Input::Request(Request { id, to, ask: true })
     }
 
@@ -437,15 +550,22 @@ impl GroupDriver {
 
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
-        self.reported.failed.take_if(|_| self.recovery.failed_units().next().is_none());
-        self.lease_term.map(|lease_term| Input::RoleUp(lease_term.value.incarnation))
+        self.reported
+            .failed
+            .take_if(|_| self.recovery.failed_units().next().is_none());
+        self.lease_term
+            .map(|lease_term| Input::RoleUp(lease_term.value.incarnation))
     }
 
     /// Withdraws the requests of a disconnected client. A gate's disconnect is not a stop proof; its `ExecStopPost=`
     /// delivers that.
     pub fn hung_up(&mut self, caller: Caller) -> Vec<Input> {
-        let gone: Vec<u64> =
-            self.waiting.iter().filter(|(_, waiting)| waiting.caller == caller).map(|(id, _)| *id).collect();
+        let gone: Vec<u64> = self
+            .waiting
+            .iter()
+            .filter(|(_, waiting)| waiting.caller == caller)
+            .map(|(id, _)| *id)
+            .collect();
         self.unfollow_start(caller);
         self.addresses.hung_up(caller);
         self.eligibility.hung_up(caller);
@@ -453,7 +573,8 @@ impl GroupDriver {
         let mut inputs = Vec::new();
         for id in gone {
             self.lease.withdraw(id);
-            if self.waiting.remove(&id).is_some_and(|waiting| waiting.gate) && !self.is_deferred(id) {
+            if self.waiting.remove(&id).is_some_and(|waiting| waiting.gate) && !self.is_deferred(id)
+            {
                 inputs.push(Input::GateWaiting(false));
             }
         }
@@ -464,8 +585,12 @@ impl GroupDriver {
         }
         if self.gate.as_ref().is_some_and(|(gate, _)| *gate == caller) {
             self.gate = None;
-            self.gate_gone =
-                self.lease_term.map(|lease_term| (lease_term.value.incarnation, GuardAbsence::Exited(clock::now())));
+            self.gate_gone = self.lease_term.map(|lease_term| {
+                (
+                    lease_term.value.incarnation,
+                    GuardAbsence::Exited(clock::now()),
+                )
+            });
         }
         inputs
     }
@@ -487,8 +612,8 @@ impl GroupDriver {
     /// The uplink is good if any probe passes or none reports. Bad health counts as a failed uplink if the group is
     /// configured that way.
     fn uplink(&mut self) -> Input {
-        let reaches =
-            self.addresses.have_carrier() && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
+        let reaches = self.addresses.have_carrier()
+            && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
         let fit = self.unhealthy.is_empty() || !self.config.health_moves;
         if !reaches || !fit {
             self.only_unhealthy = reaches;
@@ -499,20 +624,39 @@ impl GroupDriver {
     /// Returns the units that must be active on a standby: its target, the path units and the shared disk checks.
     pub fn units_of_standby(&self) -> Vec<String> {
         let paths = self.config.path_units();
-        let target = (!paths.is_empty()).then(|| self.config.unit_name("cluster-standby", "target"));
+        let target =
+            (!paths.is_empty()).then(|| self.config.unit_name("cluster-standby", "target"));
         let disks = (0..self.config.shared.len()).map(|n| self.config.disk_free_unit(n));
-        target.into_iter().chain(paths).chain(disks).chain(self.config.replica.clone().map(|it| it.unit)).collect()
+        target
+            .into_iter()
+            .chain(paths)
+            .chain(disks)
+            .chain(self.config.replica.clone().map(|it| it.unit))
+            .collect()
     }
 
     /// Returns the local interfaces of the group's addresses.
     pub fn interfaces(&self, me: &str) -> Vec<String> {
-        let all = self.config.addresses.iter().map(|address| address.interface_on(me).to_owned());
-        all.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+        let all = self
+            .config
+            .addresses
+            .iter()
+            .map(|address| address.interface_on(me).to_owned());
+        all.collect::<std::collections::BTreeSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     pub fn set_prerequisites(&mut self, lacks: MissingPrerequisites) -> Input {
-        let known = self.missing.as_ref().map_or(&[][..], |known| &known.interfaces);
-        for interface in lacks.interfaces.iter().filter(|interface| !known.contains(interface)) {
+        let known = self
+            .missing
+            .as_ref()
+            .map_or(&[][..], |known| &known.interfaces);
+        for interface in lacks
+            .interfaces
+            .iter()
+            .filter(|interface| !known.contains(interface))
+        {
             tracing::warn!("{}: {}", self.config.name, status::no_interface(interface));
         }
         self.missing = Some(lacks);
@@ -531,7 +675,10 @@ impl GroupDriver {
             return None;
         }
         if full && self.lease.phase() == PhaseName::Held {
-            tracing::warn!("{}: stopping to make room for a group with a higher priority", self.config.name);
+            tracing::warn!(
+                "{}: stopping to make room for a group with a higher priority",
+                self.config.name
+            );
             self.set_trigger("yield", true);
         }
         Some(self.standby_input())
@@ -542,8 +689,14 @@ impl GroupDriver {
     }
 
     fn has_prerequisites(&self) -> bool {
-        self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
-            && self.eligibility.start.as_ref().is_some_and(|start| !start.is_booting)
+        self.missing
+            .as_ref()
+            .is_some_and(MissingPrerequisites::is_empty)
+            && self
+                .eligibility
+                .start
+                .as_ref()
+                .is_some_and(|start| !start.is_booting)
     }
 
     fn standby_input(&self) -> Input {
@@ -571,7 +724,10 @@ impl GroupDriver {
 
     /// Returns whether a handover is in progress. A restarted daemon would forget the successor and might bid itself.
     pub fn is_handing_over(&self) -> bool {
-        let ends = matches!(self.lease.phase(), PhaseName::Yielding | PhaseName::HandingOver);
+        let ends = matches!(
+            self.lease.phase(),
+            PhaseName::Yielding | PhaseName::HandingOver
+        );
         ends || self.lease.yielding().is_some()
     }
 }

@@ -3,7 +3,9 @@
 use crate::events::{GroupEvent, NodeHealth};
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_local::health::{FINDINGS_FILE, Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings};
+use hotspare_local::health::{
+    FINDINGS_FILE, Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
+};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -17,20 +19,26 @@ const BOOT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Describes the first finding of the last start check, even if `group` runs here.
 pub fn start_problem(group: &str) -> Option<String> {
-    start_check_files(group).iter().find_map(|file| first_finding(file))
+    start_check_files(group)
+        .iter()
+        .find_map(|file| first_finding(file))
 }
 
 /// The file exists only after a failed check, so an unreadable one is a finding.
 fn first_finding(file: &Path) -> Option<String> {
     match read(file) {
         Ok(findings) => findings.first().map(Finding::describe),
-        Err(error) => file.exists().then(|| format!("start check: cannot read {}: {error}", file.display())),
+        Err(error) => file
+            .exists()
+            .then(|| format!("start check: cannot read {}: {error}", file.display())),
     }
 }
 
 /// Returns whether the start check of `group` has finished since the boot.
 pub fn is_checked(group: &str) -> bool {
-    Path::new(hotspare_local::GATES).join(format!("{group}.checked")).exists()
+    Path::new(hotspare_local::GATES)
+        .join(format!("{group}.checked"))
+        .exists()
 }
 
 /// Follows the monitor's file. Its age is measured on the monotonic clock, because the wall clock can be stepped.
@@ -44,11 +52,18 @@ struct MonitorFile<'a> {
 
 impl MonitorFile<'_> {
     fn new(path: &Path, now: Instant) -> MonitorFile<'_> {
-        MonitorFile { path, modified: None, changed_at: now, findings: None }
+        MonitorFile {
+            path,
+            modified: None,
+            changed_at: now,
+            findings: None,
+        }
     }
 
     fn poll(&mut self, now: Instant) {
-        let modified = std::fs::metadata(self.path).and_then(|file| file.modified()).ok();
+        let modified = std::fs::metadata(self.path)
+            .and_then(|file| file.modified())
+            .ok();
         let has_changed = std::mem::replace(&mut self.modified, modified) != modified;
         if has_changed {
             self.changed_at = now;
@@ -59,7 +74,12 @@ impl MonitorFile<'_> {
     }
 
     /// Returns the health for `group`. The start check is read directly, because the monitor passes it on late.
-    fn health(&self, group: &str, now: Instant, start_check: impl Fn(&str) -> Vec<Finding>) -> NodeHealth {
+    fn health(
+        &self,
+        group: &str,
+        now: Instant,
+        start_check: impl Fn(&str) -> Vec<Finding>,
+    ) -> NodeHealth {
         let is_stale = now - self.changed_at > STALE_AFTER;
         let mut problem = bad_for(group, self.findings.as_deref().unwrap_or_default());
         if problem.is_empty() {
@@ -67,9 +87,16 @@ impl MonitorFile<'_> {
         }
         let monitor = is_stale.then(|| match self.findings {
             Some(_) => Reason::new(Cause::Unhealthy, Finding::hung_monitor().describe()),
-            None => Reason::new(Cause::Notice, "node health is not monitored (systemctl status hotspare-health)"),
+            None => Reason::new(
+                Cause::Notice,
+                "node health is not monitored (systemctl status hotspare-health)",
+            ),
         });
-        NodeHealth { problem, monitor, ..NodeHealth::default() }
+        NodeHealth {
+            problem,
+            monitor,
+            ..NodeHealth::default()
+        }
     }
 }
 
@@ -91,13 +118,22 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
             let last = reported.entry(*id).or_default();
             if *last != health {
                 last.clone_from(&health);
-                if changes.send((*id, GroupEvent::Health(health))).await.is_err() {
+                if changes
+                    .send((*id, GroupEvent::Health(health)))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
         }
         let is_booting = reported.values().any(|health| health.is_unchecked);
-        tokio::time::sleep(if is_booting { BOOT_POLL_INTERVAL } else { POLL_INTERVAL }).await;
+        tokio::time::sleep(if is_booting {
+            BOOT_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        })
+        .await;
     }
 }
 
@@ -121,18 +157,31 @@ mod tests {
         let path = directory.path().join("found");
         let start = Instant::now();
         let mut file = MonitorFile::new(&path, start);
-        let unfit = Finding { grade: Grade::Bad, what: "a".into(), text: "cannot start".into(), ..Finding::default() };
+        let unfit = Finding {
+            grade: Grade::Bad,
+            what: "a".into(),
+            text: "cannot start".into(),
+            ..Finding::default()
+        };
         let mut poll = |seconds| {
             let now = start + Duration::from_secs(seconds);
             file.poll(now);
             let health = file.health("shop", now, |_| vec![unfit.clone()]);
-            (health.problem, health.monitor.map(|reason| (reason.cause, reason.restricts())))
+            (
+                health.problem,
+                health
+                    .monitor
+                    .map(|reason| (reason.cause, reason.restricts())),
+            )
         };
         assert_eq!(poll(0), (unfit.describe(), None));
         assert_eq!(poll(61), (unfit.describe(), Some((Cause::Notice, false))));
         std::fs::write(&path, "[]").unwrap();
         assert_eq!(poll(62), (unfit.describe(), None));
-        assert_eq!(poll(123), (unfit.describe(), Some((Cause::Unhealthy, false))));
+        assert_eq!(
+            poll(123),
+            (unfit.describe(), Some((Cause::Unhealthy, false)))
+        );
         std::fs::remove_file(&path).unwrap();
         assert_eq!(poll(124), (unfit.describe(), None));
     }

@@ -55,18 +55,32 @@ use std::process::ExitCode;
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
-        let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
+        let load = if args.check {
+            hotspare_config::load
+        } else {
+            hotspare_daemon::active_config::load
+        };
         let config = load(&args.config)?;
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
         let key = identity::load_key(&config, &me)?;
         if args.check {
-            say!("{}: node {} of cluster {}", args.config.display(), me.name, config.cluster);
+            say!(
+                "{}: node {} of cluster {}",
+                args.config.display(),
+                me.name,
+                config.cluster
+            );
             return Ok(Exit::Done);
         }
         journal::init();
         let (node, requests) = Daemon::open(config, me, &key)?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        match runtime.map_err(Exit::OsErr.context("cannot start"))?.block_on(serve(node, &args, requests))? {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        match runtime
+            .map_err(Exit::OsErr.context("cannot start"))?
+            .block_on(serve(node, &args, requests))?
+        {
             Shutdown::Exit => Ok(Exit::Done),
             Shutdown::Reexec => Err(reexec()),
         }

@@ -16,8 +16,15 @@ const REASONS_MAX: usize = 2;
 /// Starts a thread that reports the bad links to each group's voters and candidates whenever they change.
 pub fn watch(config: &Config, me: &str, changes: Sender<(GroupId, GroupEvent)>) {
     let services = config.groups_of(me).filter(|group| !group.is_lock());
-    let mut groups: Vec<_> =
-        services.map(|group| (group.id, [&group.candidates[..], &config.voters[..]].concat(), Vec::new())).collect();
+    let mut groups: Vec<_> = services
+        .map(|group| {
+            (
+                group.id,
+                [&group.candidates[..], &config.voters[..]].concat(),
+                Vec::new(),
+            )
+        })
+        .collect();
     let run = move || {
         while !groups.is_empty() {
             std::thread::sleep(POLL_INTERVAL);
@@ -25,7 +32,11 @@ pub fn watch(config: &Config, me: &str, changes: Sender<(GroupId, GroupEvent)>) 
             let links = links::query(POLL_INTERVAL).unwrap_or_default();
             for (group, nodes, reported) in &mut groups {
                 let found = reasons(&links, nodes);
-                if found != *reported && changes.blocking_send((*group, GroupEvent::BadLinks(found.clone()))).is_err() {
+                if found != *reported
+                    && changes
+                        .blocking_send((*group, GroupEvent::BadLinks(found.clone())))
+                        .is_err()
+                {
                     return;
                 }
                 *reported = found;
@@ -40,17 +51,28 @@ pub fn watch(config: &Config, me: &str, changes: Sender<(GroupId, GroupEvent)>) 
 /// Names the bad links to `nodes`. Votes use all links at once, so one good link makes the others a mere notice.
 fn reasons(links: &[LinkStatus], nodes: &[String]) -> Vec<Reason> {
     let working = || {
-        let working = links.iter().filter(|link| link.state <= Health::Suspect && nodes.contains(&link.peer));
+        let working = links
+            .iter()
+            .filter(|link| link.state <= Health::Suspect && nodes.contains(&link.peer));
         working.filter_map(|link| Some((link, link.quality?)))
     };
     let is_heavy = |quality: LinkQuality| quality.loss_percent >= Some(HEAVY_LOSS_PERCENT);
     // On a lossy link, the peer misses our heartbeats now and then, although the link works.
-    let is_one_way = |link: &LinkStatus, quality: LinkQuality| !link.hears_us && quality.loss_percent.is_none();
+    let is_one_way =
+        |link: &LinkStatus, quality: LinkQuality| !link.hears_us && quality.loss_percent.is_none();
     let reasons = working().filter_map(|(link, quality)| {
         let text = format!("link {} to {} {}", link.link, link.peer, quality.problem()?);
         let mut siblings = working().filter(|(other, _)| other.peer == link.peer);
-        let all_lossy = is_heavy(quality) && siblings.all(|(other, its)| is_heavy(its) || is_one_way(other, its));
-        Some(Reason::new(if all_lossy { Cause::LinkQuality } else { Cause::Notice }, text))
+        let all_lossy = is_heavy(quality)
+            && siblings.all(|(other, its)| is_heavy(its) || is_one_way(other, its));
+        Some(Reason::new(
+            if all_lossy {
+                Cause::LinkQuality
+            } else {
+                Cause::Notice
+            },
+            text,
+        ))
     });
     let mut reasons: Vec<Reason> = reasons.collect();
     reasons.sort_by_key(|reason| reason.cause == Cause::Notice);
@@ -71,17 +93,29 @@ mod tests {
             json!({"peer": peer, "link": "192.0.2.2", "state": state, "hears_us": hears_us, "quality": quality})
         });
         let links: Vec<LinkStatus> = serde_json::from_value(links.collect()).unwrap();
-        reasons(&links, &["beta".into()]).iter().map(|reason| reason.cause).collect()
+        reasons(&links, &["beta".into()])
+            .iter()
+            .map(|reason| reason.cause)
+            .collect()
     }
 
     #[test]
     fn only_heavy_loss_without_an_alternative_degrades_the_group() {
         let lossy = ("beta", "alive", Some(30));
         assert_eq!(causes(&[lossy, ("beta", "alive", None)]), [Cause::Notice]);
-        assert_eq!(causes(&[lossy, ("beta", "dead", None)]), [Cause::LinkQuality]);
-        assert_eq!(causes(&[lossy, ("beta", "one-way", None)]), [Cause::LinkQuality]);
+        assert_eq!(
+            causes(&[lossy, ("beta", "dead", None)]),
+            [Cause::LinkQuality]
+        );
+        assert_eq!(
+            causes(&[lossy, ("beta", "one-way", None)]),
+            [Cause::LinkQuality]
+        );
         assert_eq!(causes(&[("beta", "one-way", Some(3))]), [Cause::Notice]);
         assert_eq!(causes(&[("beta", "alive", Some(3))]), [Cause::Notice]);
-        assert_eq!(causes(&[("beta", "dead", Some(30)), ("unrelated", "alive", Some(30))]), []);
+        assert_eq!(
+            causes(&[("beta", "dead", Some(30)), ("unrelated", "alive", Some(30))]),
+            []
+        );
     }
 }

@@ -17,11 +17,18 @@ const DEBOUNCE_POLLS: usize = 4;
 pub async fn follow(item: WatchedGroup, changes: Sender<(GroupId, GroupEvent)>) {
     let (mut history, mut reported) = (CarrierHistory::default(), BTreeSet::new());
     loop {
-        let down = item.interfaces.iter().filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
+        let down = item
+            .interfaces
+            .iter()
+            .filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
         let down = history.last(down.cloned().collect());
         if down != reported {
             reported.clone_from(&down);
-            if changes.send((item.group, GroupEvent::NoCarrier(down))).await.is_err() {
+            if changes
+                .send((item.group, GroupEvent::NoCarrier(down)))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -40,7 +47,11 @@ impl CarrierHistory {
         if self.0.len() < DEBOUNCE_POLLS {
             return BTreeSet::new();
         }
-        let lasting = self.0.iter().skip(1).fold(self.0[0].clone(), |lasting, found| &lasting & found);
+        let lasting = self
+            .0
+            .iter()
+            .skip(1)
+            .fold(self.0[0].clone(), |lasting, found| &lasting & found);
         self.0.remove(0);
         lasting
     }
@@ -52,13 +63,21 @@ mod tests {
 
     #[test]
     fn ignores_brief_carrier_loss() {
-        let of = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
+        let of = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| (*name).to_owned())
+                .collect::<BTreeSet<_>>()
+        };
         let mut history = CarrierHistory::default();
         for found in [&["eth0", "eth1"][..], &["eth1"], &["eth0", "eth1"]] {
             assert_eq!(history.last(of(found)), of(&[]));
         }
         assert_eq!(history.last(of(&["eth0", "eth1"])), of(&["eth1"]));
-        assert_eq!(history.last(of(&["eth0"])), of(&["eth0"]).difference(&of(&["eth0"])).cloned().collect());
+        assert_eq!(
+            history.last(of(&["eth0"])),
+            of(&["eth0"]).difference(&of(&["eth0"])).cloned().collect()
+        );
         assert_eq!(history.last(of(&["eth0"])), of(&["eth0"]));
         assert_eq!(history.last(of(&[])), of(&[]));
     }

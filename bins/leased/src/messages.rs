@@ -7,7 +7,14 @@ use hotspare_core::{Epoch, NodeId};
 use hotspare_daemon::{Priority, message_id, record};
 use std::time::Duration;
 
-fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<StopReason>, Option<Duration>) {
+fn journal_fields(
+    event: Event,
+) -> (
+    Option<Epoch>,
+    Option<NodeId>,
+    Option<StopReason>,
+    Option<Duration>,
+) {
     match event {
         Event::Acquired { epoch, from, took } => (Some(epoch), from, None, Some(took)),
         Event::Suspects { holder, epoch, .. } => (Some(epoch), Some(holder), None, None),
@@ -16,13 +23,21 @@ fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<StopRe
         | Event::Refreshed { epoch }
         | Event::NoSuccessor { epoch }
         | Event::FailedWhilePaused { epoch } => (Some(epoch), None, None, None),
-        Event::Lost { epoch, why } | Event::Released { epoch, why } => (Some(epoch), None, Some(why), None),
+        Event::Lost { epoch, why } | Event::Released { epoch, why } => {
+            (Some(epoch), None, Some(why), None)
+        }
         Event::Yielding { epoch, to, why } => (Some(epoch), to, Some(why), None),
         Event::HandedOver { epoch, to, why } => (Some(epoch), Some(to), Some(why), None),
-        Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => (None, Some(voter), None, None),
+        Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => {
+            (None, Some(voter), None, None)
+        }
         Event::FenceStarted { node, silent, .. } => (None, Some(node), None, Some(silent)),
-        Event::Fenced { node, .. } | Event::BackoffCancelled { successor: node } => (None, Some(node), None, None),
-        Event::BidLost { wait: span } | Event::BackoffStarted { span } => (None, None, None, Some(span)),
+        Event::Fenced { node, .. } | Event::BackoffCancelled { successor: node } => {
+            (None, Some(node), None, None)
+        }
+        Event::BidLost { wait: span } | Event::BackoffStarted { span } => {
+            (None, None, None, Some(span))
+        }
         Event::BidStarted { .. }
         | Event::RequestRefused { .. }
         | Event::TooManyMoves { .. }
@@ -59,7 +74,12 @@ impl MessageContext<'_> {
         let unhealthy = self.unhealthy.filter(|_| event == Event::UplinkLost);
         fields.extend(unhealthy.map(|what| ("REASON", what.to_owned())));
         fields.extend(span.map(|span| ("TOOK_USEC", span.as_micros().to_string())));
-        record(id, priority, format!("{}: {describe}", self.group.name), &fields);
+        record(
+            id,
+            priority,
+            format!("{}: {describe}", self.group.name),
+            &fields,
+        );
         describe
     }
 
@@ -70,34 +90,57 @@ impl MessageContext<'_> {
     fn describe(&self, event: Event) -> (&'static str, Priority, String) {
         use Priority::{Info, Notice, Warning};
         match event {
-            Event::BidStarted { .. } => (message_id::BID_STARTED, Info, "the lease is free, requesting it".into()),
-            Event::BidLost { wait } => {
-                (message_id::BID_LOST, Info, format!("failed to acquire the lease, retrying in {}", span(wait)))
-            }
+            Event::BidStarted { .. } => (
+                message_id::BID_STARTED,
+                Info,
+                "the lease is free, requesting it".into(),
+            ),
+            Event::BidLost { wait } => (
+                message_id::BID_LOST,
+                Info,
+                format!("failed to acquire the lease, retrying in {}", span(wait)),
+            ),
             Event::Suspects { holder, left, .. } => (
                 message_id::HOLDER_NOT_RENEWING,
                 Warning,
-                format!("{} stopped renewing its lease, which expires in {}", self.name(holder), span(left)),
+                format!(
+                    "{} stopped renewing its lease, which expires in {}",
+                    self.name(holder),
+                    span(left)
+                ),
             ),
             Event::Acquired { epoch, took, .. } => (
                 message_id::ACQUIRED,
                 Notice,
-                format!("holds the lease, epoch {epoch}, granted by a majority after {}", span(took)),
+                format!(
+                    "holds the lease, epoch {epoch}, granted by a majority after {}",
+                    span(took)
+                ),
             ),
-            Event::Readopted { epoch } => {
-                (message_id::LEASE_RESUMED, Notice, format!("resumed the lease of epoch {epoch} after a restart"))
-            }
+            Event::Readopted { epoch } => (
+                message_id::LEASE_RESUMED,
+                Notice,
+                format!("resumed the lease of epoch {epoch} after a restart"),
+            ),
             Event::Lost { epoch, why } => (
                 message_id::LOST,
                 Warning,
-                format!("lost the lease of epoch {epoch}: {}; stopping all services", self.why(why)),
+                format!(
+                    "lost the lease of epoch {epoch}: {}; stopping all services",
+                    self.why(why)
+                ),
             ),
             Event::Yielding { epoch, to, why } => {
-                let to = to.map_or("any eligible node".into(), |node| self.name(node).to_owned());
+                let to = to.map_or("any eligible node".into(), |node| {
+                    self.name(node).to_owned()
+                });
                 (
                     message_id::SWITCHOVER_STARTED,
                     Notice,
-                    format!("stopping the primary role of epoch {epoch} to hand over to {to}: {}", self.why(why)),
+                    format!(
+                        "stopping the primary role of epoch {epoch} to hand over to {to}: {}",
+                        self.why(why)
+                    ),
                 )
             }
             Event::HandedOver { epoch, to, why } => {
@@ -105,43 +148,78 @@ impl MessageContext<'_> {
                 (
                     message_id::HANDED_OVER,
                     Notice,
-                    format!("handed over to {to}, which is primary in epoch {epoch}: {}", self.why(why)),
+                    format!(
+                        "handed over to {to}, which is primary in epoch {epoch}: {}",
+                        self.why(why)
+                    ),
                 )
             }
-            Event::Released { epoch, why } => {
-                (message_id::RELEASED, Notice, format!("released the lease of epoch {epoch}: {}", self.why(why)))
-            }
-            Event::BackoffStarted { span: time } => {
-                (message_id::BACKOFF_STARTED, Warning, format!("backing off: no automatic takeover for {}", span(time)))
-            }
+            Event::Released { epoch, why } => (
+                message_id::RELEASED,
+                Notice,
+                format!("released the lease of epoch {epoch}: {}", self.why(why)),
+            ),
+            Event::BackoffStarted { span: time } => (
+                message_id::BACKOFF_STARTED,
+                Warning,
+                format!("backing off: no automatic takeover for {}", span(time)),
+            ),
             Event::BackoffCancelled { successor } => (
                 message_id::BACKOFF_CANCELLED,
                 Warning,
-                format!("ending the backoff early: {} took over and is now unreachable", self.name(successor)),
+                format!(
+                    "ending the backoff early: {} took over and is now unreachable",
+                    self.name(successor)
+                ),
             ),
-            Event::VoterUnreachable { voter, answering, voters } => {
+            Event::VoterUnreachable {
+                voter,
+                answering,
+                voters,
+            } => {
                 let (name, enough) = (self.name(voter), answering * 2 > voters);
-                let so = if enough { "still a majority" } else { "no majority" };
+                let so = if enough {
+                    "still a majority"
+                } else {
+                    "no majority"
+                };
                 (
                     message_id::VOTER_UNREACHABLE,
                     Warning,
-                    format!("voter {name} is unreachable; {answering} of {voters} are reachable, {so}"),
+                    format!(
+                        "voter {name} is unreachable; {answering} of {voters} are reachable, {so}"
+                    ),
                 )
             }
-            Event::VoterBack { voter, answering, voters } => {
+            Event::VoterBack {
+                voter,
+                answering,
+                voters,
+            } => {
                 let name = self.name(voter);
-                (message_id::VOTER_BACK, Info, format!("voter {name} is reachable again ({answering} of {voters})"))
+                (
+                    message_id::VOTER_BACK,
+                    Info,
+                    format!("voter {name} is reachable again ({answering} of {voters})"),
+                )
             }
-            Event::Refreshed { epoch } => {
-                (message_id::REFRESHED, Info, format!("updated a lagging voter to epoch {epoch}"))
-            }
-            Event::RequestRefused { verdict } => {
-                (message_id::REQUEST_REFUSED, Warning, format!("refused: {}", self.verdict(verdict)))
-            }
+            Event::Refreshed { epoch } => (
+                message_id::REFRESHED,
+                Info,
+                format!("updated a lagging voter to epoch {epoch}"),
+            ),
+            Event::RequestRefused { verdict } => (
+                message_id::REQUEST_REFUSED,
+                Warning,
+                format!("refused: {}", self.verdict(verdict)),
+            ),
             Event::RoleUp { epoch, took } => (
                 message_id::ROLE_UP,
                 Notice,
-                format!("primary in epoch {epoch}: everything is up after {}", span(took)),
+                format!(
+                    "primary in epoch {epoch}: everything is up after {}",
+                    span(took)
+                ),
             ),
             Event::TooManyMoves { moves } => (
                 message_id::FAILOVER_LIMIT,
@@ -171,33 +249,53 @@ impl MessageContext<'_> {
                 Notice,
                 "automatic failover is paused on all candidates until `hotspare resume`".into(),
             ),
-            Event::Resumed => (message_id::RESUMED, Notice, "automatic failover resumed".into()),
+            Event::Resumed => (
+                message_id::RESUMED,
+                Notice,
+                "automatic failover resumed".into(),
+            ),
             Event::UplinkLost if let Some(what) = self.unhealthy => (
                 message_id::HEALTH_PROBLEM,
                 Warning,
                 format!("this node is not eligible while it is unhealthy: {what}"),
             ),
-            Event::UplinkLost => {
-                (message_id::UPLINK_LOST, Warning, format!("this node cannot reach its clients: {}", self.cut))
-            }
-            Event::UplinkBack if self.unhealthy.is_some() => {
-                (message_id::HEALTH_RESTORED, Notice, "this node is healthy and eligible again".into())
-            }
-            Event::UplinkBack => (message_id::UPLINK_BACK, Notice, "this node reaches its clients again".into()),
+            Event::UplinkLost => (
+                message_id::UPLINK_LOST,
+                Warning,
+                format!("this node cannot reach its clients: {}", self.cut),
+            ),
+            Event::UplinkBack if self.unhealthy.is_some() => (
+                message_id::HEALTH_RESTORED,
+                Notice,
+                "this node is healthy and eligible again".into(),
+            ),
+            Event::UplinkBack => (
+                message_id::UPLINK_BACK,
+                Notice,
+                "this node reaches its clients again".into(),
+            ),
             Event::FenceStarted { node, silent, left } => {
                 let (name, silent) = (self.name(node), span(silent));
                 let why = match left {
                     Some(left) => format!("its lease would run for another {}", span(left)),
                     None => "there is no quorum without its vote".into(),
                 };
-                (message_id::FENCE_STARTED, Warning, format!("fencing {name}: unreachable for {silent}, and {why}"))
+                (
+                    message_id::FENCE_STARTED,
+                    Warning,
+                    format!("fencing {name}: unreachable for {silent}, and {why}"),
+                )
             }
             Event::Fenced { node, left } => {
                 let so = match left {
                     Some(left) => format!("its lease ends {} early", span(left)),
                     None => "continuing without it".into(),
                 };
-                (message_id::LEASE_FENCED, Warning, format!("{} is fenced: {so}", self.name(node)))
+                (
+                    message_id::LEASE_FENCED,
+                    Warning,
+                    format!("{} is fenced: {so}", self.name(node)),
+                )
             }
         }
     }
@@ -249,7 +347,9 @@ impl MessageContext<'_> {
             Verdict::Held(epoch) => format!("this node is primary in epoch {epoch}"),
             Verdict::HandedTo(node) => format!("{} is now primary", self.name(node)),
             Verdict::NoQuorum { answering, voters } => {
-                format!("no quorum: only {answering} of {voters} voters are reachable from this node")
+                format!(
+                    "no quorum: only {answering} of {voters} voters are reachable from this node"
+                )
             }
             Verdict::FlushFailed(node) if self.group.replica.is_some() => format!(
                 "{0} stays primary, because a standby is still applying its backlog, lacks a replication slot or could \
@@ -260,19 +360,37 @@ impl MessageContext<'_> {
                 "{0} cannot flush its volumes and stays primary\nOn {0}, run: journalctl -u 'hotspare-volume@*'",
                 self.name(node)
             ),
-            Verdict::HolderBusy(node) => format!("{} is in the middle of a role change; try again", self.name(node)),
+            Verdict::HolderBusy(node) => format!(
+                "{} is in the middle of a role change; try again",
+                self.name(node)
+            ),
             Verdict::HolderSilent(node) => {
-                format!("{} holds the lease but is unreachable from this node", self.name(node))
+                format!(
+                    "{} holds the lease but is unreachable from this node",
+                    self.name(node)
+                )
             }
-            Verdict::NotReady(node) => format!("{} is not eligible (see `hotspare status` there)", self.name(node)),
+            Verdict::NotReady(node) => format!(
+                "{} is not eligible (see `hotspare status` there)",
+                self.name(node)
+            ),
             Verdict::NotStandby => format!("this node is not a standby; run `{me_standby}`"),
             Verdict::NoSuccessor => "no other candidate is eligible".into(),
-            Verdict::Stopping => "the services of the previous lease term are still stopping here; try again".into(),
+            Verdict::Stopping => {
+                "the services of the previous lease term are still stopping here; try again".into()
+            }
             Verdict::Superseded => "superseded by another request".into(),
             Verdict::OtherVoters(node) => {
-                format!("{} is already primary; {}", self.name(node), hotspare_local::OTHER_VOTERS)
+                format!(
+                    "{} is already primary; {}",
+                    self.name(node),
+                    hotspare_local::OTHER_VOTERS
+                )
             }
-            Verdict::Lost => "the primary lost its lease during the switchover; automatic failover follows".into(),
+            Verdict::Lost => {
+                "the primary lost its lease during the switchover; automatic failover follows"
+                    .into()
+            }
             Verdict::TimedOut => "the primary did not finish stopping its services in time".into(),
         }
     }
@@ -282,7 +400,10 @@ impl MessageContext<'_> {
 #[must_use]
 pub fn may_retry(verdict: Verdict) -> bool {
     use Verdict::{NoSuccessor, NotReady, NotStandby, OtherVoters};
-    !matches!(verdict, NotStandby | NotReady(_) | NoSuccessor | OtherVoters(_))
+    !matches!(
+        verdict,
+        NotStandby | NotReady(_) | NoSuccessor | OtherVoters(_)
+    )
 }
 
 /// Formats a duration.

@@ -31,7 +31,9 @@ impl Renewal {
     /// Returns the outage budget in seconds that survives an interruption as long as the gap, whenever it starts. A
     /// lease tolerates 5/12 of its duration, and the budget is a tenth longer than the lease.
     fn sufficient_budget(self) -> u128 {
-        ((self.gap * 12 / 5).min(LEASE_MAX) * 11 / 10).as_millis().div_ceil(1000)
+        ((self.gap * 12 / 5).min(LEASE_MAX) * 11 / 10)
+            .as_millis()
+            .div_ceil(1000)
     }
 
     fn warning(self) -> Option<Reason> {
@@ -44,7 +46,10 @@ impl Renewal {
             LEASE_MAX => String::new(),
             _ => format!(", or set outage-budget \"{}s\"", self.sufficient_budget()),
         };
-        let text = format!("its lease went unrenewed for {}, {outcome} (find the stall{advice})", span(self.gap));
+        let text = format!(
+            "its lease went unrenewed for {}, {outcome} (find the stall{advice})",
+            span(self.gap)
+        );
         Some(Reason::new(Cause::NearMiss, text))
     }
 }
@@ -61,16 +66,25 @@ pub struct LeaseMargins {
 
 impl LeaseMargins {
     /// Records that `term` has replaced `previous` on the lease page. Returns the warning if this was a near miss.
-    pub fn record(&mut self, now: Timestamp, previous: Option<LeaseTerm>, term: LeaseTerm) -> Option<Reason> {
+    pub fn record(
+        &mut self,
+        now: Timestamp,
+        previous: Option<LeaseTerm>,
+        term: LeaseTerm,
+    ) -> Option<Reason> {
         let previous = previous?;
-        let renewal = Renewal { gap: now.longest_since(previous.sent), timetable: Timetable::new(previous.lease) };
+        let renewal = Renewal {
+            gap: now.longest_since(previous.sent),
+            timetable: Timetable::new(previous.lease),
+        };
         if !term.held {
             if previous.held {
                 self.expired = renewal.margin().is_zero();
             }
             return None;
         }
-        let renewed = previous.held && term.value.epoch == previous.value.epoch && term.sent != previous.sent;
+        let renewed =
+            previous.held && term.value.epoch == previous.value.epoch && term.sent != previous.sent;
         let resumed = std::mem::take(&mut self.expired)
             && term.value.epoch == previous.value.epoch.next()
             && renewal.gap <= previous.lease * INTERRUPTION_LEASES_MAX;
@@ -78,7 +92,11 @@ impl LeaseMargins {
         if !(renewed || resumed) || term.lease != previous.lease {
             return None;
         }
-        match self.hours.front_mut().filter(|(start, _)| now.longest_since(*start) < HOUR) {
+        match self
+            .hours
+            .front_mut()
+            .filter(|(start, _)| now.longest_since(*start) < HOUR)
+        {
             Some((_, worst)) if worst.gap >= renewal.gap => return renewal.warning(),
             Some((_, worst)) => *worst = renewal,
             None => self.hours.push_front((now, renewal)),
@@ -89,14 +107,22 @@ impl LeaseMargins {
 
     /// Forgets the renewals that are a day old.
     pub fn expire(&mut self, now: Timestamp) {
-        while self.hours.back().is_some_and(|(start, _)| now.longest_since(*start) >= HOUR * HOURS_KEPT) {
+        while self
+            .hours
+            .back()
+            .is_some_and(|(start, _)| now.longest_since(*start) >= HOUR * HOURS_KEPT)
+        {
             self.hours.pop_back();
             self.update_worst();
         }
     }
 
     fn update_worst(&mut self) {
-        self.worst = self.hours.iter().map(|(_, renewal)| *renewal).max_by_key(|renewal| renewal.gap);
+        self.worst = self
+            .hours
+            .iter()
+            .map(|(_, renewal)| *renewal)
+            .max_by_key(|renewal| renewal.gap);
     }
 
     /// Returns the least time that remained before the gate would have killed the group.
@@ -127,9 +153,21 @@ mod tests {
         let mut margins = LeaseMargins::default();
         let mut previous: Option<LeaseTerm> = None;
         for &(ms, epoch, held) in terms {
-            let value = LeaseRecord::lease_term(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
+            let value = LeaseRecord::lease_term(
+                Epoch(epoch),
+                NodeId(1),
+                Incarnation {
+                    boot: 1,
+                    nonce: epoch,
+                },
+            );
             let sent = if held { at(ms) } else { previous.unwrap().sent };
-            let term = LeaseTerm { value, sent, lease: LEASE, held };
+            let term = LeaseTerm {
+                value,
+                sent,
+                lease: LEASE,
+                held,
+            };
             margins.record(at(ms), previous.replace(term), term);
         }
         margins
@@ -138,32 +176,56 @@ mod tests {
     #[test]
     fn a_retried_renewal_is_recorded_without_a_warning() {
         let margins = publish(&[(0, 1, true), (600, 1, true), (1000, 1, true)]);
-        assert_eq!((margins.least(), margins.warning()), (Some(Duration::from_millis(300)), None));
+        assert_eq!(
+            (margins.least(), margins.warning()),
+            (Some(Duration::from_millis(300)), None)
+        );
     }
 
     #[test]
     fn a_near_miss_is_reported_for_a_day() {
         let mut margins = publish(&[(0, 1, true), (800, 1, true), (1200, 1, true)]);
         margins.expire(at(86_000_000));
-        assert!(margins.warning().unwrap().text.contains("outage-budget \"3s\""));
+        assert!(
+            margins
+                .warning()
+                .unwrap()
+                .text
+                .contains("outage-budget \"3s\"")
+        );
         margins.expire(at(87_000_000));
         assert_eq!((margins.least(), margins.warning()), (None, None));
     }
 
     #[test]
     fn only_a_brief_expiry_followed_by_resuming_counts() {
-        let warns =
-            |ended, resumed, epoch| publish(&[(0, 1, true), (ended, 1, false), (resumed, epoch, true)]).warning();
+        let warns = |ended, resumed, epoch| {
+            publish(&[(0, 1, true), (ended, 1, false), (resumed, epoch, true)]).warning()
+        };
         assert!(warns(900, 2000, 2).unwrap().text.contains("restarted"));
-        assert_eq!([warns(300, 2000, 2), warns(900, 60_000, 2), warns(900, 2000, 3)], [None, None, None]);
+        assert_eq!(
+            [
+                warns(300, 2000, 2),
+                warns(900, 60_000, 2),
+                warns(900, 2000, 3)
+            ],
+            [None, None, None]
+        );
     }
 
     #[test]
     fn the_recommended_budget_is_valid_and_survives_the_interruption() {
         for gap in [300, 1100, 1363, 7000, 25_000].map(Duration::from_millis) {
-            let seconds = Renewal { gap, timetable: Timetable::new(LEASE) }.sufficient_budget();
+            let seconds = Renewal {
+                gap,
+                timetable: Timetable::new(LEASE),
+            }
+            .sufficient_budget();
             let timetable = Timetable::for_budget(Duration::from_secs(seconds as u64)).unwrap();
-            assert!(timetable.attempt(0).unwrap() + gap <= timetable.kill(), "{gap:?}");
+            assert!(
+                timetable.attempt(0).unwrap() + gap <= timetable.kill(),
+                "{gap:?}"
+            );
         }
     }
 }

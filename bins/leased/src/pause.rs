@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 pub fn state_directory() -> PathBuf {
-    std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from)
+    std::env::var_os("STATE_DIRECTORY")
+        .map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from)
 }
 
 /// Returns the path of the group's pause file.
@@ -29,14 +30,20 @@ pub fn save(group: &str, pause: Pause) {
             );
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("pause".into()).spawn(write) {
+    if let Err(error) = std::thread::Builder::new()
+        .name("pause".into())
+        .spawn(write)
+    {
         tracing::error!("cannot start a thread to save the pause state of {group}: {error}");
     }
 }
 
 fn read(path: &Path) -> Pause {
     let text = std::fs::read_to_string(path).unwrap_or_default();
-    let word = text.trim().split_once(' ').and_then(|(version, on)| Some((version.parse().ok()?, on.parse().ok()?)));
+    let word = text
+        .trim()
+        .split_once(' ')
+        .and_then(|(version, on)| Some((version.parse().ok()?, on.parse().ok()?)));
     word.map_or_else(Pause::default, |(version, on)| Pause { version, on })
 }
 
@@ -47,7 +54,11 @@ fn write(path: &Path, pause: Pause) -> std::io::Result<()> {
     if read(path).version > pause.version {
         return Ok(());
     }
-    atomic_file::write(path, format!("{} {}\n", pause.version, pause.on).as_bytes(), 0o644)
+    atomic_file::write(
+        path,
+        format!("{} {}\n", pause.version, pause.on).as_bytes(),
+        0o644,
+    )
 }
 
 #[cfg(test)]
@@ -59,7 +70,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.pause");
         assert_eq!(read(&path), Pause::default());
-        let (old, new) = (Pause { version: 3, on: true }, Pause { version: 4, on: false });
+        let (old, new) = (
+            Pause {
+                version: 3,
+                on: true,
+            },
+            Pause {
+                version: 4,
+                on: false,
+            },
+        );
         write(&path, new).unwrap();
         write(&path, old).unwrap();
         assert_eq!(read(&path), new);

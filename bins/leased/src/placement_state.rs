@@ -22,8 +22,16 @@ impl Placement {
     pub fn new(config: &Config, me: &str) -> Placement {
         let rooms = config.capacities();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
-        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();
-        let rules = groups().filter(|_| rules).map(|group| (group.id, group.placement_rules())).collect();
-        Placement { rules, rooms, ..Placement::default() }
+        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some())
+            || !rooms.is_empty();
+        let rules = groups()
+            .filter(|_| rules)
+            .map(|group| (group.id, group.placement_rules()))
+            .collect();
+        Placement {
+            rules,
+            rooms,
+            ..Placement::default()
+        }
     }
 }

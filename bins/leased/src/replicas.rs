@@ -29,7 +29,12 @@ pub struct VolumeClients {
 impl VolumeClients {
     pub fn new(group: &Group) -> VolumeClients {
         let requests = InSyncRequests::new(group.volumes.iter().map(|volume| volume.name.as_str()));
-        VolumeClients { requests, connected: BTreeMap::new(), asked: None, again: false }
+        VolumeClients {
+            requests,
+            connected: BTreeMap::new(),
+            asked: None,
+            again: false,
+        }
     }
 
     /// Records the replica state of `volume` and subscribes its daemon to the in-sync set. Returns `None` for an
@@ -47,8 +52,15 @@ impl VolumeClients {
             self.requests.attach(volume, data)
         };
         if known {
-            self.connected
-                .insert(volume.to_owned(), VolumeClient { caller, answer, last_sent: None, catching_up: None });
+            self.connected.insert(
+                volume.to_owned(),
+                VolumeClient {
+                    caller,
+                    answer,
+                    last_sent: None,
+                    catching_up: None,
+                },
+            );
         }
         known.then(|| Input::Data(self.requests.data()))
     }
@@ -72,24 +84,35 @@ impl VolumeClients {
     }
 
     pub fn note_catching_up(&mut self, caller: Caller, volume: &str, copy: Option<ResyncSummary>) {
-        if let Some(client) = self.connected.get_mut(volume).filter(|client| client.caller == caller) {
+        if let Some(client) = self
+            .connected
+            .get_mut(volume)
+            .filter(|client| client.caller == caller)
+        {
             client.catching_up = copy;
         }
     }
 
     /// Returns the slowest resync, because a node is in sync only when all its replicas are.
     pub fn catching_up(&self) -> Option<&ResyncSummary> {
-        let all = self.connected.values().filter_map(|client| client.catching_up.as_ref());
+        let all = self
+            .connected
+            .values()
+            .filter_map(|client| client.catching_up.as_ref());
         all.max_by_key(|copy| copy.seconds_left.unwrap_or(u32::MAX))
     }
 
     fn is_current(&self, caller: Caller, volume: &str) -> bool {
-        self.connected.get(volume).is_some_and(|client| client.caller == caller)
+        self.connected
+            .get(volume)
+            .is_some_and(|client| client.caller == caller)
     }
 
     /// Handles a disconnect: that daemon's replica can no longer be promoted.
     pub fn hung_up(&mut self, caller: Caller) -> Option<Input> {
-        let gone = self.connected.extract_if(.., |_, client| client.caller == caller);
+        let gone = self
+            .connected
+            .extract_if(.., |_, client| client.caller == caller);
         let gone: Vec<String> = gone.map(|(volume, _)| volume).collect();
         gone.iter().for_each(|volume| self.requests.detach(volume));
         (!gone.is_empty()).then(|| Input::Data(self.requests.data()))
@@ -98,7 +121,11 @@ impl VolumeClients {
     /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
         let (chosen, epoch) = (lease.copies()?.insync, lease.status().lease_term?.epoch);
-        let wanted = (epoch, self.requests.wanted(epoch, chosen)?, self.requests.checkpoint(epoch));
+        let wanted = (
+            epoch,
+            self.requests.wanted(epoch, chosen)?,
+            self.requests.checkpoint(epoch),
+        );
         let due = std::mem::take(&mut self.again) || self.asked != Some(wanted);
         self.asked = Some(wanted);
         due.then_some([Input::Noted(wanted.2), Input::InSync(wanted.1)])
@@ -106,9 +133,17 @@ impl VolumeClients {
 
     /// Sends the current in-sync set to each daemon that does not have it yet.
     pub fn send_updates(&mut self, config: &Config, lease: &Lease) {
-        let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else { return };
-        let Some(lease_term) = lease.status().lease_term else { return };
-        let names = |set: &NodeSet| set.iter().map(|node| config.node_name(node).to_owned()).collect();
+        let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else {
+            return;
+        };
+        let Some(lease_term) = lease.status().lease_term else {
+            return;
+        };
+        let names = |set: &NodeSet| {
+            set.iter()
+                .map(|node| config.node_name(node).to_owned())
+                .collect()
+        };
         for (volume, client) in &mut self.connected {
             let (set_request, acks) = self.requests.answer(volume, lease_term.epoch, acks);
             let update = ControlReply::Copies {
@@ -119,7 +154,9 @@ impl VolumeClients {
                 chosen: names(&copies.insync),
                 noted: Some(copies.noted().to_bits()),
             };
-            if client.last_sent.as_ref() != Some(&update) && client.answer.try_send(update.clone()).is_ok() {
+            if client.last_sent.as_ref() != Some(&update)
+                && client.answer.try_send(update.clone()).is_ok()
+            {
                 client.last_sent = Some(update);
             }
         }

@@ -11,10 +11,21 @@ use zbus::fdo::PeerProxy;
 /// # Errors
 /// Fails if systemd cannot be queried.
 pub async fn wake_on_restart(manager: ManagerProxy<'static>, service: &str) -> zbus::Result<()> {
-    let (connection, path) = (manager.inner().connection(), manager.load_unit(service).await?);
+    let (connection, path) = (
+        manager.inner().connection(),
+        manager.load_unit(service).await?,
+    );
     let unit = UnitProxy::builder(connection).path(&path).build().await?;
-    let service = ServiceProxy::builder(connection).path(&path).build().await?;
-    let systemd = PeerProxy::new(connection, manager.inner().destination(), manager.inner().path()).await?;
+    let service = ServiceProxy::builder(connection)
+        .path(&path)
+        .build()
+        .await?;
+    let systemd = PeerProxy::new(
+        connection,
+        manager.inner().destination(),
+        manager.inner().path(),
+    )
+    .await?;
     let mut states = unit.receive_sub_state_changed().await;
     let mut reloads = manager.receive_reloading().await?; // these end with the connection, and the states don't
     loop {

@@ -33,16 +33,26 @@ impl RoundTrips {
 
     /// Records the reply to a request. Samples do not overlap, so that the backlog of one stall counts once.
     pub fn record(&mut self, now: Duration, voter: NodeId, sent: Duration) {
-        let Some(path) = self.0.get_mut(&voter).filter(|path| (path.last_reply..=now).contains(&sent)) else { return };
+        let Some(path) = self
+            .0
+            .get_mut(&voter)
+            .filter(|path| (path.last_reply..=now).contains(&sent))
+        else {
+            return;
+        };
         path.last_reply = now;
         path.samples.push_front(now - sent);
         path.samples.resize(SAMPLES, Duration::ZERO);
-        path.median = *Vec::from(path.samples.clone()).select_nth_unstable(SAMPLES / 2).1;
+        path.median = *Vec::from(path.samples.clone())
+            .select_nth_unstable(SAMPLES / 2)
+            .1;
     }
 
     /// Returns the typical round trip, which is zero until half of the samples exist.
     pub fn median(&self, voter: NodeId) -> Duration {
-        self.0.get(&voter).map_or(Duration::ZERO, |path| path.median)
+        self.0
+            .get(&voter)
+            .map_or(Duration::ZERO, |path| path.median)
     }
 }
 

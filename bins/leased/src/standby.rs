@@ -40,17 +40,32 @@ pub async fn follow(
 ) -> zbus::Result<()> {
     let mut reloads = manager.receive_reloading().await?;
     let mut streams = Vec::new();
-    let fence_paths: Vec<String> = item.fence_units.iter().filter(|unit| unit.ends_with(".path")).cloned().collect();
-    for name in item.standby.iter().chain(&item.standby_units).chain(&fence_paths) {
+    let fence_paths: Vec<String> = item
+        .fence_units
+        .iter()
+        .filter(|unit| unit.ends_with(".path"))
+        .cloned()
+        .collect();
+    for name in item
+        .standby
+        .iter()
+        .chain(&item.standby_units)
+        .chain(&fence_paths)
+    {
         let path = manager.load_unit(name).await?;
-        let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
+        let unit = UnitProxy::builder(manager.inner().connection())
+            .path(path)
+            .build()
+            .await?;
         streams.push(unit.receive_active_state_changed().await);
     }
     let mut any = select_all(streams);
     loop {
         let can_fence = fence_paths.is_empty()
             || (systemd::inactive(&manager, &fence_paths).await?.is_empty()
-                && systemd::unloadable(&manager, &item.fence_units).await?.is_empty());
+                && systemd::unloadable(&manager, &item.fence_units)
+                    .await?
+                    .is_empty());
         let lacks = MissingPrerequisites {
             unloadable: systemd::unloadable(&manager, &item.units).await?,
             inactive: systemd::inactive(&manager, &item.standby).await?,
@@ -59,7 +74,11 @@ pub async fn follow(
             cannot_fence: !can_fence,
         };
         let (again, interfaces) = (lacks.needs_polling(), lacks.interfaces.clone());
-        if changes.send((item.group, GroupEvent::Prerequisites(lacks))).await.is_err() {
+        if changes
+            .send((item.group, GroupEvent::Prerequisites(lacks)))
+            .await
+            .is_err()
+        {
             return Ok(());
         }
         let goes_on = tokio::select! {
@@ -76,7 +95,11 @@ pub async fn follow(
 
 /// Returns the interfaces that do not exist.
 fn missing(interfaces: &[String]) -> Vec<String> {
-    interfaces.iter().filter(|name| hotspare_address::interface_index(name).is_err()).cloned().collect()
+    interfaces
+        .iter()
+        .filter(|name| hotspare_address::interface_index(name).is_err())
+        .cloned()
+        .collect()
 }
 
 /// Polls until the set of missing interfaces differs from `before`.
@@ -100,7 +123,12 @@ mod tests {
     struct MockManager(Arc<AtomicBool>);
 
     fn state(active: &AtomicBool) -> String {
-        if active.load(Ordering::Relaxed) { "active" } else { "inactive" }.into()
+        if active.load(Ordering::Relaxed) {
+            "active"
+        } else {
+            "inactive"
+        }
+        .into()
     }
 
     #[interface(name = "org.freedesktop.systemd1.Manager")]
@@ -112,12 +140,34 @@ mod tests {
         fn list_units_by_names(
             &self,
             names: Vec<String>,
-        ) -> Vec<(String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath)>
-        {
+        ) -> Vec<(
+            String,
+            String,
+            String,
+            String,
+            String,
+            String,
+            OwnedObjectPath,
+            u32,
+            String,
+            OwnedObjectPath,
+        )> {
             let path = || OwnedObjectPath::try_from(UNIT).unwrap();
             let none = String::new;
-            let line =
-                |name| (name, none(), "loaded".into(), state(&self.0), none(), none(), path(), 0, none(), path());
+            let line = |name| {
+                (
+                    name,
+                    none(),
+                    "loaded".into(),
+                    state(&self.0),
+                    none(),
+                    none(),
+                    path(),
+                    0,
+                    none(),
+                    path(),
+                )
+            };
             names.into_iter().map(line).collect()
         }
     }
@@ -136,10 +186,13 @@ mod tests {
     async fn polls_for_unsignalled_changes() {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
         let active = Arc::new(AtomicBool::new(false));
-        let server = Builder::unix_stream(theirs).server(zbus::Guid::generate()).p2p();
+        let server = Builder::unix_stream(theirs)
+            .server(zbus::Guid::generate())
+            .p2p();
         let server = server.serve_at("/org/freedesktop/systemd1", MockManager(active.clone()));
         let server = server.serve_at(UNIT, MockUnit(active.clone())).build();
-        let (_server, client) = tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
+        let (_server, client) =
+            tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
         let (changes, mut updates) = tokio::sync::mpsc::channel(1);
         let item = WatchedGroup {
             replica: None,
@@ -154,7 +207,11 @@ mod tests {
             engines: Vec::new(),
             interfaces: Vec::new(),
         };
-        tokio::spawn(follow(ManagerProxy::new(&client).await.unwrap(), item, changes));
+        tokio::spawn(follow(
+            ManagerProxy::new(&client).await.unwrap(),
+            item,
+            changes,
+        ));
         let mut last = Vec::new();
         // The initial state also arrives as a change.
         while let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) =

@@ -26,8 +26,13 @@ const START_CHECK_SERVICE: &str = "hotspare-doctor.service";
 
 impl StartEvidence {
     pub fn reason(&self, now: Timestamp) -> Option<Reason> {
-        let silent = "systemd does not respond over D-Bus (systemctl status dbus; journalctl -b _PID=1)";
-        let text = if now.any_past(self.expires) { silent } else { self.problem.as_deref()? };
+        let silent =
+            "systemd does not respond over D-Bus (systemctl status dbus; journalctl -b _PID=1)";
+        let text = if now.any_past(self.expires) {
+            silent
+        } else {
+            self.problem.as_deref()?
+        };
         Some(Reason::new(Cause::StartBlocked, text))
     }
 }
@@ -64,7 +69,9 @@ struct StartGraph {
 
 impl StartGraph {
     fn is_active(&self, unit: &str) -> bool {
-        self.states.get(unit).is_some_and(|state| state.active == "active")
+        self.states
+            .get(unit)
+            .is_some_and(|state| state.active == "active")
     }
 
     /// Members count even while they run, so that a primary's result is valid as soon as it becomes a standby.
@@ -78,7 +85,13 @@ impl StartGraph {
         let mut pending = vec![target];
         while let Some(unit) = pending.pop() {
             if found.insert(unit) && self.would_start(unit) {
-                pending.extend(self.dependencies.get(unit).iter().flat_map(|it| &it.required).map(String::as_str));
+                pending.extend(
+                    self.dependencies
+                        .get(unit)
+                        .iter()
+                        .flat_map(|it| &it.required)
+                        .map(String::as_str),
+                );
             }
         }
         found
@@ -90,7 +103,10 @@ impl StartGraph {
         let after = starting
             .filter_map(|unit| self.dependencies.get(*unit))
             .flat_map(|it| it.after.iter().chain(&it.requisites));
-        after.map(String::as_str).filter(|unit| !self.is_member(unit)).collect()
+        after
+            .map(String::as_str)
+            .filter(|unit| !self.is_member(unit))
+            .collect()
     }
 
     fn is_member(&self, unit: &str) -> bool {
@@ -98,35 +114,66 @@ impl StartGraph {
     }
 
     /// Updates all states. Once the dependencies are known, this takes one call.
-    async fn refresh(&mut self, manager: &ManagerProxy<'_>, item: &WatchedGroup) -> zbus::Result<()> {
+    async fn refresh(
+        &mut self,
+        manager: &ManagerProxy<'_>,
+        item: &WatchedGroup,
+    ) -> zbus::Result<()> {
         let target = &item.target;
         self.blockers.clear();
         let mut queried = BTreeSet::new();
         loop {
             let required = self.required(target);
-            let all =
-                self.awaited(&required).into_iter().chain(required).chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
+            let all = self
+                .awaited(&required)
+                .into_iter()
+                .chain(required)
+                .chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
             let all = all.chain(item.standby.first().map(String::as_str));
-            let names: Vec<&str> = all.filter(|unit| queried.insert((*unit).to_owned())).collect();
+            let names: Vec<&str> = all
+                .filter(|unit| queried.insert((*unit).to_owned()))
+                .collect();
             if !names.is_empty() {
-                for (name, _, load, mut active, sub, _, _, job, ..) in manager.list_units_by_names(&names).await? {
-                    let had_failed = self.states.get(&name).is_some_and(|state| state.active == "failed");
+                for (name, _, load, mut active, sub, _, _, job, ..) in
+                    manager.list_units_by_names(&names).await?
+                {
+                    let had_failed = self
+                        .states
+                        .get(&name)
+                        .is_some_and(|state| state.active == "failed");
                     if sub.starts_with("auto-restart") || had_failed && active == "activating" {
                         active = "failed".into();
                     }
-                    let known = self.states.get(&name).and_then(|state| state.job).filter(|(id, _)| *id == job);
+                    let known = self
+                        .states
+                        .get(&name)
+                        .and_then(|state| state.job)
+                        .filter(|(id, _)| *id == job);
                     let job = known.or((job != 0).then(|| (job, Instant::now())));
                     if let Some((id, _)) = job {
-                        self.blockers.insert(name.clone(), systemd::blocking_unit(manager, &name, id).await);
+                        self.blockers.insert(
+                            name.clone(),
+                            systemd::blocking_unit(manager, &name, id).await,
+                        );
                     }
                     self.states.insert(name, UnitState { load, active, job });
                 }
                 continue;
             }
-            let is_new = |unit: &&str| !unit.ends_with(".slice") && !self.dependencies.contains_key(*unit);
-            let requisites = self.dependencies.values().flat_map(|it| &it.requisites).map(String::as_str);
-            let new: Vec<String> =
-                self.required(target).into_iter().chain(requisites).filter(is_new).map(str::to_owned).collect();
+            let is_new =
+                |unit: &&str| !unit.ends_with(".slice") && !self.dependencies.contains_key(*unit);
+            let requisites = self
+                .dependencies
+                .values()
+                .flat_map(|it| &it.requisites)
+                .map(String::as_str);
+            let new: Vec<String> = self
+                .required(target)
+                .into_iter()
+                .chain(requisites)
+                .filter(is_new)
+                .map(str::to_owned)
+                .collect();
             if new.is_empty() {
                 return Ok(());
             }
@@ -139,38 +186,55 @@ impl StartGraph {
 
     /// Returns a unit whose pending job a start of `target` would wait for.
     fn awaited_job(&self, target: &str) -> Option<&String> {
-        self.awaited(&self.required(target)).into_iter().find_map(|unit| self.blockers.get(unit))
+        self.awaited(&self.required(target))
+            .into_iter()
+            .find_map(|unit| self.blockers.get(unit))
     }
 
     /// Describes the first obstacle. [`crate::standby`] reports the `listed` units.
     fn problem(&self, target: &str, listed: &[String], now: Instant) -> Option<String> {
         let required = self.required(target);
-        let broken = required.iter().filter(|unit| !listed.iter().any(|it| it == *unit)).find_map(|unit| {
-            let state = self.states.get(*unit)?;
-            let cause = match (state.load.as_str(), state.active.as_str()) {
-                ("loaded", "failed") if !self.is_member(unit) => "has failed",
-                ("loaded", _) => return None,
-                ("masked", _) => "is masked",
-                _ => "is not installed or invalid",
-            };
-            Some(format!("the group requires {unit}, which {cause} (systemctl status {unit})"))
-        });
+        let broken = required
+            .iter()
+            .filter(|unit| !listed.iter().any(|it| it == *unit))
+            .find_map(|unit| {
+                let state = self.states.get(*unit)?;
+                let cause = match (state.load.as_str(), state.active.as_str()) {
+                    ("loaded", "failed") if !self.is_member(unit) => "has failed",
+                    ("loaded", _) => return None,
+                    ("masked", _) => "is masked",
+                    _ => "is not installed or invalid",
+                };
+                Some(format!(
+                    "the group requires {unit}, which {cause} (systemctl status {unit})"
+                ))
+            });
         let starting = required.iter().filter(|unit| self.would_start(unit));
-        let mut requisites = starting.filter_map(|unit| self.dependencies.get(*unit)).flat_map(|it| &it.requisites);
-        let foreign = requisites.clone().find(|unit| self.dependencies.get(*unit).is_some_and(|it| it.is_foreign));
-        let foreign =
-            foreign.map(|unit| format!("the group requires {unit}, but lacks `follows` for that unit's group"));
-        let stopped =
-            requisites.find(|unit| !self.is_active(unit) && !self.is_member(unit) && !required.contains(unit.as_str()));
-        let stopped = stopped.map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
+        let mut requisites = starting
+            .filter_map(|unit| self.dependencies.get(*unit))
+            .flat_map(|it| &it.requisites);
+        let foreign = requisites
+            .clone()
+            .find(|unit| self.dependencies.get(*unit).is_some_and(|it| it.is_foreign));
+        let foreign = foreign.map(|unit| {
+            format!("the group requires {unit}, but lacks `follows` for that unit's group")
+        });
+        let stopped = requisites.find(|unit| {
+            !self.is_active(unit) && !self.is_member(unit) && !required.contains(unit.as_str())
+        });
+        let stopped = stopped
+            .map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
         let stuck = self.awaited(&required).into_iter().find(is_stuck);
         let stuck = stuck.map(|unit| self.blockers.get(unit).map_or(unit, String::as_str));
-        let stuck = stuck.map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
+        let stuck = stuck
+            .map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
         let is_scheduled = self.is_active(START_CHECK_TIMER) || job(START_CHECK_TIMER).is_some();
-        let completes =
-            self.states.get(START_CHECK_SERVICE).is_some_and(|it| it.load == "loaded" && it.active != "failed");
+        let completes = self
+            .states
+            .get(START_CHECK_SERVICE)
+            .is_some_and(|it| it.load == "loaded" && it.active != "failed");
         let unchecked = (!is_scheduled || !completes).then(|| {
             format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
         });
@@ -178,27 +242,54 @@ impl StartGraph {
     }
 }
 
-async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, item: &WatchedGroup) -> zbus::Result<Dependencies> {
-    let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(name).await?);
+async fn query_dependencies(
+    manager: &ManagerProxy<'_>,
+    name: &str,
+    item: &WatchedGroup,
+) -> zbus::Result<Dependencies> {
+    let unit =
+        UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(name).await?);
     let unit = unit.cache_properties(CacheProperties::No).build().await?;
     let mut required = unit.binds_to().await?;
     if name == item.target {
         // The target only wants the group's units, and none of them waits for it.
         required.extend(unit.wants().await?);
-        return Ok(Dependencies { required, is_member: true, ..Dependencies::default() });
+        return Ok(Dependencies {
+            required,
+            is_member: true,
+            ..Dependencies::default()
+        });
     }
     required.extend(unit.requires().await?);
-    if [".socket", ".timer", ".path"].iter().any(|kind| name.ends_with(kind)) {
+    if [".socket", ".timer", ".path"]
+        .iter()
+        .any(|kind| name.ends_with(kind))
+    {
         required.extend(unit.triggers().await?);
     }
-    let role = unit.part_of().await?.into_iter().find(|whole| whole.starts_with("cluster-primary"));
+    let role = unit
+        .part_of()
+        .await?
+        .into_iter()
+        .find(|whole| whole.starts_with("cluster-primary"));
     let is_member = role.is_some();
     let is_foreign = role != item.followed_target && role.is_some_and(|role| role != item.target);
     if is_member && name.ends_with(".target") {
-        let wanted = [unit.wants().await?, unit.inner().get_property::<Vec<String>>("Upholds").await?].concat();
-        let states = manager.list_units_by_names(&wanted.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        let wanted = [
+            unit.wants().await?,
+            unit.inner().get_property::<Vec<String>>("Upholds").await?,
+        ]
+        .concat();
+        let states = manager
+            .list_units_by_names(&wanted.iter().map(String::as_str).collect::<Vec<_>>())
+            .await?;
         // A target may want a unit that is not installed.
-        required.extend(states.into_iter().filter(|(_, _, load, ..)| load != "not-found").map(|(name, ..)| name));
+        required.extend(
+            states
+                .into_iter()
+                .filter(|(_, _, load, ..)| load != "not-found")
+                .map(|(name, ..)| name),
+        );
     }
     Ok(Dependencies {
         required,
@@ -213,7 +304,9 @@ async fn query_dependencies(manager: &ManagerProxy<'_>, name: &str, item: &Watch
 fn test_write(directory: &Path) -> Option<String> {
     let path = directory.join(".write-test");
     let written = std::fs::write(&path, "test").and(std::fs::remove_file(&path));
-    written.err().map(|error| format!("cannot write to {}: {error}", directory.display()))
+    written
+        .err()
+        .map(|error| format!("cannot write to {}: {error}", directory.display()))
 }
 
 /// Counts the polls since the start check last had a good result.
@@ -225,8 +318,13 @@ struct StartCheck {
 impl StartCheck {
     /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
     fn poll(&mut self, group: &str) {
-        let has_passed = crate::health::is_checked(group) && crate::health::start_problem(group).is_none();
-        self.pending_polls = if has_passed { 0 } else { self.pending_polls.saturating_add(1) };
+        let has_passed =
+            crate::health::is_checked(group) && crate::health::start_problem(group).is_none();
+        self.pending_polls = if has_passed {
+            0
+        } else {
+            self.pending_polls.saturating_add(1)
+        };
         if self.pending_polls > 1 && self.pending_polls.is_power_of_two() {
             crate::strays::request_reconcile();
         }
@@ -251,25 +349,38 @@ pub async fn follow(
     }
     let mut problem = None; // systemd has just accepted the subscription
     let mut next_poll = tokio::time::Instant::now();
-    let mut is_booting = manager.list_units_by_names(&[BOOT_TARGET]).await?.iter().any(|(.., job, _, _)| *job != 0);
+    let mut is_booting = manager
+        .list_units_by_names(&[BOOT_TARGET])
+        .await?
+        .iter()
+        .any(|(.., job, _, _)| *job != 0);
     if is_booting {
         graph.refresh(&manager, &item).await?;
     }
     loop {
         let awaited = graph.awaited_job(&item.target);
         is_booting &= awaited.is_some();
-        let of_standby = item.standby.first().and_then(|target| graph.blockers.get(target));
+        let of_standby = item
+            .standby
+            .first()
+            .and_then(|target| graph.blockers.get(target));
         let evidence = StartEvidence {
             problem,
             expires: hotspare_daemon::clock::now().plus(interval + RESPONSE_TIMEOUT),
             delays_standby: awaited.filter(|_| is_booting).or(of_standby).cloned(),
-            delays_primary: awaited.filter(|_| graph.blockers.contains_key(&item.target)).cloned(),
+            delays_primary: awaited
+                .filter(|_| graph.blockers.contains_key(&item.target))
+                .cloned(),
             is_booting,
         };
         if is_booting {
             next_poll = tokio::time::Instant::now() + BOOT_POLL_INTERVAL;
         }
-        if changes.send((item.group, GroupEvent::Start(evidence))).await.is_err() {
+        if changes
+            .send((item.group, GroupEvent::Start(evidence)))
+            .await
+            .is_err()
+        {
             return Ok(());
         }
         while let Ok(reload) = tokio::time::timeout_at(next_poll, reloads.next()).await {
@@ -283,7 +394,12 @@ pub async fn follow(
         problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
             .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
         start_check.poll(&item.name);
-        next_poll = tokio::time::Instant::now() + if problem.is_some() { interval / 5 } else { interval };
+        next_poll = tokio::time::Instant::now()
+            + if problem.is_some() {
+                interval / 5
+            } else {
+                interval
+            };
     }
 }
 
@@ -307,15 +423,38 @@ mod tests {
         ] {
             graph.dependencies.insert(
                 name.into(),
-                Dependencies { required: words(required), after: words(after), is_member, ..Dependencies::default() },
+                Dependencies {
+                    required: words(required),
+                    after: words(after),
+                    is_member,
+                    ..Dependencies::default()
+                },
             );
-            graph.states.insert(name.into(), UnitState { load: "loaded".into(), active: active.into(), job: None });
+            graph.states.insert(
+                name.into(),
+                UnitState {
+                    load: "loaded".into(),
+                    active: active.into(),
+                    job: None,
+                },
+            );
         }
         graph.dependencies.get_mut("app").unwrap().requisites = words("mount vpn followed");
         let start = Instant::now();
         let job = job_age_s.map(|_| (1, start));
-        graph.states.insert(unit.into(), UnitState { load: load.into(), active: active.into(), job });
-        graph.problem("role", &["app".into()], start + Duration::from_secs(job_age_s.unwrap_or(0)))
+        graph.states.insert(
+            unit.into(),
+            UnitState {
+                load: load.into(),
+                active: active.into(),
+                job,
+            },
+        );
+        graph.problem(
+            "role",
+            &["app".into()],
+            start + Duration::from_secs(job_age_s.unwrap_or(0)),
+        )
     }
 
     #[test]
@@ -347,7 +486,10 @@ mod tests {
     #[test]
     fn expired_evidence_is_a_fault_that_does_not_restrict_the_node() {
         let start = Timestamp::default();
-        let evidence = StartEvidence { expires: start.plus(RESPONSE_TIMEOUT), ..StartEvidence::default() };
+        let evidence = StartEvidence {
+            expires: start.plus(RESPONSE_TIMEOUT),
+            ..StartEvidence::default()
+        };
         assert_eq!(evidence.reason(start), None);
         let reason = evidence.reason(start.plus(RESPONSE_TIMEOUT * 2)).unwrap();
         assert!(!reason.is_advisory() && !reason.restricts());

@@ -29,7 +29,11 @@ impl StopState {
     /// that job, so neither the stop commands nor the start commands would run. Before the first term, an active
     /// service is one that the cluster has yet to take over.
     pub fn reasons(&self, has_had_term: bool) -> Vec<Reason> {
-        let waiting = self.active.iter().filter(|_| has_had_term).map(|name| still_stopping(name));
+        let waiting = self
+            .active
+            .iter()
+            .filter(|_| has_had_term)
+            .map(|name| still_stopping(name));
         self.problems.iter().cloned().chain(waiting).collect()
     }
 }
@@ -53,18 +57,30 @@ impl FailedService<'_> {
     /// Returns the effect and a description. A node whose cleanup is only in doubt remains a last resort, because the
     /// same can happen on every candidate.
     fn unfinished_stop(self) -> Option<(EligibilityImpact, String)> {
-        let was_interrupted = matches!(self.result, "signal" | "core-dump" | "resources" | "timeout" | "oom-kill");
-        let was_not_executed = self.stop_status.is_some_and(|status| NOT_EXECUTED.contains(&status));
+        let was_interrupted = matches!(
+            self.result,
+            "signal" | "core-dump" | "resources" | "timeout" | "oom-kill"
+        );
+        let was_not_executed = self
+            .stop_status
+            .is_some_and(|status| NOT_EXECUTED.contains(&status));
         let was_stopping = self.needs_stop && self.had_started;
         if was_stopping && (was_interrupted || was_not_executed) {
-            Some((EligibilityImpact::Ineligible, format!("did not finish ({})", self.result)))
+            Some((
+                EligibilityImpact::Ineligible,
+                format!("did not finish ({})", self.result),
+            ))
         } else if self.stop_status.is_some() || (was_stopping && self.result == "exit-code") {
             // systemd skips the commands that follow.
             Some((EligibilityImpact::LastResort, "has failed".into()))
         } else {
             // systemd skips `ExecStop=` after a failed start, which may or may not have set something up.
-            (self.needs_stop && self.result == "signal")
-                .then(|| (EligibilityImpact::LastResort, "was skipped after a killed start".into()))
+            (self.needs_stop && self.result == "signal").then(|| {
+                (
+                    EligibilityImpact::LastResort,
+                    "was skipped after a killed start".into(),
+                )
+            })
         }
     }
 }
@@ -82,17 +98,25 @@ impl WatchedService {
     /// Describes an unfinished stop. A file remembers it until an operator deletes that or the service starts again,
     /// because `systemctl reset-failed` and every NixOS switch clear the failures of all units.
     async fn problem(&self) -> zbus::Result<Option<Reason>> {
-        let WatchedService { name, remains, unit, service } = self;
+        let WatchedService {
+            name,
+            remains,
+            unit,
+            service,
+        } = self;
         let marker = Path::new(hotspare_local::page::DIRECTORY).join(format!("{name}.unclean"));
-        let saved: Option<Reason> = std::fs::read(&marker).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let saved: Option<Reason> = std::fs::read(&marker)
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let state = unit.active_state().await?;
         // A job without `RemainAfterExit=` is never active, so its next complete run counts instead.
-        let has_cleaned_up =
-            saved.is_some()
-                && !remains
-                && service.exec_stop_post().await?.iter().all(|&(_, _, is_ignored, .., exited_at, _, _, status)| {
+        let has_cleaned_up = saved.is_some()
+            && !remains
+            && service.exec_stop_post().await?.iter().all(
+                |&(_, _, is_ignored, .., exited_at, _, _, status)| {
                     is_ignored || (exited_at > 0 && status == 0)
-                });
+                },
+            );
         match state.as_str() {
             "deactivating" => return Ok(Some(still_stopping(name))),
             _ if state == "active" || has_cleaned_up => {
@@ -104,21 +128,37 @@ impl WatchedService {
             _ if saved.is_none() && !remains && service.result().await? != "success" => {}
             _ => return Ok(saved),
         }
-        let stop = if *remains { service.exec_stop().await? } else { Vec::new() };
+        let stop = if *remains {
+            service.exec_stop().await?
+        } else {
+            Vec::new()
+        };
         let commands = [stop, service.exec_stop_post().await?].concat();
-        let mut statuses = commands.iter().filter(|(_, _, is_ignored, ..)| !is_ignored).map(|(.., status)| *status);
+        let mut statuses = commands
+            .iter()
+            .filter(|(_, _, is_ignored, ..)| !is_ignored)
+            .map(|(.., status)| *status);
         let failed = FailedService {
             result: &service.result().await?,
             had_started: unit.active_enter_timestamp_monotonic().await?
                 >= unit.inactive_exit_timestamp_monotonic().await?,
             needs_stop: *remains
-                && (service.service_type().await? == "oneshot" || service.exec_main_status().await? == 0),
+                && (service.service_type().await? == "oneshot"
+                    || service.exec_main_status().await? == 0),
             stop_status: statuses.find(|status| *status != 0),
         };
-        let Some((effect, what)) = failed.unfinished_stop() else { return Ok(None) };
-        let clear = format!("systemctl reset-failed {name}; rm {}", hotspare_daemon::shell_quote(marker.display()));
+        let Some((effect, what)) = failed.unfinished_stop() else {
+            return Ok(None);
+        };
+        let clear = format!(
+            "systemctl reset-failed {name}; rm {}",
+            hotspare_daemon::shell_quote(marker.display())
+        );
         let text = format!("the stop command of {name} {what}; run it manually, then: {clear}");
-        let reason = Reason { effect, ..Reason::new(Cause::StopIncomplete, text) };
+        let reason = Reason {
+            effect,
+            ..Reason::new(Cause::StopIncomplete, text)
+        };
         // If /run is full, the failed unit is the only record.
         let _ = std::fs::write(&marker, serde_json::json!(reason).to_string());
         Ok(Some(reason))
@@ -127,11 +167,17 @@ impl WatchedService {
 
 /// Recognises the `ExecStopPost=` of NixOS's `oci-containers`. It removes the container, as the next start does too.
 fn is_repeated_at_start(unit: &str, program: &str) -> bool {
-    program.starts_with("/nix/store/") && ["podman-", "docker-"].iter().any(|prefix| unit.starts_with(prefix))
+    program.starts_with("/nix/store/")
+        && ["podman-", "docker-"]
+            .iter()
+            .any(|prefix| unit.starts_with(prefix))
 }
 
 /// Finds the group's services that clean up. `ExecStop=` of a daemon only ends its processes, which killing does too.
-async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Vec<WatchedService>> {
+async fn find_services(
+    manager: &ManagerProxy<'static>,
+    item: &WatchedGroup,
+) -> zbus::Result<Vec<WatchedService>> {
     let connection = manager.inner().connection();
     let listed = item.units.iter().filter(|unit| !is_own_unit(unit));
     let mut names: Vec<String> = listed.cloned().collect();
@@ -140,13 +186,29 @@ async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> 
     let mut found = Vec::new();
     for name in names {
         let path = manager.load_unit(&name).await?;
-        let service =
-            ServiceProxy::builder(connection).path(path.clone()).cache_properties(CacheProperties::No).build().await?;
+        let service = ServiceProxy::builder(connection)
+            .path(path.clone())
+            .cache_properties(CacheProperties::No)
+            .build()
+            .await?;
         let remains = service.remain_after_exit().await?;
-        let cleans_up = service.exec_stop_post().await?.iter().any(|(path, ..)| !is_repeated_at_start(&name, path));
+        let cleans_up = service
+            .exec_stop_post()
+            .await?
+            .iter()
+            .any(|(path, ..)| !is_repeated_at_start(&name, path));
         if cleans_up || (remains && !service.exec_stop().await?.is_empty()) {
-            let unit = UnitProxy::builder(connection).path(path).cache_properties(CacheProperties::No).build().await?;
-            found.push(WatchedService { name, remains, unit, service });
+            let unit = UnitProxy::builder(connection)
+                .path(path)
+                .cache_properties(CacheProperties::No)
+                .build()
+                .await?;
+            found.push(WatchedService {
+                name,
+                remains,
+                unit,
+                service,
+            });
         }
     }
     Ok(found)
@@ -168,7 +230,8 @@ pub async fn follow(
         let services = find_services(&manager, &item).await?;
         let mut streams = Vec::new();
         for service in &services {
-            let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(&service.name).await?);
+            let unit = UnitProxy::builder(manager.inner().connection())
+                .path(manager.load_unit(&service.name).await?);
             streams.push(unit.build().await?.receive_active_state_changed().await);
         }
         let mut any = select_all(streams);
@@ -182,7 +245,11 @@ pub async fn follow(
                 state.problems.extend(service.problem().await?);
             }
             let has_problem = !state.problems.is_empty();
-            if changes.send((item.group, GroupEvent::IncompleteStops(state))).await.is_err() {
+            if changes
+                .send((item.group, GroupEvent::IncompleteStops(state)))
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
             if let Some(reported) = reported.take() {
@@ -208,26 +275,79 @@ mod tests {
     #[test]
     fn a_stop_command_counts_only_if_it_succeeded() {
         let effect = |service: FailedService| service.unfinished_stop().map(|(effect, _)| effect);
-        let oneshot = FailedService { result: "exit-code", had_started: true, needs_stop: true, stop_status: None };
+        let oneshot = FailedService {
+            result: "exit-code",
+            had_started: true,
+            needs_stop: true,
+            stop_status: None,
+        };
         for status in [200, 203, 219, 245] {
-            assert_eq!(effect(FailedService { stop_status: Some(status), ..oneshot }), Some(Ineligible));
+            assert_eq!(
+                effect(FailedService {
+                    stop_status: Some(status),
+                    ..oneshot
+                }),
+                Some(Ineligible)
+            );
         }
         for result in ["signal", "core-dump", "timeout"] {
-            assert_eq!(effect(FailedService { result, ..oneshot }), Some(Ineligible));
+            assert_eq!(
+                effect(FailedService { result, ..oneshot }),
+                Some(Ineligible)
+            );
         }
-        assert_eq!(effect(FailedService { stop_status: Some(127), ..oneshot }), Some(LastResort));
-        assert_eq!(effect(oneshot), Some(LastResort), "a reload has erased the status");
-        assert_eq!(effect(FailedService { had_started: false, ..oneshot }), None);
-        assert_eq!(effect(FailedService { had_started: false, result: "signal", ..oneshot }), Some(LastResort));
-        let daemon = FailedService { result: "signal", needs_stop: false, ..oneshot };
+        assert_eq!(
+            effect(FailedService {
+                stop_status: Some(127),
+                ..oneshot
+            }),
+            Some(LastResort)
+        );
+        assert_eq!(
+            effect(oneshot),
+            Some(LastResort),
+            "a reload has erased the status"
+        );
+        assert_eq!(
+            effect(FailedService {
+                had_started: false,
+                ..oneshot
+            }),
+            None
+        );
+        assert_eq!(
+            effect(FailedService {
+                had_started: false,
+                result: "signal",
+                ..oneshot
+            }),
+            Some(LastResort)
+        );
+        let daemon = FailedService {
+            result: "signal",
+            needs_stop: false,
+            ..oneshot
+        };
         assert_eq!(effect(daemon), None);
-        assert_eq!(effect(FailedService { stop_status: Some(9), ..daemon }), Some(LastResort));
+        assert_eq!(
+            effect(FailedService {
+                stop_status: Some(9),
+                ..daemon
+            }),
+            Some(LastResort)
+        );
     }
 
     #[test]
     fn a_service_that_is_still_active_prevents_only_a_retake() {
-        let state = StopState { problems: Vec::new(), active: vec!["tunnel.service".into()] };
-        assert_eq!(hotspare_core::eligibility::restriction(&state.reasons(true)), Some(Ineligible));
+        let state = StopState {
+            problems: Vec::new(),
+            active: vec!["tunnel.service".into()],
+        };
+        assert_eq!(
+            hotspare_core::eligibility::restriction(&state.reasons(true)),
+            Some(Ineligible)
+        );
         assert!(state.reasons(false).is_empty());
         assert!(StopState::default().reasons(true).is_empty());
     }

@@ -55,19 +55,31 @@ pub async fn follow(
     let mut streams = Vec::new();
     for name in &item.units {
         let path = manager.load_unit(name).await?;
-        let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
+        let unit = UnitProxy::builder(manager.inner().connection())
+            .path(path)
+            .build()
+            .await?;
         let name = name.clone();
-        streams.push(unit.receive_active_state_changed().await.map(move |change| (name.clone(), change)));
+        streams.push(
+            unit.receive_active_state_changed()
+                .await
+                .map(move |change| (name.clone(), change)),
+        );
     }
     request_reconcile();
     let rarely = idle_interval(groups);
-    let (mut any, mut before, mut reported) = (select_all(streams), Strays::default(), Strays::default());
+    let (mut any, mut before, mut reported) =
+        (select_all(streams), Strays::default(), Strays::default());
     loop {
         let found = scan(&manager, &item).await?;
         let strays = found.and(&before);
         if strays != reported {
             reported = strays.clone();
-            if changes.send((item.group, GroupEvent::Strays(strays))).await.is_err() {
+            if changes
+                .send((item.group, GroupEvent::Strays(strays)))
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
         }
@@ -99,24 +111,45 @@ pub fn request_reconcile() {
 }
 
 /// Returns the units that stop with the role although the configuration does not list them.
-pub async fn dependencies(manager: &ManagerProxy<'_>, item: &WatchedGroup) -> zbus::Result<Vec<String>> {
+pub async fn dependencies(
+    manager: &ManagerProxy<'_>,
+    item: &WatchedGroup,
+) -> zbus::Result<Vec<String>> {
     let path = manager.load_unit(&item.target).await?;
     let target = UnitProxy::builder(manager.inner().connection()).path(path);
-    let mut units = target.cache_properties(CacheProperties::No).build().await?.consists_of().await?;
+    let mut units = target
+        .cache_properties(CacheProperties::No)
+        .build()
+        .await?
+        .consists_of()
+        .await?;
     units.retain(|unit| !is_own_unit(unit) && !item.units.contains(unit));
     Ok(units)
 }
 
 /// Returns the failed dependencies whose generated `OnFailure=` fails the role.
-pub async fn failed_members(manager: &ManagerProxy<'_>, dependencies: &[String]) -> zbus::Result<Vec<String>> {
+pub async fn failed_members(
+    manager: &ManagerProxy<'_>,
+    dependencies: &[String],
+) -> zbus::Result<Vec<String>> {
     let mut members = Vec::new();
     if dependencies.is_empty() {
         return Ok(members);
     }
     for name in systemd::failed(manager, dependencies).await? {
-        let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(&name).await?);
-        let then = unit.cache_properties(CacheProperties::No).build().await?.on_failure().await?;
-        members.extend(then.iter().any(|unit| unit.starts_with("hotspare-giveup@")).then_some(name));
+        let unit =
+            UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(&name).await?);
+        let then = unit
+            .cache_properties(CacheProperties::No)
+            .build()
+            .await?
+            .on_failure()
+            .await?;
+        members.extend(
+            then.iter()
+                .any(|unit| unit.starts_with("hotspare-giveup@"))
+                .then_some(name),
+        );
     }
     Ok(members)
 }
@@ -127,26 +160,45 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
     let dependencies = dependencies(manager, item).await?;
     let all = [item.units.as_slice(), &dependencies].concat();
     let [running, starting, stopping] = systemd::active(manager, &all).await?;
-    let is_active = |unit: &String| running.contains(unit) && !starting.contains(unit) && !stopping.contains(unit);
+    let is_active = |unit: &String| {
+        running.contains(unit) && !starting.contains(unit) && !stopping.contains(unit)
+    };
     let mut found = Strays {
-        stopped: item.units.iter().filter(|unit| !is_active(unit)).cloned().collect(),
+        stopped: item
+            .units
+            .iter()
+            .filter(|unit| !is_active(unit))
+            .cloned()
+            .collect(),
         starting,
         stopping,
         running,
-        timers: all.iter().filter(|unit| unit.ends_with(".timer")).cloned().collect(),
+        timers: all
+            .iter()
+            .filter(|unit| unit.ends_with(".timer"))
+            .cloned()
+            .collect(),
         ..Strays::default()
     };
+    found.running.extend(
+        hotspare_local::strays::units_in(&within)
+            .filter(|unit| cgroup::populated(&within.join(unit))),
+    );
     found
-        .running
-        .extend(hotspare_local::strays::units_in(&within).filter(|unit| cgroup::populated(&within.join(unit))));
-    found.stopped.extend(failed_members(manager, &dependencies).await?);
+        .stopped
+        .extend(failed_members(manager, &dependencies).await?);
     for name in all.iter().filter(|unit| unit.ends_with(".service")) {
         let path = manager.load_unit(name).await?;
         let service = ServiceProxy::builder(manager.inner().connection()).path(path);
-        let service = service.cache_properties(CacheProperties::No).build().await?;
-        let directory =
-            cgroup::unit_directory(&service.control_group().await?).filter(|directory| cgroup::populated(directory));
-        let moved = directory.as_ref().is_some_and(|directory| !directory.starts_with(&within));
+        let service = service
+            .cache_properties(CacheProperties::No)
+            .build()
+            .await?;
+        let directory = cgroup::unit_directory(&service.control_group().await?)
+            .filter(|directory| cgroup::populated(directory));
+        let moved = directory
+            .as_ref()
+            .is_some_and(|directory| !directory.starts_with(&within));
         if moved || service.slice().await? != slice {
             found.outside.insert(name.clone());
         }
@@ -167,7 +219,13 @@ mod tests {
             running: running.iter().map(|unit| (*unit).into()).collect(),
             ..Strays::default()
         };
-        assert_eq!(of(&["web.service"]).and(&Strays::default()), Strays::default());
-        assert_eq!(of(&["db.service", "web.service"]).and(&of(&["web.service"])), of(&["web.service"]));
+        assert_eq!(
+            of(&["web.service"]).and(&Strays::default()),
+            Strays::default()
+        );
+        assert_eq!(
+            of(&["db.service", "web.service"]).and(&of(&["web.service"])),
+            of(&["web.service"])
+        );
     }
 }

@@ -31,15 +31,21 @@ impl TimerRuns {
         }
         if self.worker.is_none() && !timers.is_empty() {
             let runs = self.runs.clone();
-            let worker = std::thread::Builder::new().name("timers".into()).spawn(move || sync_stamps(&runs));
-            self.worker = worker.inspect_err(|error| tracing::warn!("cannot track timer runs: {error}")).ok();
+            let worker = std::thread::Builder::new()
+                .name("timers".into())
+                .spawn(move || sync_stamps(&runs));
+            self.worker = worker
+                .inspect_err(|error| tracing::warn!("cannot track timer runs: {error}"))
+                .ok();
         }
     }
 
     /// Merges the runs that a peer has reported.
     pub fn merge(&self, reported: &BTreeMap<u64, u64>) {
         for (timer, known) in lock(&self.runs).iter_mut() {
-            let time = reported.get(&fnv1a(timer.as_bytes())).map(|micros| UNIX_EPOCH + Duration::from_micros(*micros));
+            let time = reported
+                .get(&fnv1a(timer.as_bytes()))
+                .map(|micros| UNIX_EPOCH + Duration::from_micros(*micros));
             if advance(known, time)
                 && let Some(worker) = &self.worker
             {
@@ -51,14 +57,22 @@ impl TimerRuns {
     /// Returns the runs to report: the most recent ones, and one of the others in rotation.
     pub fn report(&self, now: Timestamp) -> BTreeMap<u64, u64> {
         let encode = |(timer, time): (&String, &SystemTime)| {
-            Some((fnv1a(timer.as_bytes()), u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?))
+            Some((
+                fnv1a(timer.as_bytes()),
+                u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?,
+            ))
         };
-        let mut runs: Vec<(u64, u64)> =
-            lock(&self.runs).iter().filter_map(encode).filter(|(_, micros)| *micros > 0).collect();
+        let mut runs: Vec<(u64, u64)> = lock(&self.runs)
+            .iter()
+            .filter_map(encode)
+            .filter(|(_, micros)| *micros > 0)
+            .collect();
         runs.sort_by_key(|(_, micros)| std::cmp::Reverse(*micros));
         let older = runs.split_off(runs.len().min(CandidateReport::TIMERS_MAX - 1));
         let second = usize::try_from(Duration::from_nanos(now.boot).as_secs()).unwrap_or_default();
-        runs.into_iter().chain(second.checked_rem(older.len()).map(|index| older[index])).collect()
+        runs.into_iter()
+            .chain(second.checked_rem(older.len()).map(|index| older[index]))
+            .collect()
     }
 }
 
@@ -83,7 +97,10 @@ fn sync_stamps(runs: &Mutex<LastRuns>) {
                 advance(&mut stored, modified(&stamp));
             }
             if stored >= *known {
-                advance(lock(runs).entry(timer.clone()).or_insert(UNIX_EPOCH), Some(stored));
+                advance(
+                    lock(runs).entry(timer.clone()).or_insert(UNIX_EPOCH),
+                    Some(stored),
+                );
             } else if let Err(error) = set_modified(&peer_stamp(timer), *known)
                 && previous.get(timer) != Some(known)
             {
@@ -102,8 +119,16 @@ mod tests {
     #[test]
     fn a_peer_learns_every_run_and_never_goes_back() {
         let with_runs = |seconds: u64| {
-            let runs = (1..=10).map(|n| (format!("{n}.timer"), UNIX_EPOCH + Duration::from_secs(n * seconds)));
-            TimerRuns { runs: Arc::new(Mutex::new(runs.collect())), worker: None }
+            let runs = (1..=10).map(|n| {
+                (
+                    format!("{n}.timer"),
+                    UNIX_EPOCH + Duration::from_secs(n * seconds),
+                )
+            });
+            TimerRuns {
+                runs: Arc::new(Mutex::new(runs.collect())),
+                worker: None,
+            }
         };
         let (primary, standby) = (with_runs(100), with_runs(0));
         for second in 0..10 {

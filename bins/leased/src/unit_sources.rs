@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Returns whether the units of `group` come from a configuration other than the one with the digest `active`. The
 /// digest is missing during a daemon-reload, and after the generator of an earlier release.
 fn has_other_source(sources: &Path, group: &str, active: &str) -> bool {
-    std::fs::read_to_string(sources.join(format!("{group}.digest"))).is_ok_and(|digest| digest != active)
+    std::fs::read_to_string(sources.join(format!("{group}.digest")))
+        .is_ok_and(|digest| digest != active)
 }
 
 /// Returns whether the group keeps its units because it is primary, or its gate has already requested new ones.
@@ -58,7 +59,9 @@ impl OutdatedUnits {
 /// Reads the file on another thread, because its disk may be stalled.
 /// Returns its digest if it has these `settings`.
 async fn equivalent_digest(file: PathBuf, settings: u64) -> Option<String> {
-    let config = tokio::task::spawn_blocking(move || hotspare_config::load(&file).ok()).await.ok()??;
+    let config = tokio::task::spawn_blocking(move || hotspare_config::load(&file).ok())
+        .await
+        .ok()??;
     (config.settings == settings).then(|| format!("{:016x}", config.digest))
 }
 
@@ -77,9 +80,16 @@ pub async fn follow(
     let mut equivalent = BTreeSet::from([active]);
     loop {
         let is_outdated = |name: &str| {
-            equivalent.iter().all(|digest| has_other_source(Path::new(SOURCES), name, digest)) && !is_left_to_gate(name)
+            equivalent
+                .iter()
+                .all(|digest| has_other_source(Path::new(SOURCES), name, digest))
+                && !is_left_to_gate(name)
         };
-        let found: BTreeSet<GroupId> = groups.iter().filter(|(_, name)| is_outdated(name)).map(|(id, _)| *id).collect();
+        let found: BTreeSet<GroupId> = groups
+            .iter()
+            .filter(|(_, name)| is_outdated(name))
+            .map(|(id, _)| *id)
+            .collect();
         for group in outdated.update(found) {
             let event = GroupEvent::OutdatedUnits(outdated.confirmed.contains(&group));
             if changes.send((group, event)).await.is_err() {
@@ -87,7 +97,11 @@ pub async fn follow(
             }
         }
 
-        let of_file = if outdated.seen.is_empty() { None } else { equivalent_digest(file.clone(), settings).await };
+        let of_file = if outdated.seen.is_empty() {
+            None
+        } else {
+            equivalent_digest(file.clone(), settings).await
+        };
         let is_file_active = of_file.is_some();
         equivalent.extend(of_file);
         if outdated.needs_reload(is_file_active)
@@ -116,10 +130,16 @@ mod tests {
     fn outdated_units_are_reported_and_reloaded_once_the_edit_is_undone() {
         let web = || BTreeSet::from([GroupId::from_name("web")]);
         let mut outdated = OutdatedUnits::default();
-        assert!(outdated.update(web()).is_empty(), "an apply may be in progress");
+        assert!(
+            outdated.update(web()).is_empty(),
+            "an apply may be in progress"
+        );
         assert!(!outdated.needs_reload(true));
         assert_eq!(outdated.update(web()), web());
-        assert!(!outdated.needs_reload(false), "a reload would load the edit");
+        assert!(
+            !outdated.needs_reload(false),
+            "a reload would load the edit"
+        );
         assert!(outdated.update(web()).is_empty());
         assert!(outdated.needs_reload(true));
         assert!(!outdated.needs_reload(true), "the reload has not helped");

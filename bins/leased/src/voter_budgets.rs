@@ -23,18 +23,31 @@ pub struct VoterBudgets(BTreeMap<NodeId, Difference>);
 impl VoterBudgets {
     /// Records the duration that `voter` has `granted` to a node that is configured with `own`.
     pub fn record(&mut self, now: Timestamp, voter: NodeId, granted: Duration, own: Duration) {
-        let known = self.0.remove(&voter).filter(|known| now.longest_since(known.last_seen) < known.lifetime);
+        let known = self
+            .0
+            .remove(&voter)
+            .filter(|known| now.longest_since(known.last_seen) < known.lifetime);
         if granted != own {
             let since = known.map_or(now, |known| known.since);
-            let difference = Difference { since, last_seen: now, lifetime: granted.max(own), is_longer: granted > own };
+            let difference = Difference {
+                since,
+                last_seen: now,
+                lifetime: granted.max(own),
+                is_longer: granted > own,
+            };
             self.0.insert(voter, difference);
         }
     }
 
     /// Returns each voter that has differed for `grace` and still answers, and whether its budget is longer.
-    pub fn differing(&self, now: Timestamp, grace: Duration) -> impl Iterator<Item = (NodeId, bool)> {
+    pub fn differing(
+        &self,
+        now: Timestamp,
+        grace: Duration,
+    ) -> impl Iterator<Item = (NodeId, bool)> {
         self.0.iter().filter_map(move |(voter, it)| {
-            let is_lasting = now.longest_since(it.since) >= grace && now.longest_since(it.last_seen) < it.lifetime;
+            let is_lasting = now.longest_since(it.since) >= grace
+                && now.longest_since(it.last_seen) < it.lifetime;
             is_lasting.then_some((*voter, it.is_longer))
         })
     }
@@ -60,11 +73,23 @@ mod tests {
                 budgets.record(at(second), voter, granted, OWN);
                 budgets.record(at(second), NodeId(2), OWN, OWN);
                 let expected = Vec::from_iter((second == 10).then_some((voter, is_longer)));
-                assert_eq!(budgets.differing(at(second), GRACE).collect::<Vec<_>>(), expected, "at {second} s");
+                assert_eq!(
+                    budgets.differing(at(second), GRACE).collect::<Vec<_>>(),
+                    expected,
+                    "at {second} s"
+                );
             }
-            assert_eq!(budgets.differing(at(18), GRACE).count(), 0, "the voter no longer answers");
+            assert_eq!(
+                budgets.differing(at(18), GRACE).count(),
+                0,
+                "the voter no longer answers"
+            );
             budgets.record(at(11), voter, OWN, OWN);
-            assert_eq!(budgets.differing(at(11), GRACE).count(), 0, "the voter has been updated");
+            assert_eq!(
+                budgets.differing(at(11), GRACE).count(),
+                0,
+                "the voter has been updated"
+            );
         }
     }
 }

@@ -63,13 +63,19 @@ pub enum Kind {
     Exec {
         #[arg(value_name = "PROGRAM")]
         program: PathBuf,
-        #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
+        #[arg(
+            value_name = "ARGUMENT",
+            trailing_var_arg = true,
+            allow_hyphen_values = true
+        )]
         arguments: Vec<String>,
     },
 }
 
 fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into())
+    text.parse().map_err(|_| {
+        "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into()
+    })
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {

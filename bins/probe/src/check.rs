@@ -24,19 +24,32 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         if tally.note(result.is_ok()).is_some() || !reported && result.is_ok() {
-            let failure = result.err().map(|error| format!("check {} failed: {error}", describe(&args.kind)));
+            let failure = result
+                .err()
+                .map(|error| format!("check {} failed: {error}", describe(&args.kind)));
             notify::status(failure.as_deref().unwrap_or("passing"));
-            match client.call(&ControlRequest::Check { group: args.group.clone(), number, failure }) {
+            match client.call(&ControlRequest::Check {
+                group: args.group.clone(),
+                number,
+                failure,
+            }) {
                 Ok(ControlReply::Done { .. }) => reported = true,
                 Ok(ControlReply::Error { reason, .. }) => {
                     std::thread::sleep(args.interval);
-                    return Err(Failure::new(Exit::Unavailable, format!("cannot report the check: {reason}")));
+                    return Err(Failure::new(
+                        Exit::Unavailable,
+                        format!("cannot report the check: {reason}"),
+                    ));
                 }
                 _ => return Ok(Exit::Done),
             }
         }
         // The lease client sends nothing unsolicited, so a readable socket is closed.
-        if wait_readable(client.socket(), Some(args.interval.saturating_sub(began.elapsed())), || {}) {
+        if wait_readable(
+            client.socket(),
+            Some(args.interval.saturating_sub(began.elapsed())),
+            || {},
+        ) {
             return Ok(Exit::Done);
         }
     }
@@ -46,7 +59,10 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
 fn connect() -> Client {
     loop {
         if let Ok(mut client) = Client::leased()
-            && matches!(client.call(&ControlRequest::Status), Ok(ControlReply::Status(_)))
+            && matches!(
+                client.call(&ControlRequest::Status),
+                Ok(ControlReply::Status(_))
+            )
         {
             return client;
         }

@@ -32,7 +32,10 @@ pub fn main() -> ExitCode {
             && !url.starts_with("http://")
             && !url.starts_with("https://")
         {
-            return Err(Failure::new(Exit::Usage, format!("{url} is not an http:// or https:// URL")));
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("{url} is not an http:// or https:// URL"),
+            ));
         }
         if args.once {
             return match ask(&args.kind, args.timeout) {
@@ -46,7 +49,11 @@ pub fn main() -> ExitCode {
         if let Some(number) = args.check {
             return check::watch(&args, number);
         }
-        if args.uplink { uplink::watch(&args) } else { watch(&args) }
+        if args.uplink {
+            uplink::watch(&args)
+        } else {
+            watch(&args)
+        }
     })
 }
 
@@ -60,7 +67,11 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
         let verdict = tally.note(result.is_ok());
         if let (Err(why), true) = (&result, up) {
             let (bad, fall) = (tally.bad_in_a_row(), args.fall);
-            tracing::warn!("{}: {} failed ({bad} of {fall} in a row): {why}", args.group, describe(&args.kind));
+            tracing::warn!(
+                "{}: {} failed ({bad} of {fall} in a row): {why}",
+                args.group,
+                describe(&args.kind)
+            );
             notify::status(&format!("{bad} of {fall} consecutive failures: {why}"));
         }
         match verdict {
@@ -70,16 +81,32 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
             }
             Some(Verdict::Down) => {
                 let why = result.err().unwrap_or_default();
-                let message =
-                    format!("{}: {} failed {} times in a row: {why}", args.group, describe(&args.kind), args.fall);
-                let fields = [("GROUP", args.group.clone()), ("PROBE", describe(&args.kind))];
-                record(message_id::PROBE_FAILED, Priority::Error, message.clone(), &fields);
+                let message = format!(
+                    "{}: {} failed {} times in a row: {why}",
+                    args.group,
+                    describe(&args.kind),
+                    args.fall
+                );
+                let fields = [
+                    ("GROUP", args.group.clone()),
+                    ("PROBE", describe(&args.kind)),
+                ];
+                record(
+                    message_id::PROBE_FAILED,
+                    Priority::Error,
+                    message.clone(),
+                    &fields,
+                );
                 return Err(Failure::new(Exit::No, message));
             }
             None if up && result.is_ok() => notify::status("healthy"),
             None => {}
         }
-        let pause = if up { args.interval } else { args.interval.min(STARTUP_INTERVAL) };
+        let pause = if up {
+            args.interval
+        } else {
+            args.interval.min(STARTUP_INTERVAL)
+        };
         std::thread::sleep(pause.saturating_sub(began.elapsed()));
     }
 }
@@ -104,20 +131,33 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
         Kind::Http { url } => {
             // The certificate is not verified. It rarely names the local address, and if it has expired,
             // it has done so on every node, so that a failover would only take the service down.
-            let tls = ureq::tls::TlsConfig::builder().disable_verification(true).build();
-            #[allow(deprecated)] // The ring provider lacks post-quantum key exchange, which a probe does not need.
+            let tls = ureq::tls::TlsConfig::builder()
+                .disable_verification(true)
+                .build();
+            #[allow(deprecated)]
+            // The ring provider lacks post-quantum key exchange, which a probe does not need.
             let _ = rustls::crypto::ring::default_provider().install_default(); // Fails if already installed.
-            let config =
-                ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(timeout)).max_redirects(0).build();
+            let config = ureq::Agent::config_builder()
+                .tls_config(tls)
+                .timeout_global(Some(timeout))
+                .max_redirects(0)
+                .build();
             let agent = ureq::Agent::new_with_config(config);
-            agent.get(url).call().map(|_| ()).map_err(|error| error.to_string())
+            agent
+                .get(url)
+                .call()
+                .map(|_| ())
+                .map_err(|error| error.to_string())
         }
-        Kind::Tcp { address } => {
-            TcpStream::connect_timeout(address, timeout).map(|_| ()).map_err(|error| error.to_string())
-        }
+        Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
+            .map(|_| ())
+            .map_err(|error| error.to_string()),
         Kind::Exec { program, arguments } => {
             let mut command = Command::new(program);
-            command.args(arguments).stdin(Stdio::null()).process_group(0);
+            command
+                .args(arguments)
+                .stdin(Stdio::null())
+                .process_group(0);
             exec(program, command, timeout)
         }
     }
@@ -127,7 +167,8 @@ fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), Strin
     if is_still_blocked(program, timeout) {
         return Err("an earlier run timed out and cannot be killed".into());
     }
-    let child = spawn_within(command, timeout).map_err(|error| format!("cannot run the program: {error}"))?;
+    let child = spawn_within(command, timeout)
+        .map_err(|error| format!("cannot run the program: {error}"))?;
     match wait_or_abandon(program, child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(status.to_string()),

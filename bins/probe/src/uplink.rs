@@ -54,7 +54,10 @@ pub fn watch(args: &Args) -> Result<Exit, Failure> {
 fn report(group: &str, good: bool) -> Result<Client, ControlError> {
     let mut client = Client::leased()?;
     client.set_timeout(Some(REPLY_TIMEOUT))?;
-    client.call(&ControlRequest::Uplink { group: group.into(), good })?;
+    client.call(&ControlRequest::Uplink {
+        group: group.into(),
+        good,
+    })?;
     client.socket().set_nonblocking(true)?;
     Ok(client)
 }

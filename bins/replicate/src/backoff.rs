@@ -21,12 +21,19 @@ pub struct Backoff(u32);
 impl Backoff {
     /// Records an attempt that ended after `lasted`.
     pub fn after(self, lasted: Duration) -> Backoff {
-        Backoff(if lasted < MIN_UPTIME { self.0.saturating_add(1) } else { 0 })
+        Backoff(if lasted < MIN_UPTIME {
+            self.0.saturating_add(1)
+        } else {
+            0
+        })
     }
 
     /// Returns the delay before the next attempt, capped at `limit`.
     pub fn pause(self, limit: Duration) -> Duration {
-        let doubled = self.0.checked_sub(IMMEDIATE_RETRIES + 1).map(|times| INITIAL_DELAY * (1 << times.min(16)));
+        let doubled = self
+            .0
+            .checked_sub(IMMEDIATE_RETRIES + 1)
+            .map(|times| INITIAL_DELAY * (1 << times.min(16)));
         doubled.unwrap_or_default().min(limit)
     }
 }
@@ -34,23 +41,38 @@ impl Backoff {
 /// Delays start-up if the previous starts all failed early. `file` holds the count until [`reset`]. A manual start is
 /// not delayed, and the delay ends when `probe` changes, for example because the disk appeared or the configuration
 /// changed.
-pub fn delay_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> Duration, probe: impl Fn() -> T) {
+pub fn delay_start<T: PartialEq>(
+    file: &Path,
+    unit: &str,
+    now: impl Fn() -> Duration,
+    probe: impl Fn() -> T,
+) {
     const MAX_DELAY: Duration = Duration::from_secs(30);
     let former = std::fs::read_to_string(file).unwrap_or_default();
-    let former =
-        former.trim().split_once(' ').and_then(|(count, began)| Some((count.parse().ok()?, began.parse().ok()?)));
-    let failures = former
-        .map_or(Backoff(0), |(count, began)| Backoff(count).after(now().saturating_sub(Duration::from_millis(began))));
+    let former = former
+        .trim()
+        .split_once(' ')
+        .and_then(|(count, began)| Some((count.parse().ok()?, began.parse().ok()?)));
+    let failures = former.map_or(Backoff(0), |(count, began)| {
+        Backoff(count).after(now().saturating_sub(Duration::from_millis(began)))
+    });
     let pause = failures.pause(MAX_DELAY);
     if !pause.is_zero() && restarted(unit) {
-        eprintln!("exited shortly after starting {} times in a row; retrying in {} s", failures.0, pause.as_secs_f32());
+        eprintln!(
+            "exited shortly after starting {} times in a row; retrying in {} s",
+            failures.0,
+            pause.as_secs_f32()
+        );
         let (until, seen) = (now() + pause, probe());
         while now() < until && probe() == seen {
             std::thread::sleep(PROBE_INTERVAL);
         }
     }
     if let Err(error) = std::fs::write(file, format!("{} {}\n", failures.0, now().as_millis())) {
-        eprintln!("cannot write {}: {error}; restart backoff is disabled", file.display());
+        eprintln!(
+            "cannot write {}: {error}; restart backoff is disabled",
+            file.display()
+        );
     }
 }
 
@@ -61,7 +83,9 @@ pub fn reset(file: &Path) {
 
 /// Returns whether systemd is known to have restarted `unit` automatically.
 fn restarted(unit: &str) -> bool {
-    let result = Command::new("systemctl").args(["show", "--property=NRestarts", "--value", unit]).output();
+    let result = Command::new("systemctl")
+        .args(["show", "--property=NRestarts", "--value", unit])
+        .output();
     result.is_ok_and(|output| output.status.success() && output.stdout.trim_ascii() != b"0")
 }
 
@@ -71,7 +95,8 @@ mod tests {
 
     #[test]
     fn delay_grows_with_early_failures_and_resets_on_success() {
-        let (mut failures, mut pauses, limit) = (Backoff::default(), Vec::new(), Duration::from_secs(5));
+        let (mut failures, mut pauses, limit) =
+            (Backoff::default(), Vec::new(), Duration::from_secs(5));
         for _ in 0..11 {
             failures = failures.after(Duration::from_millis(100));
             pauses.push(failures.pause(limit).as_millis());
@@ -86,7 +111,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (file, at) = (dir.path().join("data.starts"), Duration::from_secs);
         let start = |now: u64| delay_start(&file, "no-such-unit.service", || at(now), || ());
-        let count = || std::fs::read_to_string(&file).unwrap().split(' ').next().unwrap().to_owned();
+        let count = || {
+            std::fs::read_to_string(&file)
+                .unwrap()
+                .split(' ')
+                .next()
+                .unwrap()
+                .to_owned()
+        };
         for (now, expected) in [(100, "0"), (101, "1"), (103, "2"), (113, "0"), (114, "1")] {
             start(now);
             assert_eq!(count(), expected, "at {now}");

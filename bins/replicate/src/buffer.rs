@@ -30,7 +30,10 @@ thread_local! {
 impl Pool {
     /// Takes an allocation of exactly `length` bytes, if there is one.
     fn take(&mut self, length: usize) -> Option<Vec<u8>> {
-        let place = self.free.iter().rposition(|memory| memory.len() == length)?;
+        let place = self
+            .free
+            .iter()
+            .rposition(|memory| memory.len() == length)?;
         self.bytes -= length;
         Some(self.free.swap_remove(place))
     }
@@ -55,7 +58,10 @@ impl Buffer {
     /// Allocates `len` bytes with arbitrary old content, which the caller must overwrite.
     pub fn for_overwrite(len: usize) -> Buffer {
         let pool = POOL.with_borrow_mut(|pool| pool.take(Buffer::memory_for(len)));
-        pool.map_or_else(|| Buffer::zeros(len), |memory| Buffer::from_allocation(memory, len))
+        pool.map_or_else(
+            || Buffer::zeros(len),
+            |memory| Buffer::from_allocation(memory, len),
+        )
     }
 
     /// Rounds up to whole pages and adds one for alignment.
@@ -114,11 +120,24 @@ mod tests {
         used.bytes_mut().fill(7);
         let (was, other) = (place(&used), Buffer::for_overwrite(3 * ALIGN));
         drop(used);
-        assert_ne!(place(&Buffer::for_overwrite(ALIGN)), was, "different length");
+        assert_ne!(
+            place(&Buffer::for_overwrite(ALIGN)),
+            was,
+            "different length"
+        );
         assert_eq!(place(&Buffer::for_overwrite(2 * ALIGN + 1)), was);
-        assert!(Buffer::zeros(3 * ALIGN).bytes().iter().all(|byte| *byte == 0));
+        assert!(
+            Buffer::zeros(3 * ALIGN)
+                .bytes()
+                .iter()
+                .all(|byte| *byte == 0)
+        );
         drop(other);
-        drop((0..POOL_MAX / ALIGN).map(|_| Buffer::zeros(ALIGN)).collect::<Vec<_>>());
+        drop(
+            (0..POOL_MAX / ALIGN)
+                .map(|_| Buffer::zeros(ALIGN))
+                .collect::<Vec<_>>(),
+        );
         drop(Buffer::zeros(2 * POOL_MAX));
         POOL.with_borrow(|pool| {
             assert!(pool.bytes <= POOL_MAX && pool.bytes > POOL_MAX - 2 * ALIGN);

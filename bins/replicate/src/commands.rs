@@ -1,6 +1,8 @@
 //! The subcommands that use the control socket.
 
-use crate::control::{EngineReply, EngineRequest, ReplicationLag, ResyncProgress, Status, WriteStall};
+use crate::control::{
+    EngineReply, EngineRequest, ReplicationLag, ResyncProgress, Status, WriteStall,
+};
 use crate::control_client::{connect, receive};
 use crate::engine::log;
 use crate::storage::create;
@@ -16,14 +18,23 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits for the next reply, and prints `what` is awaited after one second.
-fn wait(reader: &BufReader<UnixStream>, what: &str, limit: Option<Duration>) -> Result<(), Failure> {
-    let suffix = limit.map(|limit| format!(" (timeout {} s)", limit.as_secs())).unwrap_or_default();
+fn wait(
+    reader: &BufReader<UnixStream>,
+    what: &str,
+    limit: Option<Duration>,
+) -> Result<(), Failure> {
+    let suffix = limit
+        .map(|limit| format!(" (timeout {} s)", limit.as_secs()))
+        .unwrap_or_default();
     if hotspare_local::wait_readable(reader.get_ref(), limit, || {
         eprintln!("hotspare-replicate: waiting for {what}{suffix}")
     }) {
         return Ok(());
     }
-    Err(Failure::new(Exit::TempFail, format!("timed out waiting for {what}{suffix}")))
+    Err(Failure::new(
+        Exit::TempFail,
+        format!("timed out waiting for {what}{suffix}"),
+    ))
 }
 
 /// Prints the replication status.
@@ -31,10 +42,16 @@ pub fn status(volume: &str, json: bool) -> Result<Exit, Failure> {
     let mut reader = connect(volume, &EngineRequest::Status)?;
     wait(&reader, "the replication daemon", Some(REPLY_TIMEOUT))?;
     let EngineReply::Status(status) = receive(&mut reader)? else {
-        return Err(Failure::new(Exit::Protocol, "invalid reply from the replication daemon"));
+        return Err(Failure::new(
+            Exit::Protocol,
+            "invalid reply from the replication daemon",
+        ));
     };
     if json {
-        say!("{}", serde_json::to_string_pretty(&status).expect("plain data"));
+        say!(
+            "{}",
+            serde_json::to_string_pretty(&status).expect("plain data")
+        );
     } else {
         print_status(&status);
     }
@@ -44,15 +61,25 @@ pub fn status(volume: &str, json: bool) -> Result<Exit, Failure> {
 /// Verifies all replicas and prints the result.
 pub fn verify(volume: &str) -> Result<Exit, Failure> {
     let mut reader = connect(volume, &EngineRequest::Verify)?;
-    let what = format!("verification to finish (for progress, run: hotspare volume status {volume})");
+    let what =
+        format!("verification to finish (for progress, run: hotspare volume status {volume})");
     wait(&reader, &what, None)?;
     match receive(&mut reader)? {
-        EngineReply::Verified { compared, differ, missed } => {
-            let message = format!("volume {volume}: {}", log::describe_verification(compared, differ, &missed));
+        EngineReply::Verified {
+            compared,
+            differ,
+            missed,
+        } => {
+            let message = format!(
+                "volume {volume}: {}",
+                log::describe_verification(compared, differ, &missed)
+            );
             if differ > 0 {
                 Err(Failure::new(
                     Exit::No,
-                    format!("{message}\nFor the affected blocks, run: journalctl -u hotspare-replicate@{volume}"),
+                    format!(
+                        "{message}\nFor the affected blocks, run: journalctl -u hotspare-replicate@{volume}"
+                    ),
                 ))
             } else if missed.is_empty() {
                 say!("{message}");
@@ -61,10 +88,17 @@ pub fn verify(volume: &str) -> Result<Exit, Failure> {
                 Err(Failure::new(Exit::TempFail, message))
             }
         }
-        EngineReply::Refused { reason } => Err(Failure::new(Exit::TempFail, format!("volume {volume}: {reason}"))),
-        EngineReply::Serving { .. } | EngineReply::Status(_) | EngineReply::Resized { .. } | EngineReply::Stalled => {
-            Err(Failure::new(Exit::Protocol, "invalid reply from the replication daemon"))
-        }
+        EngineReply::Refused { reason } => Err(Failure::new(
+            Exit::TempFail,
+            format!("volume {volume}: {reason}"),
+        )),
+        EngineReply::Serving { .. }
+        | EngineReply::Status(_)
+        | EngineReply::Resized { .. }
+        | EngineReply::Stalled => Err(Failure::new(
+            Exit::Protocol,
+            "invalid reply from the replication daemon",
+        )),
     }
 }
 
@@ -72,8 +106,13 @@ pub fn verify(volume: &str) -> Result<Exit, Failure> {
 pub fn stall(volume: &str, seconds: u64) -> Result<Exit, Failure> {
     match receive(&mut connect(volume, &EngineRequest::Stall { seconds })?)? {
         EngineReply::Stalled => Ok(Exit::Done),
-        EngineReply::Refused { reason } => Err(Failure::new(Exit::No, format!("volume {volume}: {reason}"))),
-        _ => Err(Failure::new(Exit::Protocol, "invalid reply from the replication daemon")),
+        EngineReply::Refused { reason } => {
+            Err(Failure::new(Exit::No, format!("volume {volume}: {reason}")))
+        }
+        _ => Err(Failure::new(
+            Exit::Protocol,
+            "invalid reply from the replication daemon",
+        )),
     }
 }
 
@@ -81,12 +120,20 @@ pub fn stall(volume: &str, seconds: u64) -> Result<Exit, Failure> {
 pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
     let name = &volume.name;
     let mut reader = connect(name, &EngineRequest::Resize)?;
-    wait(&reader, "all replicas to confirm the new size", Some(RESIZE_TIMEOUT))?;
+    wait(
+        &reader,
+        "all replicas to confirm the new size",
+        Some(RESIZE_TIMEOUT),
+    )?;
     match receive(&mut reader)? {
         EngineReply::Resized { bytes } => {
             say!("volume {name}: resized to {bytes} bytes on all replicas");
             if let Some(key) = &volume.stack.key_file {
-                say!("Grow the LUKS container: cryptsetup resize --key-file {} {}", key.display(), volume.luks_name());
+                say!(
+                    "Grow the LUKS container: cryptsetup resize --key-file {} {}",
+                    key.display(),
+                    volume.luks_name()
+                );
             }
             let device = volume.content_device();
             if volume.stack.volume_group.is_some() {
@@ -102,21 +149,42 @@ pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
             }
             Ok(Exit::Done)
         }
-        EngineReply::Refused { reason } => Err(Failure::new(Exit::No, format!("volume {name}: {reason}"))),
-        _ => Err(Failure::new(Exit::Protocol, "invalid reply from the replication daemon")),
+        EngineReply::Refused { reason } => {
+            Err(Failure::new(Exit::No, format!("volume {name}: {reason}")))
+        }
+        _ => Err(Failure::new(
+            Exit::Protocol,
+            "invalid reply from the replication daemon",
+        )),
     }
 }
 
 fn print_status(status: &Status) {
-    let whole = if status.whole { "consistent" } else { "inconsistent" };
-    say!("volume {} of group {}: {}, epoch {}, {whole}", status.volume, status.group, status.role, status.epoch);
+    let whole = if status.whole {
+        "consistent"
+    } else {
+        "inconsistent"
+    };
+    say!(
+        "volume {} of group {}: {}, epoch {}, {whole}",
+        status.volume,
+        status.group,
+        status.role,
+        status.epoch
+    );
     say!("  {}", status.state);
     if let Some(WriteStall { node, milliseconds }) = &status.waits {
         say!("  writes have been waiting for the replica on {node} for {milliseconds} ms");
     }
-    say!("  {} bytes on {}, generation {}", status.bytes, status.backing, status.generation);
-    if let Some(sectors) =
-        status.sectors.and_then(|(logical, physical)| hotspare_volume::SectorSizes::new(logical, physical))
+    say!(
+        "  {} bytes on {}, generation {}",
+        status.bytes,
+        status.backing,
+        status.generation
+    );
+    if let Some(sectors) = status
+        .sectors
+        .and_then(|(logical, physical)| hotspare_volume::SectorSizes::new(logical, physical))
     {
         say!("  {sectors}");
     }
@@ -128,7 +196,10 @@ fn print_status(status: &Status) {
             status.volume
         );
     }
-    say!("  {} bytes would need a resync if this node crashed now", status.after_a_crash);
+    say!(
+        "  {} bytes would need a resync if this node crashed now",
+        status.after_a_crash
+    );
     if let Some(usec) = status.write_usec {
         say!("  a write to this disk takes {:.1} ms", usec as f64 / 1e3);
     }
@@ -139,7 +210,10 @@ fn print_status(status: &Status) {
         say!("  verifying: block {done} of {of}");
     }
     if !status.whole && status.generation == "0" {
-        say!("  empty: the initial sync has not started. {}", create::initial_sync_advice(&status.volume));
+        say!(
+            "  empty: the initial sync has not started. {}",
+            create::initial_sync_advice(&status.volume)
+        );
     }
     for copy in &status.copies {
         let how = match (copy.connected, copy.joined) {
@@ -147,14 +221,40 @@ fn print_status(status: &Status) {
             (true, false) => "connected",
             (false, false) => "disconnected",
         };
-        let how = if copy.behind.is_some() && copy.joined { "streaming" } else { how };
-        let counts = copy.counts.map_or("", |counts| if counts { ", in sync" } else { ", out of sync" });
-        say!("  {}: {how}{counts}; up to {} bytes may differ", copy.node, copy.differs);
-        if let Some(ReplicationLag { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
-            say!("    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)");
+        let how = if copy.behind.is_some() && copy.joined {
+            "streaming"
+        } else {
+            how
+        };
+        let counts = copy.counts.map_or(
+            "",
+            |counts| if counts { ", in sync" } else { ", out of sync" },
+        );
+        say!(
+            "  {}: {how}{counts}; up to {} bytes may differ",
+            copy.node,
+            copy.differs
+        );
+        if let Some(ReplicationLag {
+            bytes,
+            milliseconds,
+            bytes_most,
+            milliseconds_most,
+        }) = copy.behind
+        {
+            say!(
+                "    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)"
+            );
         }
-        if let Some(ResyncProgress { bytes_left, bytes_per_second, seconds_left }) = copy.resync {
-            let left = seconds_left.map_or("estimating time left".into(), |seconds| format!("{seconds} s left"));
+        if let Some(ResyncProgress {
+            bytes_left,
+            bytes_per_second,
+            seconds_left,
+        }) = copy.resync
+        {
+            let left = seconds_left.map_or("estimating time left".into(), |seconds| {
+                format!("{seconds} s left")
+            });
             say!("    resyncing: {bytes_left} bytes left, {bytes_per_second} bytes/s, {left}");
         }
         if let Some(link) = copy.link {

@@ -101,12 +101,16 @@ enum EngineUpdate {
 pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     let (volume, id, frontend) = (spec.name.as_str(), spec.id, spec.frontend);
     let mut set = SigSet::empty();
-    [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
+    [Signal::SIGTERM, Signal::SIGINT]
+        .into_iter()
+        .for_each(|signal| set.add(signal));
+    set.thread_block()
+        .map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
     crate::memlock::lock();
     let lease = LeaseWatch::open(group);
-    let lease = lease.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
+    let lease =
+        lease.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
     let _lock = lock_server(volume)?;
     remove_stale_devices(volume, id)?;
     if let Some(message) = cleanup::remove_leftovers(spec) {
@@ -114,8 +118,8 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     }
     let (lost_sender, lost) = channel();
     let clients = Arc::new(AtomicUsize::new(0));
-    let (relay, sender) =
-        Relay::new(lost_sender, clients.clone()).map_err(Exit::OsErr.context("cannot create the event loop"))?;
+    let (relay, sender) = Relay::new(lost_sender, clients.clone())
+        .map_err(Exit::OsErr.context("cannot create the event loop"))?;
     let server = Arc::new(DeviceServer {
         volume: volume.to_owned(),
         id,
@@ -140,7 +144,9 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
         if !stopped.is_set(&stopped.revoked)
             && let Some(name) = stopped.device.get()
         {
-            stopped.flushed.get_or_init(|| flush::flush(&stopped.volume, name, Stage::Final));
+            stopped
+                .flushed
+                .get_or_init(|| flush::flush(&stopped.volume, name, Stage::Final));
         }
         stopped.stopping.store(true, Ordering::Release);
         stopped.shutdown_control(std::net::Shutdown::Write);
@@ -170,7 +176,9 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
     let spawned = std::thread::Builder::new().name(name.into()).spawn(work);
-    spawned.map(drop).map_err(Exit::OsErr.context("cannot start threads"))
+    spawned
+        .map(drop)
+        .map_err(Exit::OsErr.context("cannot start threads"))
 }
 
 /// Removes the devices of a server that was killed, for example by the gate when the lease expired. The kernel's NBD
@@ -192,9 +200,16 @@ fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
     let path = control::lock_path(volume);
     let failed = || format!("cannot lock {}", path.display());
     // Anyone who can open the file can lock it, and an earlier release made it world-readable.
-    let open = |()| std::fs::File::options().append(true).create(true).mode(0o600).open(&path);
-    let lock =
-        std::fs::create_dir_all(control::RUNTIME_DIR).and_then(open).map_err(Exit::CantCreate.context(failed()))?;
+    let open = |()| {
+        std::fs::File::options()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(&path)
+    };
+    let lock = std::fs::create_dir_all(control::RUNTIME_DIR)
+        .and_then(open)
+        .map_err(Exit::CantCreate.context(failed()))?;
     hotspare_daemon::permissions::close_to_others(&lock);
     match lock.try_lock() {
         Ok(()) => Ok(lock),
@@ -214,7 +229,8 @@ fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
 fn remove_stale_devices(volume: &str, id: u64) -> Result<(), Failure> {
     for name in kernel::find_stale(volume, id) {
         let users = block::users(&kernel::dev(&name));
-        kernel::remove(&name).map_err(Exit::OsErr.context(format!("cannot remove the stale device /dev/{name}")))?;
+        kernel::remove(&name)
+            .map_err(Exit::OsErr.context(format!("cannot remove the stale device /dev/{name}")))?;
         if users.is_empty() {
             tracing::info!("{volume}: removed the stale device /dev/{name}");
         } else {
@@ -233,7 +249,11 @@ impl DeviceServer {
     }
 
     /// Promotes the engine, and again after each engine restart, until the lease term ends.
-    fn serve(self: &Arc<Self>, frontend: Frontend, open: &mut Option<kernel::Device>) -> Result<Exit, Failure> {
+    fn serve(
+        self: &Arc<Self>,
+        frontend: Frontend,
+        open: &mut Option<kernel::Device>,
+    ) -> Result<Exit, Failure> {
         let mut gone_since: Option<Instant> = None;
         let mut ready = false;
         loop {
@@ -274,8 +294,10 @@ impl DeviceServer {
         if gone_since.is_some() {
             set_engine_timeout(&reader)?;
         }
-        let socket =
-            reader.get_ref().try_clone().map_err(Exit::OsErr.context("cannot configure the control socket"))?;
+        let socket = reader
+            .get_ref()
+            .try_clone()
+            .map_err(Exit::OsErr.context("cannot configure the control socket"))?;
         *self.control.lock().unwrap_or_else(PoisonError::into_inner) = Some(socket);
         if self.is_set(&self.stopping) {
             self.shutdown_control(std::net::Shutdown::Write);
@@ -294,7 +316,9 @@ impl DeviceServer {
                     set_engine_timeout(&reader)?; // the engine sends its status about once a second
                     then(EngineUpdate::Size(status.bytes))?;
                 }
-                EngineReply::Verified { .. } | EngineReply::Resized { .. } | EngineReply::Stalled => {}
+                EngineReply::Verified { .. }
+                | EngineReply::Resized { .. }
+                | EngineReply::Stalled => {}
             }
         }
     }
@@ -306,7 +330,10 @@ impl DeviceServer {
         }
         match device.map(|device| device.resize(&self.volume, bytes)) {
             Some(Err(error)) => {
-                tracing::error!("{}: cannot grow the block device before the next switchover: {error}", self.volume)
+                tracing::error!(
+                    "{}: cannot grow the block device before the next switchover: {error}",
+                    self.volume
+                )
             }
             _ => tracing::info!("{}: resized to {bytes} bytes", self.volume),
         }
@@ -325,25 +352,41 @@ impl DeviceServer {
             self.attach_engine().map_err(unreachable())?;
             say!("{}", control::nbd_path(volume).display()); // a closed stdout is not an error
         } else {
-            let module = if frontend == Frontend::Ublk { "ublk_drv" } else { "nbd" };
-            let help = format!("cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)");
-            let (made, transport) =
-                kernel::Device::create(frontend, volume, self.id, export).map_err(Exit::OsErr.context(help))?;
+            let module = if frontend == Frontend::Ublk {
+                "ublk_drv"
+            } else {
+                "nbd"
+            };
+            let help = format!(
+                "cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)"
+            );
+            let (made, transport) = kernel::Device::create(frontend, volume, self.id, export)
+                .map_err(Exit::OsErr.context(help))?;
             self.clients.fetch_add(1, Ordering::AcqRel);
             match transport {
-                Transport::Socket(socket) => self.send(RelayCommand::Socket { socket, device: true }),
+                Transport::Socket(socket) => self.send(RelayCommand::Socket {
+                    socket,
+                    device: true,
+                }),
                 Transport::Queue(client) => {
                     self.start_relaying();
-                    self.send(RelayCommand::Client { client, device: true });
+                    self.send(RelayCommand::Client {
+                        client,
+                        device: true,
+                    });
                 }
             }
             self.attach_engine().map_err(unreachable())?;
             self.device.get_or_init(|| made.name.clone());
             let made = device.insert(made);
-            made.activate(volume).map_err(Exit::OsErr.context(format!("cannot activate /dev/{}", made.name)))?;
+            made.activate(volume)
+                .map_err(Exit::OsErr.context(format!("cannot activate /dev/{}", made.name)))?;
             say!("{}", made.path.display());
         }
-        let failed = Exit::CantCreate.context(format!("cannot create {}", control::nbd_path(volume).display()));
+        let failed = Exit::CantCreate.context(format!(
+            "cannot create {}",
+            control::nbd_path(volume).display()
+        ));
         let listener = control::bind(&control::nbd_path(volume), 0o600).map_err(failed)?;
         let server = self.clone();
         spawn("clients", move || {
@@ -360,9 +403,14 @@ impl DeviceServer {
         let open = self.clients.fetch_add(1, Ordering::AcqRel);
         let server = self.clone();
         let greeted = if open >= nbd::CONNECTIONS_MAX {
-            Err(nbd::protocol_error(format!("too many connections ({open})")))
+            Err(nbd::protocol_error(format!(
+                "too many connections ({open})"
+            )))
         } else {
-            std::thread::Builder::new().name("greet".into()).spawn(move || server.negotiate(client)).map(drop)
+            std::thread::Builder::new()
+                .name("greet".into())
+                .spawn(move || server.negotiate(client))
+                .map(drop)
         };
         if greeted.is_err() {
             self.clients.fetch_sub(1, Ordering::AcqRel);
@@ -373,9 +421,23 @@ impl DeviceServer {
     fn negotiate(&self, client: UnixStream) {
         let _ = client.set_read_timeout(Some(nbd::TIMEOUT));
         let sectors = self.sectors.get().copied().unwrap_or_default();
-        let export = Export { size: self.size.load(Ordering::Acquire), trims: self.is_set(&self.trims), sectors };
-        match nbd::server_handshake(&mut &client, export, !self.is_set(&self.revoked), Mode::Requests) {
-            Ok(Some(_)) => return self.send(RelayCommand::Socket { socket: client, device: false }),
+        let export = Export {
+            size: self.size.load(Ordering::Acquire),
+            trims: self.is_set(&self.trims),
+            sectors,
+        };
+        match nbd::server_handshake(
+            &mut &client,
+            export,
+            !self.is_set(&self.revoked),
+            Mode::Requests,
+        ) {
+            Ok(Some(_)) => {
+                return self.send(RelayCommand::Socket {
+                    socket: client,
+                    device: false,
+                });
+            }
             Ok(None) => {}
             Err(error) => tracing::info!("NBD handshake failed: {error}"),
         }
@@ -384,7 +446,11 @@ impl DeviceServer {
 
     /// Connects the clients to the engine, by lending them if possible.
     fn attach_engine(&self) -> std::io::Result<()> {
-        let wanted = if self.is_set(&self.relays) { Mode::Requests } else { Mode::Lending };
+        let wanted = if self.is_set(&self.relays) {
+            Mode::Requests
+        } else {
+            Mode::Lending
+        };
         match connect_engine(&self.volume, wanted)? {
             (channel, _, Mode::Lending) => self.send(RelayCommand::Lend(channel)),
             (stream, _, Mode::Requests) => {
@@ -413,7 +479,10 @@ impl DeviceServer {
         };
         let failed = relay.fail_all();
         if !self.is_set(&self.stopping) && !self.is_set(&self.revoked) {
-            tracing::error!("{}: {why}; giving up the primary role and failing {failed} pending requests", self.volume);
+            tracing::error!(
+                "{}: {why}; giving up the primary role and failing {failed} pending requests",
+                self.volume
+            );
             self.revoked.store(true, Ordering::Release);
             self.shutdown_control(std::net::Shutdown::Both);
         }
@@ -437,12 +506,19 @@ impl DeviceServer {
         loop {
             let (mut client, mut flushed) = (hotspare_local::Client::leased(), None);
             while let Ok(client) = &mut client
-                && let Ok(ControlReply::Flush) =
-                    client.call(&ControlRequest::AwaitFlush { group: group.to_owned(), flushed })
+                && let Ok(ControlReply::Flush) = client.call(&ControlRequest::AwaitFlush {
+                    group: group.to_owned(),
+                    flushed,
+                })
             {
-                let result = self.device.get().map_or(Ok(()), |name| flush::flush(&self.volume, name, Stage::Online));
+                let result = self.device.get().map_or(Ok(()), |name| {
+                    flush::flush(&self.volume, name, Stage::Online)
+                });
                 if let Err(error) = &result {
-                    tracing::error!("cannot flush volume {}: {error}; aborting the switchover", self.volume);
+                    tracing::error!(
+                        "cannot flush volume {}: {error}; aborting the switchover",
+                        self.volume
+                    );
                     notify::status("serving; the last switchover was aborted");
                 }
                 flushed = Some(result.is_ok());
@@ -459,7 +535,9 @@ impl DeviceServer {
             if lease.check(ahead) == LeaseState::Expired {
                 break;
             }
-            clock::sleep_until(now.boot + hotspare_core::time::nanos(lease.until_step(ahead, false)));
+            clock::sleep_until(
+                now.boot + hotspare_core::time::nanos(lease.until_step(ahead, false)),
+            );
         }
         self.on_lease_expired();
     }
@@ -477,7 +555,10 @@ impl DeviceServer {
         self.send(RelayCommand::Revoke(count));
         let failed = counted.recv_timeout(REVOKE_TIMEOUT).unwrap_or(0); // an exited relay has nothing pending
         if failed > 0 {
-            tracing::warn!("{}: stopped serving I/O, failing {failed} pending requests", self.volume);
+            tracing::warn!(
+                "{}: stopped serving I/O, failing {failed} pending requests",
+                self.volume
+            );
         }
     }
 
@@ -509,7 +590,12 @@ impl DeviceServer {
     fn close(&self, device: &mut kernel::Device) {
         let (users, removed) = device.remove_and_list_users();
         if !users.is_empty() {
-            tracing::error!("{}: {} is still in use: {}", self.volume, device.name, users.join(", "));
+            tracing::error!(
+                "{}: {} is still in use: {}",
+                self.volume,
+                device.name,
+                users.join(", ")
+            );
         }
         if let Err(error) = removed {
             tracing::error!("{}: cannot remove {}: {error}", self.volume, device.name);
@@ -561,6 +647,10 @@ mod tests {
         };
         server.on_lease_expired();
         assert!(server.is_set(&server.revoked));
-        assert_eq!(control.read(&mut [0]).unwrap(), 0, "the wait for the engine has ended");
+        assert_eq!(
+            control.read(&mut [0]).unwrap(),
+            0,
+            "the wait for the engine has ended"
+        );
     }
 }

@@ -42,7 +42,9 @@ use hotspare_daemon::{clock, notify};
 use hotspare_local::ControlRequest;
 use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
-use hotspare_volume::{BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind};
+use hotspare_volume::{
+    BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind,
+};
 use ids::{PayloadId, RequestTag, SessionId, TaskId, Token};
 use progress::ResyncRates;
 use quality::{LATENCY_REPORT, Quality};
@@ -185,7 +187,11 @@ impl Engine {
             lease_requests,
             publisher,
         } = parts;
-        let last_event = if volume.status().restored { log::rollback_advice(&name) } else { "started".into() };
+        let last_event = if volume.status().restored {
+            log::rollback_advice(&name)
+        } else {
+            "started".into()
+        };
         Engine {
             config,
             group,
@@ -234,7 +240,11 @@ impl Engine {
             let resumable = self.clients.resumable();
             let wait = tick_at.saturating_sub(self.now()).min(self.until_step());
             poll.wait(
-                if resumable.is_empty() && !self.disk.has_inline_jobs() { wait } else { Duration::ZERO },
+                if resumable.is_empty() && !self.disk.has_inline_jobs() {
+                    wait
+                } else {
+                    Duration::ZERO
+                },
                 &mut ready,
             );
             self.watch_lease();
@@ -265,7 +275,9 @@ impl Engine {
                 self.try_promote();
                 self.apply_in_sync_set();
                 self.handle(Input::Tick);
-                self.connections.values_mut().for_each(|(_, connection)| connection.hurry());
+                self.connections
+                    .values_mut()
+                    .for_each(|(_, connection)| connection.hurry());
                 self.report_replica_state();
                 self.publish_status();
                 notify::ping_watchdog();
@@ -274,7 +286,9 @@ impl Engine {
             self.finish_promotion();
             self.finish_demotion();
             if ends_at.is_some() {
-                self.connections.values_mut().for_each(|(_, connection)| connection.hurry());
+                self.connections
+                    .values_mut()
+                    .for_each(|(_, connection)| connection.hurry());
             }
             self.start_io(poll);
             if ends_at.is_some_and(|at| self.volume.is_quiesced() || self.now() >= at) {
@@ -285,9 +299,15 @@ impl Engine {
 
     /// Sends the queued messages and then submits the disk I/O, so that the peers work in parallel.
     fn start_io(&mut self, poll: &Poll) {
-        let gone = self.connections.iter_mut().filter_map(|((peer, session), (token, connection))| {
-            connection.flush(poll, token.0).err().map(|error| (*peer, *session, error))
-        });
+        let gone =
+            self.connections
+                .iter_mut()
+                .filter_map(|((peer, session), (token, connection))| {
+                    connection
+                        .flush(poll, token.0)
+                        .err()
+                        .map(|error| (*peer, *session, error))
+                });
         for (peer, session, error) in gone.collect::<Vec<_>>() {
             self.on_connection_closed(peer, session, &error);
         }
@@ -299,8 +319,14 @@ impl Engine {
         if !self.completed.is_empty() {
             self.watch_lease();
         }
-        if self.serving.as_ref().is_none_or(|serving| !serving.suspended) {
-            self.completed.drain(..).for_each(|(segment, ok)| self.clients.complete(segment, ok));
+        if self
+            .serving
+            .as_ref()
+            .is_none_or(|serving| !serving.suspended)
+        {
+            self.completed
+                .drain(..)
+                .for_each(|(segment, ok)| self.clients.complete(segment, ok));
         }
         self.clients.flush();
     }
@@ -308,7 +334,10 @@ impl Engine {
     fn on_connection_closed(&mut self, peer: NodeId, session: SessionId, error: &std::io::Error) {
         tracing::info!("connection to a replica closed: {error}");
         self.drop_connection(peer, session);
-        self.handle(Input::Disconnected { peer, session: session.0 });
+        self.handle(Input::Disconnected {
+            peer,
+            session: session.0,
+        });
     }
 
     fn drop_connection(&mut self, peer: NodeId, session: SessionId) {
@@ -318,22 +347,34 @@ impl Engine {
 
     /// Handles readiness of a client or peer socket.
     fn on_socket_ready(&mut self, token: Token, poll: &Poll) {
-        let key = self.connections.iter().find(|(_, (known, _))| *known == token).map(|(key, _)| *key);
+        let key = self
+            .connections
+            .iter()
+            .find(|(_, (known, _))| *known == token)
+            .map(|(key, _)| *key);
         let Some((peer, session)) = key else {
             let mut segments = Vec::new();
-            self.clients.ignore_discards = !self.disk.trims() || !self.peers_without_discard.is_empty();
+            self.clients.ignore_discards =
+                !self.disk.trims() || !self.peers_without_discard.is_empty();
             self.clients.read(token.0, poll, &mut segments);
             for segment in segments {
                 self.next += 1;
                 let tag = RequestTag(self.next);
-                let request = Request { tag: tag.0, op: segment.op, range: segment.range };
+                let request = Request {
+                    tag: tag.0,
+                    op: segment.op,
+                    range: segment.range,
+                };
                 self.buffers.segments.insert(tag, segment);
                 self.handle(Input::Request(request));
             }
             return;
         };
         let mut incoming = Vec::new();
-        let (_, connection) = self.connections.get_mut(&(peer, session)).expect("it was just found");
+        let (_, connection) = self
+            .connections
+            .get_mut(&(peer, session))
+            .expect("it was just found");
         let read = connection.read(self.extents, |message| {
             incoming.push(match message {
                 Message::ToReplica(message, bytes) => {
@@ -351,17 +392,30 @@ impl Engine {
                 PeerMessage::FromPrimary(message, bytes) => {
                     self.last_contact = Some(self.now());
                     let payload = self.buffers.add_payload(session, bytes);
-                    self.handle(Input::FromPrimary { peer, session: session.0, message, bytes: payload.0 });
+                    self.handle(Input::FromPrimary {
+                        peer,
+                        session: session.0,
+                        message,
+                        bytes: payload.0,
+                    });
                 }
                 PeerMessage::FromReplica(NO_DISCARD) => self.peers_without_discard.extend([peer]),
-                PeerMessage::FromReplica(ToPrimary::Grown { size: size @ LATENCY_REPORT.. }) => {
-                    self.quality.reports.insert(peer, Duration::from_micros(size - LATENCY_REPORT));
+                PeerMessage::FromReplica(ToPrimary::Grown {
+                    size: size @ LATENCY_REPORT..,
+                }) => {
+                    self.quality
+                        .reports
+                        .insert(peer, Duration::from_micros(size - LATENCY_REPORT));
                 }
                 PeerMessage::FromReplica(message) => {
                     if let ToPrimary::Joined { .. } = message {
                         self.reset_backoff(peer, session);
                     }
-                    self.handle(Input::FromReplica { peer, session: session.0, message });
+                    self.handle(Input::FromReplica {
+                        peer,
+                        session: session.0,
+                        message,
+                    });
                 }
             }
         }
@@ -377,12 +431,17 @@ impl Engine {
     }
 
     fn on_event(&mut self, event: EngineEvent, poll: &Poll) {
-        self.disk_jobs -= usize::from(matches!(event, EngineEvent::Done { .. } | EngineEvent::Digested { .. }));
+        self.disk_jobs -= usize::from(matches!(
+            event,
+            EngineEvent::Done { .. } | EngineEvent::Digested { .. }
+        ));
         match event {
             EngineEvent::Client { stream, mode } => {
                 let added = match mode {
                     Mode::Requests => self.clients.add(stream, poll).map(drop),
-                    Mode::Lending if self.serving.is_some() => self.clients.add_lender(stream, poll),
+                    Mode::Lending if self.serving.is_some() => {
+                        self.clients.add_lender(stream, poll)
+                    }
                     Mode::Lending => Ok(()), // demoted since the handshake
                 };
                 if let Err(error) = added {
@@ -396,34 +455,74 @@ impl Engine {
                 self.buffers.reads.remove(&TaskId(id));
             }
             EngineEvent::Digested { id, digest } => self.handle(Input::Digested { id, digest }),
-            EngineEvent::Connected { peer, session, counts, connection } => {
+            EngineEvent::Connected {
+                peer,
+                session,
+                counts,
+                connection,
+            } => {
                 let session = SessionId(session);
-                let former = self.connections.keys().find(|(other, _)| *other == peer).copied();
+                let former = self
+                    .connections
+                    .keys()
+                    .find(|(other, _)| *other == peer)
+                    .copied();
                 if let Some((peer, session)) = former {
                     self.drop_connection(peer, session);
                 }
                 self.peers_without_discard.remove(&peer);
                 self.next += 1;
                 let watched = connection.watch(poll, self.next);
-                self.connections.insert((peer, session), (Token(self.next), connection));
-                self.handle(Input::Connected { peer, session: session.0, counts });
+                self.connections
+                    .insert((peer, session), (Token(self.next), connection));
+                self.handle(Input::Connected {
+                    peer,
+                    session: session.0,
+                    counts,
+                });
                 if let Err(error) = watched {
                     self.on_connection_closed(peer, session, &error);
                 }
             }
             EngineEvent::ChangingLink { peer, reason } => self.on_changing_link(peer, reason),
-            EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted } => {
-                let set = |names: &[String]| NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)));
-                let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
+            EngineEvent::InSyncSet {
+                epoch,
+                set_request,
+                generation,
+                acks,
+                chosen,
+                noted,
+            } => {
+                let set = |names: &[String]| {
+                    NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)))
+                };
+                let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else {
+                    return;
+                };
                 let noted = noted.map(Checkpoint::from_bits);
-                self.copies = Some(InSyncSet { epoch: Epoch(epoch), set_request, generation, acks, chosen, noted });
+                self.copies = Some(InSyncSet {
+                    epoch: Epoch(epoch),
+                    set_request,
+                    generation,
+                    acks,
+                    chosen,
+                    noted,
+                });
                 self.try_promote();
                 self.apply_in_sync_set();
             }
-            EngineEvent::Call { caller, ask, answer } => self.on_request(caller, &ask, answer),
+            EngineEvent::Call {
+                caller,
+                ask,
+                answer,
+            } => self.on_request(caller, &ask, answer),
             EngineEvent::CallerClosed { caller } => {
                 let until = self.now() + CHECKPOINT_TIMEOUT;
-                if let Some(serving) = self.serving.as_mut().filter(|serving| serving.caller == caller) {
+                if let Some(serving) = self
+                    .serving
+                    .as_mut()
+                    .filter(|serving| serving.caller == caller)
+                {
                     serving.demote_by = Some(until);
                     self.handle(Input::Checkpoint);
                     self.finish_demotion();
@@ -442,23 +541,46 @@ impl Engine {
     }
 
     fn execute(&mut self, command: Command) {
-        self.disk_jobs += usize::from(matches!(command, Command::Disk { .. } | Command::Meta { .. }));
+        self.disk_jobs += usize::from(matches!(
+            command,
+            Command::Disk { .. } | Command::Meta { .. }
+        ));
         match command {
             Command::Disk { id, task } => self.disk_task(TaskId(id), task),
             Command::Meta { id, at, bytes } => self.disk.enqueue(id, Job::Meta { at, bytes }),
-            Command::ToReplica { peer, session, message, bytes } => {
-                let data = !matches!(message, ToReplica::Write { what: WriteKind::Discard | WriteKind::Zeroes, .. });
-                let bytes = bytes.filter(|_| data).and_then(|source| self.buffers.get(source));
-                if let Some((_, connection)) = self.connections.get_mut(&(peer, SessionId(session))) {
+            Command::ToReplica {
+                peer,
+                session,
+                message,
+                bytes,
+            } => {
+                let data = !matches!(
+                    message,
+                    ToReplica::Write {
+                        what: WriteKind::Discard | WriteKind::Zeroes,
+                        ..
+                    }
+                );
+                let bytes = bytes
+                    .filter(|_| data)
+                    .and_then(|source| self.buffers.get(source));
+                if let Some((_, connection)) = self.connections.get_mut(&(peer, SessionId(session)))
+                {
                     connection.send_to_replica(message, bytes.as_ref());
                 }
             }
-            Command::ToPrimary { peer, session, message } => {
+            Command::ToPrimary {
+                peer,
+                session,
+                message,
+            } => {
                 let session = SessionId(session);
                 if let Some((_, connection)) = self.connections.get_mut(&(peer, session)) {
                     connection.send_to_primary(&message);
                     match message {
-                        ToPrimary::Welcome { .. } if !self.disk.trims() => connection.send_to_primary(&NO_DISCARD),
+                        ToPrimary::Welcome { .. } if !self.disk.trims() => {
+                            connection.send_to_primary(&NO_DISCARD)
+                        }
                         ToPrimary::Joined { .. } => self.reset_backoff(peer, session),
                         _ => {}
                     }
@@ -472,13 +594,30 @@ impl Engine {
                 self.drop_connection(peer, session);
             }
             Command::Complete { tag, ok } => {
-                self.completed.extend(self.buffers.segments.remove(&RequestTag(tag)).map(|segment| (segment, ok)));
+                self.completed.extend(
+                    self.buffers
+                        .segments
+                        .remove(&RequestTag(tag))
+                        .map(|segment| (segment, ok)),
+                );
             }
-            Command::RequestInSync { epoch, set_request, set, noted } => {
-                let set = set.iter().map(|node| self.config.node_name(node).to_owned()).collect();
+            Command::RequestInSync {
+                epoch,
+                set_request,
+                set,
+                noted,
+            } => {
+                let set = set
+                    .iter()
+                    .map(|node| self.config.node_name(node).to_owned())
+                    .collect();
                 let group = self.group.clone();
                 let volume = self.name.clone();
-                let noted = self.copies.as_ref().and_then(|copies| copies.noted).map(|_| noted.to_bits());
+                let noted = self
+                    .copies
+                    .as_ref()
+                    .and_then(|copies| copies.noted)
+                    .map(|_| noted.to_bits());
                 let _ = self.lease_requests.send(ControlRequest::InSync {
                     group,
                     volume,
@@ -505,15 +644,27 @@ impl Engine {
         self.time_disk_task(id, &task);
         let job = match task {
             DiskTask::Read { range, tag } => {
-                self.buffers.read_tags.extend(tag.map(|tag| (id, RequestTag(tag))));
+                self.buffers
+                    .read_tags
+                    .extend(tag.map(|tag| (id, RequestTag(tag))));
                 Job::Read(range)
             }
-            DiskTask::Write { what, range, durable, source } => {
+            DiskTask::Write {
+                what,
+                range,
+                durable,
+                source,
+            } => {
                 let bytes = self.buffers.get(source);
                 if let BufferId::Work(work) = source {
                     self.buffers.payloads.remove(&PayloadId(work));
                 }
-                Job::Write { what, range, durable, bytes }
+                Job::Write {
+                    what,
+                    range,
+                    durable,
+                    bytes,
+                }
             }
             DiskTask::Flush => Job::Flush,
             DiskTask::Digest { range } => Job::Digest(range),
@@ -529,16 +680,26 @@ impl Engine {
             Event::Grown { size } => {
                 self.size.store(size, Ordering::Release);
                 self.next_report = Duration::ZERO; // notify the device server immediately
-                self.answer_all(|engine| &mut engine.resizers, &EngineReply::Resized { bytes: size });
+                self.answer_all(
+                    |engine| &mut engine.resizers,
+                    &EngineReply::Resized { bytes: size },
+                );
             }
             Event::NotGrown { .. } => {
                 let reason = self.last_event.clone();
-                self.answer_all(|engine| &mut engine.resizers, &EngineReply::Refused { reason });
+                self.answer_all(
+                    |engine| &mut engine.resizers,
+                    &EngineReply::Refused { reason },
+                );
             }
-            Event::Promoted { .. } => self.serving.iter_mut().for_each(|serving| serving.needs_in_sync_set = true),
+            Event::Promoted { .. } => self
+                .serving
+                .iter_mut()
+                .for_each(|serving| serving.needs_in_sync_set = true),
             Event::Serving { epoch, .. } => {
                 backoff::reset(&control::backoff_path(&self.name));
-                self.size.store(self.volume.status().size, Ordering::Release);
+                self.size
+                    .store(self.volume.status().size, Ordering::Release);
                 self.served.set(Some(self.volume.sectors()));
                 if let Err(error) = std::fs::write(control::open_path(&self.name), "") {
                     tracing::error!(
@@ -553,12 +714,28 @@ impl Engine {
                 self.answer(EngineReply::Refused { reason });
                 self.serving = None;
             }
-            Event::Verified { compared, differ, missed } => {
-                let missed = missed.iter().map(|node| self.config.node_name(node).to_owned()).collect();
-                self.answer_all(|engine| &mut engine.verifiers, &EngineReply::Verified { compared, differ, missed });
+            Event::Verified {
+                compared,
+                differ,
+                missed,
+            } => {
+                let missed = missed
+                    .iter()
+                    .map(|node| self.config.node_name(node).to_owned())
+                    .collect();
+                self.answer_all(
+                    |engine| &mut engine.verifiers,
+                    &EngineReply::Verified {
+                        compared,
+                        differ,
+                        missed,
+                    },
+                );
             }
             Event::IoShutDown { .. } => {
-                let gone = EngineReply::Refused { reason: "aborted because this node is no longer primary".into() };
+                let gone = EngineReply::Refused {
+                    reason: "aborted because this node is no longer primary".into(),
+                };
                 self.answer_all(|engine| &mut engine.verifiers, &gone);
                 self.answer_all(|engine| &mut engine.resizers, &gone);
                 let reason = "the lease expired or the disk failed; see the journal".into();
@@ -569,7 +746,11 @@ impl Engine {
     }
 
     /// Sends a reply to all callers in one waiting list.
-    fn answer_all(&mut self, who: impl Fn(&mut Engine) -> &mut Vec<ReplySender<EngineReply>>, reply: &EngineReply) {
+    fn answer_all(
+        &mut self,
+        who: impl Fn(&mut Engine) -> &mut Vec<ReplySender<EngineReply>>,
+        reply: &EngineReply,
+    ) {
         for answer in std::mem::take(who(self)) {
             let _ = answer.try_send(reply.clone());
         }
@@ -582,8 +763,20 @@ impl Engine {
     }
 
     fn apply_in_sync_set(&mut self) {
-        if let Some(InSyncSet { epoch, set_request, acks, chosen, .. }) = self.copies {
-            self.handle(Input::AckSet { epoch, set_request, acks, chosen });
+        if let Some(InSyncSet {
+            epoch,
+            set_request,
+            acks,
+            chosen,
+            ..
+        }) = self.copies
+        {
+            self.handle(Input::AckSet {
+                epoch,
+                set_request,
+                acks,
+                chosen,
+            });
         }
     }
 }

@@ -45,7 +45,9 @@ use storage::crash_record::CrashRecord;
 use storage::{adopt, create, disk, fingerprint, length, local_backing, udev};
 
 // The reserved memory must hold a full ublk queue.
-const _: () = assert!(device::queue::DEPTH as usize * device::queue::BUFFER as usize == memlock::MAX_IN_FLIGHT_BYTES);
+const _: () = assert!(
+    device::queue::DEPTH as usize * device::queue::BUFFER as usize == memlock::MAX_IN_FLIGHT_BYTES
+);
 
 /// How long writes wait for an unreachable in-sync replica. Long enough to upgrade its daemon.
 const GRACE: Duration = Duration::from_secs(2);
@@ -98,12 +100,25 @@ pub fn main() -> ExitCode {
             }
             Action::Verify { volume } => commands::verify(&find_volume(&config, volume)?.1.name),
             Action::Resize { volume } => commands::resize(find_volume(&config, volume)?.1),
-            Action::Stall { volume, seconds } => commands::stall(&find_volume(&config, volume)?.1.name, *seconds),
-            Action::Status { volume, json } => commands::status(&find_volume(&config, volume)?.1.name, *json),
-            Action::Create { volume, first, again, if_blank, format, destroy, sector_size } => {
+            Action::Stall { volume, seconds } => {
+                commands::stall(&find_volume(&config, volume)?.1.name, *seconds)
+            }
+            Action::Status { volume, json } => {
+                commands::status(&find_volume(&config, volume)?.1.name, *json)
+            }
+            Action::Create {
+                volume,
+                first,
+                again,
+                if_blank,
+                format,
+                destroy,
+                sector_size,
+            } => {
                 let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
-                block::check_distinct_storage(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
+                block::check_distinct_storage(&config, &me.name)
+                    .map_err(|why| Failure::new(Exit::Config, why))?;
                 let options = create::CreateOptions {
                     first: *first,
                     again: *again,
@@ -128,11 +143,21 @@ pub fn main() -> ExitCode {
                 if std::env::var_os("INVOCATION_ID").is_some() {
                     let unit = format!("hotspare-replicate@{}.service", spec.name);
                     let place = local_backing(group, spec, me)?;
-                    let changed = || std::fs::metadata(&args.config).and_then(|file| file.modified()).ok();
+                    let changed = || {
+                        std::fs::metadata(&args.config)
+                            .and_then(|file| file.modified())
+                            .ok()
+                    };
                     let probe = || (place.path.exists(), changed());
-                    backoff::delay_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), probe);
+                    backoff::delay_start(
+                        &starts,
+                        &unit,
+                        || Duration::from_nanos(clock::now().boot),
+                        probe,
+                    );
                 }
-                block::check_distinct_storage(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
+                block::check_distinct_storage(&config, &me.name)
+                    .map_err(|why| Failure::new(Exit::Config, why))?;
                 let end = replicate(&config, group, spec, me)?;
                 backoff::reset(&starts);
                 Ok(end)
@@ -151,16 +176,24 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
         // `create` writes the size record or the metadata file last. The backing stays closed, because `create` needs it.
         let has_record = || length::recorded(&length::directory(), volume).is_some();
         let probe = || {
-            let modified = std::fs::metadata(&args.config).and_then(|file| file.modified()).ok();
-            (has_record(), backing.path.exists(), backing.metadata.as_ref().map(|file| file.exists()), modified)
+            let modified = std::fs::metadata(&args.config)
+                .and_then(|file| file.modified())
+                .ok();
+            (
+                has_record(),
+                backing.path.exists(),
+                backing.metadata.as_ref().map(|file| file.exists()),
+                modified,
+            )
         };
         let before = probe();
         if has_record() || create::has_metadata(backing, volume) {
             return Ok(config);
         }
         let rebuild = create::rebuild_command(group, volume, &me.name);
-        let rebuild =
-            rebuild.map(|it| format!("if another replica is in sync, run `{it}`; otherwise ")).unwrap_or_default();
+        let rebuild = rebuild
+            .map(|it| format!("if another replica is in sync, run `{it}`; otherwise "))
+            .unwrap_or_default();
         let status = format!(
             "waiting for the replica on {} to be created: {rebuild}run `hotspare volume create {volume}`, with \
              --first on the node that has the data",
@@ -178,18 +211,36 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
 
 fn find_volume<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a VolumeSpec), Failure> {
     config.volume(name).ok_or_else(|| {
-        let known: Vec<&str> = config.volumes().map(|(_, volume)| volume.name.as_str()).collect();
-        let known = if known.is_empty() { "none".into() } else { known.join(", ") };
-        Failure::new(Exit::Config, format!("the configuration has no volume \"{name}\" (configured volumes: {known})"))
+        let known: Vec<&str> = config
+            .volumes()
+            .map(|(_, volume)| volume.name.as_str())
+            .collect();
+        let known = if known.is_empty() {
+            "none".into()
+        } else {
+            known.join(", ")
+        };
+        Failure::new(
+            Exit::Config,
+            format!("the configuration has no volume \"{name}\" (configured volumes: {known})"),
+        )
     })
 }
 
-fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Result<Exit, Failure> {
+fn replicate(
+    config: &Config,
+    group: &Group,
+    spec: &VolumeSpec,
+    me: &Node,
+) -> Result<Exit, Failure> {
     let place = local_backing(group, spec, me)?;
     let key = identity::load_key(config, me)?;
     let mut set = SigSet::empty();
-    [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
+    [Signal::SIGTERM, Signal::SIGINT]
+        .into_iter()
+        .for_each(|signal| set.add(signal));
+    set.thread_block()
+        .map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
     memlock::lock();
     memlock::reserve(1);
@@ -205,25 +256,40 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     }
     let noted = backing.length(noted);
     length::check_not_shrunk(&shown, noted, backing.total)?;
-    let superblock = backing.find(noted).map_err(Exit::IoErr.context(format!("{shown}: cannot read the metadata")))?;
+    let superblock = backing
+        .find(noted)
+        .map_err(Exit::IoErr.context(format!("{shown}: cannot read the metadata")))?;
     let (sequence, mut content) = superblock.map_err(|why| {
         let rebuild = create::rebuild_command(group, &spec.name, &me.name);
-        create::metadata_error(&shown, &spec.name, rebuild, why, noted.is_some() || backing.external().is_some())
+        create::metadata_error(
+            &shown,
+            &spec.name,
+            rebuild,
+            why,
+            noted.is_some() || backing.external().is_some(),
+        )
     })?;
     let failed = || Exit::IoErr.context(format!("{shown}: cannot write the metadata"));
-    let mut sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;
+    let mut sequence = backing
+        .detect_rollback(sequence, &mut content)
+        .map_err(failed())?;
     if fingerprint::was_modified(&backing, &spec.name) {
         tracing::error!(
             "{shown} was modified outside hotspare. This node is not eligible until a full resync has undone the change"
         );
-        sequence = backing.invalidate(sequence, &mut content).map_err(failed())?;
+        sequence = backing
+            .invalidate(sequence, &mut content)
+            .map_err(failed())?;
     }
     if let Err(error) = fingerprint::discard(&spec.name) {
         tracing::warn!("cannot remove the fingerprint of {shown}: {error}");
     }
-    let sequence = adopt::follow_rename(config, spec, &backing, sequence, &mut content).map_err(failed())?;
+    let sequence =
+        adopt::follow_rename(config, spec, &backing, sequence, &mut content).map_err(failed())?;
     create::check_owner(&shown, &content, spec, me, backing.capacity)?;
-    let (mut sequence, moved) = backing.move_to_end(sequence, &content, noted).map_err(failed())?;
+    let (mut sequence, moved) = backing
+        .move_to_end(sequence, &content, noted)
+        .map_err(failed())?;
     if moved {
         let capacity = backing.capacity;
         tracing::info!(
@@ -252,12 +318,18 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         );
     }
     if peers_added {
-        tracing::info!("{}: the group has a new candidate, which needs a full resync", spec.name);
+        tracing::info!(
+            "{}: the group has a new candidate, which needs a full resync",
+            spec.name
+        );
     }
     let capacity = backing.capacity;
     let bits = backing.bits(&content);
-    let others: Vec<&String> =
-        group.candidates.iter().filter(|name| **name != me.name && !config.is_lost(name)).collect();
+    let others: Vec<&String> = group
+        .candidates
+        .iter()
+        .filter(|name| **name != me.name && !config.is_lost(name))
+        .collect();
     let volume_config = VolumeConfig {
         grace: GRACE,
         takeover_grace: TAKEOVER_GRACE,
@@ -268,24 +340,41 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         checkpoint_interval: NOTE_EVERY,
         incarnation: clock::seed().max(1),
         others: others.iter().map(|name| NodeId::from_name(name)).collect(),
-        asynchronous: spec.asynchronous.nodes.iter().map(|name| NodeId::from_name(name)).collect(),
-        lag: Lag { bytes: spec.asynchronous.lag_bytes, span: spec.asynchronous.lag },
+        asynchronous: spec
+            .asynchronous
+            .nodes
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect(),
+        lag: Lag {
+            bytes: spec.asynchronous.lag_bytes,
+            span: spec.asynchronous.lag,
+        },
     };
     let now = Duration::from_nanos(clock::now().boot);
     let extents = content.geometry(capacity).extents();
     let mut volume = Volume::new(volume_config, now, (sequence, content), bits);
     let record_path = control::crash_record_path(&spec.name);
-    let (crash_record, former) = CrashRecord::replace(&record_path, &backing).unwrap_or_else(|error| {
-        tracing::warn!("cannot create {}: {error}; recovery from a crash will take longer", record_path.display());
-        (CrashRecord::default(), Vec::new())
-    });
+    let (crash_record, former) =
+        CrashRecord::replace(&record_path, &backing).unwrap_or_else(|error| {
+            tracing::warn!(
+                "cannot create {}: {error}; recovery from a crash will take longer",
+                record_path.display()
+            );
+            (CrashRecord::default(), Vec::new())
+        });
     volume.recover(&former);
-    let (poll, sender, events) = Poll::new().map_err(Exit::OsErr.context("cannot create the event loop"))?;
+    let (poll, sender, events) =
+        Poll::new().map_err(Exit::OsErr.context("cannot create the event loop"))?;
     let trims = backing.disk().discards;
-    let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.context("cannot start threads"))?;
-    let boxed = |what: &str| Exit::CantCreate.context(format!("cannot create {what} in {}", control::RUNTIME_DIR));
+    let disk = disk::Disk::start(backing, &sender, &poll)
+        .map_err(Exit::OsErr.context("cannot start threads"))?;
+    let boxed = |what: &str| {
+        Exit::CantCreate.context(format!("cannot create {what} in {}", control::RUNTIME_DIR))
+    };
     engine::listener::listen(&spec.name, sender.clone()).map_err(boxed("the control socket"))?;
-    let nbd = control::bind(&control::engine_path(&spec.name), 0o600).map_err(boxed("the NBD socket"))?;
+    let nbd =
+        control::bind(&control::engine_path(&spec.name), 0o600).map_err(boxed("the NBD socket"))?;
     let (lease_requests, outgoing) = channel();
     let serving = export::ExportState::default();
     let size = Arc::new(AtomicU64::new(content.size));
@@ -295,7 +384,11 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         serving: serving.clone(),
         sender: sender.clone(),
     });
-    let peers = others.into_iter().filter_map(|name| config.node(name)).cloned().collect();
+    let peers = others
+        .into_iter()
+        .filter_map(|name| config.node(name))
+        .cloned()
+        .collect();
     let network = dial::PeerNetwork {
         key,
         cluster: identity::handshake_parameters(config),
@@ -314,13 +407,20 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         std::thread::Builder::new()
             .name("leased".into())
             .spawn(move || leased::follow(&names.0, &names.1, &outgoing, &follower)),
-        std::thread::Builder::new().name("nbd".into()).spawn(move || export::listen(nbd, state)),
-        std::thread::Builder::new().name("signals".into()).spawn(move || {
-            let _ = set.wait();
-            let _ = sender.send(EngineEvent::Terminate);
-        }),
+        std::thread::Builder::new()
+            .name("nbd".into())
+            .spawn(move || export::listen(nbd, state)),
+        std::thread::Builder::new()
+            .name("signals".into())
+            .spawn(move || {
+                let _ = set.wait();
+                let _ = sender.send(EngineEvent::Terminate);
+            }),
     ];
-    threads.into_iter().collect::<Result<Vec<_>, _>>().map_err(Exit::OsErr.context("cannot start threads"))?;
+    threads
+        .into_iter()
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(Exit::OsErr.context("cannot start threads"))?;
     let publisher = bus::start(&spec.name).map_err(Exit::OsErr.context("cannot start threads"))?;
     let mut engine = Engine::new(engine::EngineParts {
         config: config.clone(),
@@ -343,7 +443,10 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     if engine.disk_jobs == 0
         && let Err(error) = fingerprint::record(engine.disk.backing(), &spec.name)
     {
-        tracing::warn!("cannot record the fingerprint of {}: {error}", engine.backing);
+        tracing::warn!(
+            "cannot record the fingerprint of {}: {error}",
+            engine.backing
+        );
     }
     Ok(Exit::Done)
 }

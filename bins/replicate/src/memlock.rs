@@ -11,11 +11,15 @@ const RESERVE: usize = MAX_IN_FLIGHT_BYTES / 4 * 5;
 /// Locks this process's memory. Call it before spawning threads, which inherit the settings.
 pub fn lock() {
     use rustix::mm::{MlockAllFlags, mlockall};
-    if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT) {
+    if let Err(error) =
+        mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT)
+    {
         tracing::warn!("cannot lock memory, so it may be swapped out: {error}");
     }
     if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
-        tracing::warn!("cannot set PR_SET_IO_FLUSHER, so I/O may deadlock under memory pressure: {error}");
+        tracing::warn!(
+            "cannot set PR_SET_IO_FLUSHER, so I/O may deadlock under memory pressure: {error}"
+        );
     }
     disable_heap_trimming();
 }
@@ -23,7 +27,9 @@ pub fn lock() {
 /// Reserves `times` the in-flight limit, in the background to keep start-up fast.
 pub fn reserve(times: usize) {
     if let Err(error) = std::thread::Builder::new().spawn(move || prefault_heap(times)) {
-        tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
+        tracing::warn!(
+            "cannot preallocate memory, so writes may stall under memory pressure: {error}"
+        );
     }
 }
 
@@ -33,7 +39,13 @@ pub fn reserve(times: usize) {
 fn disable_heap_trimming() {
     use nix::libc::{M_ARENA_MAX, M_MMAP_MAX, M_TRIM_THRESHOLD, mallopt};
     // SAFETY: these options only affect future allocations.
-    let set = unsafe { [mallopt(M_ARENA_MAX, 1), mallopt(M_MMAP_MAX, 0), mallopt(M_TRIM_THRESHOLD, i32::MAX)] };
+    let set = unsafe {
+        [
+            mallopt(M_ARENA_MAX, 1),
+            mallopt(M_MMAP_MAX, 0),
+            mallopt(M_TRIM_THRESHOLD, i32::MAX),
+        ]
+    };
     if set.contains(&0) {
         tracing::warn!("cannot configure malloc, so writes may stall under memory pressure");
     }
@@ -58,7 +70,11 @@ mod tests {
     #[test]
     fn in_flight_buffers_cause_no_page_faults() {
         const DEPTH: usize = 128;
-        let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().minor_page_faults();
+        let faults = || {
+            getrusage(UsageWho::RUSAGE_THREAD)
+                .unwrap()
+                .minor_page_faults()
+        };
         disable_heap_trimming();
         prefault_heap(2);
         let before = faults();

@@ -31,8 +31,12 @@ pub fn connect_peers(network: Arc<PeerNetwork>) -> io::Result<()> {
         .or_else(|_| TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, network.port)))?;
     for peer in network.peers.iter().filter(|peer| network.me < peer.id) {
         let dialer = Dialer::new(network.clone(), peer.clone());
-        std::thread::Builder::new().name("caller".into()).spawn(move || dialer.run())?;
+        std::thread::Builder::new()
+            .name("caller".into())
+            .spawn(move || dialer.run())?;
     }
-    std::thread::Builder::new().name("listener".into()).spawn(move || listen(&listener, &network))?;
+    std::thread::Builder::new()
+        .name("listener".into())
+        .spawn(move || listen(&listener, &network))?;
     Ok(())
 }

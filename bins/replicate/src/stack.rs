@@ -23,7 +23,11 @@ fn lvm(subcommand: &str, device: &str) -> Command {
 
 fn unlock(volume: &Volume, device: &str, key: &Path) -> io::Result<()> {
     let mut command = Command::new("cryptsetup");
-    run(command.args(["open", "--type", "luks", "--key-file"]).arg(key).args([device, &volume.luks_name()])).map(drop)
+    run(command
+        .args(["open", "--type", "luks", "--key-file"])
+        .arg(key)
+        .args([device, &volume.luks_name()]))
+    .map(drop)
 }
 
 /// Opens the container and activates the volume group on the primary.
@@ -33,7 +37,12 @@ fn unlock(volume: &Volume, device: &str, key: &Path) -> io::Result<()> {
 pub fn activate(volume: &Volume, group: &str) -> Result<Exit, Failure> {
     let attempt = || -> io::Result<()> {
         let content = volume.content_device();
-        if let Some(key) = volume.stack.key_file.as_ref().filter(|_| !Path::new(&content).exists()) {
+        if let Some(key) = volume
+            .stack
+            .key_file
+            .as_ref()
+            .filter(|_| !Path::new(&content).exists())
+        {
             unlock(volume, &volume.device(), key)?;
         }
         if let Some(name) = &volume.stack.volume_group {
@@ -41,8 +50,14 @@ pub fn activate(volume: &Volume, group: &str) -> Result<Exit, Failure> {
         }
         Ok(())
     };
-    match attempt().map_err(Exit::Unavailable.context(format!("cannot activate volume {}", volume.name))) {
-        Err(failure) if Path::new(hotspare_local::GATES).join(format!("{group}.maintenance")).exists() => {
+    match attempt()
+        .map_err(Exit::Unavailable.context(format!("cannot activate volume {}", volume.name)))
+    {
+        Err(failure)
+            if Path::new(hotspare_local::GATES)
+                .join(format!("{group}.maintenance"))
+                .exists() =>
+        {
             eprintln!("{}", failure.message);
             Ok(Exit::Done)
         }
@@ -65,7 +80,8 @@ pub fn check_requirements(volume: &Volume) -> Result<(), Failure> {
             );
             return Err(Failure::new(Exit::Config, message));
         }
-        run(Command::new("cryptsetup").arg("--version")).map_err(Exit::Unavailable.context(operation.clone()))?;
+        run(Command::new("cryptsetup").arg("--version"))
+            .map_err(Exit::Unavailable.context(operation.clone()))?;
     }
     if let Some(name) = &volume.stack.volume_group {
         if Path::new("/dev").join(name).exists() {
@@ -88,31 +104,56 @@ pub fn format(volume: &Volume, kind: &str, backing: &Path, size: u64) -> Result<
     let failed = || Exit::CantCreate.context(format!("cannot format volume {}", volume.name));
     // The loop device hides the metadata area from tools that use a whole device.
     let mut losetup = Command::new("losetup");
-    let device =
-        run(losetup.args(["--find", "--show", "--sizelimit", &size.to_string()]).arg(backing)).map_err(failed())?;
+    let device = run(losetup
+        .args(["--find", "--show", "--sizelimit", &size.to_string()])
+        .arg(backing))
+    .map_err(failed())?;
     let created = create_layers(volume, kind, &device);
     let _ = run(Command::new("udevadm").arg("settle")); // udev keeps new devices open while it probes them
     let leftovers = tear_down(&BlockDevice::new(device.trim_start_matches("/dev/")));
     created
-        .and(leftovers.into_iter().next().map_or(Ok(()), |leftover| Err(io::Error::other(leftover))))
+        .and(
+            leftovers
+                .into_iter()
+                .next()
+                .map_or(Ok(()), |leftover| Err(io::Error::other(leftover))),
+        )
         .map_err(failed())
 }
 
 fn create_layers(volume: &Volume, kind: &str, device: &str) -> io::Result<()> {
     let mkfs = |kind: &str, path: &str| {
         let size = File::open(path)?.seek(SeekFrom::End(0))?;
-        make_file_system(kind, Path::new(path), size).map_err(|failure| io::Error::other(failure.message))
+        make_file_system(kind, Path::new(path), size)
+            .map_err(|failure| io::Error::other(failure.message))
     };
     run(Command::new("wipefs").args(["--all", "--force", device]))?;
     let mut content = device.to_owned();
     if let Some(key) = &volume.stack.key_file {
         let mut command = Command::new("cryptsetup");
-        command.args(["luksFormat", "--batch-mode", "--type", "luks2", "--sector-size", "4096"]);
-        run(command.args(["--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000", device]).arg(key))?;
+        command.args([
+            "luksFormat",
+            "--batch-mode",
+            "--type",
+            "luks2",
+            "--sector-size",
+            "4096",
+        ]);
+        run(command
+            .args([
+                "--pbkdf",
+                "pbkdf2",
+                "--pbkdf-force-iterations",
+                "1000",
+                device,
+            ])
+            .arg(key))?;
         unlock(volume, device, key)?;
         content = volume.content_device();
     }
-    let Some(group) = &volume.stack.volume_group else { return mkfs(kind, &content) };
+    let Some(group) = &volume.stack.volume_group else {
+        return mkfs(kind, &content);
+    };
     run(lvm("vgcreate", &content).args(["--yes", "--setautoactivation", "n", group, &content]))?;
     // Volumes without a size come last and share the remaining space equally.
     let mut volumes: Vec<_> = volume.stack.logical_volumes.iter().collect();

@@ -20,10 +20,16 @@ use hotspare_config::{BackingConfig, Group, Node, Volume};
 use hotspare_daemon::{Exit, Failure};
 
 /// Returns the location of this node's replica.
-pub fn local_backing<'a>(group: &Group, volume: &'a Volume, me: &Node) -> Result<&'a BackingConfig, Failure> {
+pub fn local_backing<'a>(
+    group: &Group,
+    volume: &'a Volume,
+    me: &Node,
+) -> Result<&'a BackingConfig, Failure> {
     volume.backings.get(&me.name).ok_or_else(|| {
-        let message =
-            format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
+        let message = format!(
+            "{} is not a candidate of group {} and has no replica of \"{}\"",
+            me.name, group.name, volume.name
+        );
         Failure::new(Exit::Config, message)
     })
 }

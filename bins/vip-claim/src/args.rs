@@ -69,8 +69,13 @@ impl std::str::FromStr for AddressRoute {
     type Err = String;
 
     fn from_str(text: &str) -> Result<AddressRoute, String> {
-        let (address, route) = text.rsplit_once('=').map_or((None, text), |(address, route)| (Some(address), route));
-        Ok(AddressRoute { address: address.map(str::parse).transpose()?, route: route.parse()? })
+        let (address, route) = text
+            .rsplit_once('=')
+            .map_or((None, text), |(address, route)| (Some(address), route));
+        Ok(AddressRoute {
+            address: address.map(str::parse).transpose()?,
+            route: route.parse()?,
+        })
     }
 }
 
@@ -85,9 +90,16 @@ impl std::str::FromStr for ExtraAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ExtraAddress, String> {
-        let named = text.split_once('=').filter(|(unit, _)| unit.ends_with(".service"));
-        let (unit, address) = named.map_or((None, text), |(unit, address)| (Some(unit.to_owned()), address));
-        Ok(ExtraAddress { unit, address: address.parse()? })
+        let named = text
+            .split_once('=')
+            .filter(|(unit, _)| unit.ends_with(".service"));
+        let (unit, address) = named.map_or((None, text), |(unit, address)| {
+            (Some(unit.to_owned()), address)
+        });
+        Ok(ExtraAddress {
+            unit,
+            address: address.parse()?,
+        })
     }
 }
 

@@ -51,8 +51,11 @@ pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
                 attached = true;
             }
             Err(cause) => {
-                let streak =
-                    streak.get_or_insert(FailureStreak { since: began, cause: String::new(), connection: None });
+                let streak = streak.get_or_insert(FailureStreak {
+                    since: began,
+                    cause: String::new(),
+                    connection: None,
+                });
                 streak.record(args, format!("{} {cause}", args.attach[0]), attached);
                 if streak.since.elapsed() < ESCALATE_AFTER {
                     pause = pause.min(RETRY_INTERVAL);
@@ -65,15 +68,26 @@ pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
 
 fn command(args: &Args) -> Result<Command, Failure> {
     let mut command = Command::new(&args.attach[0]);
-    command.args(&args.attach[1..]).stdin(Stdio::null()).process_group(0).env_remove("NOTIFY_SOCKET");
-    command.env("HOTSPARE_ADDRESS", args.address.ip().to_string()).env("HOTSPARE_INTERFACE", &args.interface);
+    command
+        .args(&args.attach[1..])
+        .stdin(Stdio::null())
+        .process_group(0)
+        .env_remove("NOTIFY_SOCKET");
+    command
+        .env("HOTSPARE_ADDRESS", args.address.ip().to_string())
+        .env("HOTSPARE_INTERFACE", &args.interface);
     command.envs(args.group.iter().map(|group| ("HOTSPARE_GROUP", group)));
-    command.env("HOTSPARE_NODE", identity::host_name()?.split('.').next().unwrap_or_default());
+    command.env(
+        "HOTSPARE_NODE",
+        identity::host_name()?.split('.').next().unwrap_or_default(),
+    );
     Ok(command)
 }
 
 fn run(command: &mut Command, timeout: Duration) -> Result<(), String> {
-    let mut child = command.spawn().map_err(|error| format!("cannot be run: {error}"))?;
+    let mut child = command
+        .spawn()
+        .map_err(|error| format!("cannot be run: {error}"))?;
     match wait_or_kill(&mut child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(format!("failed ({status})")),
@@ -86,24 +100,42 @@ impl FailureStreak {
     /// Logs and reports a failure. An address that has been `attached` probably still works, and another node could
     /// not move it while the provider fails, so that case never causes a failover.
     fn record(&mut self, args: &Args, cause: String, attached: bool) {
-        let (ip, verb) = (args.address.ip(), if attached { "verify" } else { "attach" });
+        let (ip, verb) = (
+            args.address.ip(),
+            if attached { "verify" } else { "attach" },
+        );
         let text = format!("cannot {verb} {ip}: {cause}; retrying");
         if cause != self.cause {
             eprintln!("{text}");
             notify::status(&text);
             self.cause = cause;
         }
-        let Some(group) = args.group.clone().filter(|_| self.since.elapsed() >= REPORT_AFTER) else { return };
-        self.send(&ControlRequest::Reasons { group: group.clone(), reasons: vec![Reason::new(Cause::Address, text)] });
+        let Some(group) = args
+            .group
+            .clone()
+            .filter(|_| self.since.elapsed() >= REPORT_AFTER)
+        else {
+            return;
+        };
+        self.send(&ControlRequest::Reasons {
+            group: group.clone(),
+            reasons: vec![Reason::new(Cause::Address, text)],
+        });
         if !attached && self.since.elapsed() >= ESCALATE_AFTER {
             let what = vec![format!("{ip}: {}", self.cause)];
-            self.send(&ControlRequest::Unclaimed { group, what, conflicts: Vec::new() });
+            self.send(&ControlRequest::Unclaimed {
+                group,
+                what,
+                conflicts: Vec::new(),
+            });
         }
     }
 
     /// Sends a report. If the lease client has restarted, the next failure reconnects.
     fn send(&mut self, request: &ControlRequest) {
-        let Some(mut client) = self.connection.take().or_else(|| Client::leased().ok()) else { return };
+        let Some(mut client) = self.connection.take().or_else(|| Client::leased().ok()) else {
+            return;
+        };
         if client.set_timeout(Some(REPLY_TIMEOUT)).is_ok() && client.call(request).is_ok() {
             self.connection = Some(client);
         }

@@ -91,7 +91,9 @@ pub fn to_failure(error: AddressError) -> Failure {
     let exit = match &error {
         AddressError::NoInterface(_) => Exit::Unavailable,
         AddressError::Refused { source, .. } if source.raw_os_error() == Some(1) => Exit::NoPerm,
-        AddressError::Socket(_) | AddressError::Refused { .. } | AddressError::Malformed(_) => Exit::OsErr,
+        AddressError::Socket(_) | AddressError::Refused { .. } | AddressError::Malformed(_) => {
+            Exit::OsErr
+        }
     };
     Failure::new(exit, error)
 }
@@ -128,21 +130,39 @@ impl Claim {
 
     /// Returns the time of the next renewal or announcement.
     pub fn next_deadline(&self) -> u64 {
-        self.announce_at.first().copied().unwrap_or(u64::MAX).min(self.renew_at)
+        self.announce_at
+            .first()
+            .copied()
+            .unwrap_or(u64::MAX)
+            .min(self.renew_at)
     }
 
     /// Returns the sockets that signal an address conflict or the first response to a client.
     pub fn sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let response_watch = self.response_watch.iter().map(|(response_watch, _)| response_watch.as_fd());
-        self.bound.iter().map(|(_, announcer)| announcer.as_fd()).chain(response_watch)
+        let response_watch = self
+            .response_watch
+            .iter()
+            .map(|(response_watch, _)| response_watch.as_fd());
+        self.bound
+            .iter()
+            .map(|(_, announcer)| announcer.as_fd())
+            .chain(response_watch)
     }
 
     pub fn log(&self, context: &ClaimContext, id: &str, priority: Priority, what: &str) {
         let InterfaceAddress { net, interface } = &self.address;
-        let mut fields = vec![("ADDRESS", net.to_string()), ("INTERFACE", interface.clone())];
+        let mut fields = vec![
+            ("ADDRESS", net.to_string()),
+            ("INTERFACE", interface.clone()),
+        ];
         fields.extend(context.group.clone().map(|group| ("GROUP", group)));
         fields.extend(self.unit.clone().map(|unit| ("OBJECT_SYSTEMD_UNIT", unit)));
-        record(id, priority, format!("{net} on {interface}: {what}"), &fields);
+        record(
+            id,
+            priority,
+            format!("{net} on {interface}: {what}"),
+            &fields,
+        );
     }
 
     /// Runs `step`. With a group, a failure is recorded and retried later, so that it does not affect other addresses.
@@ -154,16 +174,24 @@ impl Claim {
         context: &mut ClaimContext,
         step: fn(&mut Claim, &mut ClaimContext) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let Err(failure) = step(self, context) else { return Ok(()) };
+        let Err(failure) = step(self, context) else {
+            return Ok(());
+        };
         if context.group.is_none() {
             return Err(failure);
         }
         let now = clock::now().boot;
         let former = self.error.take();
-        if former.as_ref().is_none_or(|former| former.failure.message != failure.message) {
+        if former
+            .as_ref()
+            .is_none_or(|former| former.failure.message != failure.message)
+        {
             eprintln!("cannot add {}: {}", self.address, failure.message);
         }
-        self.error = Some(ClaimError { since: former.map_or(now, |former| former.since), failure });
+        self.error = Some(ClaimError {
+            since: former.map_or(now, |former| former.since),
+            failure,
+        });
         if self.bound.take().is_some() {
             notify::close(&self.fd_store_name());
         }
@@ -175,7 +203,11 @@ impl Claim {
 
     /// Returns the name of the packet socket in systemd's file descriptor store.
     fn fd_store_name(&self) -> String {
-        let scope = if is_link_scoped(self.ip()) { format!("-{}", self.address.interface) } else { String::new() };
+        let scope = if is_link_scoped(self.ip()) {
+            format!("-{}", self.address.interface)
+        } else {
+            String::new()
+        };
         format!("packets-{}{scope}", self.ip()).replace(':', ".")
     }
 
@@ -184,8 +216,17 @@ impl Claim {
         let interface = &self.address.interface;
         let index = interface_index(interface).map_err(to_failure)?;
         let announcer = Announcer::new(index, self.ip()).map_err(|error| {
-            let exit = if error.raw_os_error() == Some(1) { Exit::NoPerm } else { Exit::OsErr };
-            Failure::new(exit, format!("cannot open a packet socket on {interface} (requires CAP_NET_RAW): {error}"))
+            let exit = if error.raw_os_error() == Some(1) {
+                Exit::NoPerm
+            } else {
+                Exit::OsErr
+            };
+            Failure::new(
+                exit,
+                format!(
+                    "cannot open a packet socket on {interface} (requires CAP_NET_RAW): {error}"
+                ),
+            )
         })?;
         notify::store_descriptor(&self.fd_store_name(), announcer.as_fd());
         self.bound = Some((index, announcer));
@@ -203,13 +244,23 @@ impl Claim {
 
     /// Runs duplicate address detection.
     pub fn probe(&mut self) -> Result<(), Failure> {
-        let Some((_, announcer)) = &self.bound else { return Ok(()) };
+        let Some((_, announcer)) = &self.bound else {
+            return Ok(());
+        };
         for _ in 0..PROBES {
-            announcer.probe().map_err(Exit::OsErr.context(format!("cannot probe on {}", self.address.interface)))?;
+            announcer.probe().map_err(
+                Exit::OsErr.context(format!("cannot probe on {}", self.address.interface)),
+            )?;
             let timeout = PollTimeout::try_from(PROBE_PAUSE).expect("short");
-            let _ = poll(&mut [PollFd::new(announcer.as_fd(), PollFlags::POLLIN)], timeout);
+            let _ = poll(
+                &mut [PollFd::new(announcer.as_fd(), PollFlags::POLLIN)],
+                timeout,
+            );
             if let Some(conflict) = announcer.read_conflict() {
-                let message = format!("{} is in use by {conflict}\nUse --no-probe to claim it anyway.", self.ip());
+                let message = format!(
+                    "{} is in use by {conflict}\nUse --no-probe to claim it anyway.",
+                    self.ip()
+                );
                 return Err(Failure::new(Exit::TempFail, message));
             }
         }
@@ -227,18 +278,30 @@ impl Claim {
         if self.bound.is_none() {
             self.prepare(context)?;
         }
-        let Some((index, _)) = self.bound else { return Ok(()) };
+        let Some((index, _)) = self.bound else {
+            return Ok(());
+        };
         let was_configured = self.present && self.is_configured(context)?;
-        let lifetime = context.lifetime.unwrap_or_else(|| context.permit.lifetime());
-        context.netlink.add(index, self.address.net, Some(lifetime)).map_err(|error| self.explain_add_error(error))?;
+        let lifetime = context
+            .lifetime
+            .unwrap_or_else(|| context.permit.lifetime());
+        context
+            .netlink
+            .add(index, self.address.net, Some(lifetime))
+            .map_err(|error| self.explain_add_error(error))?;
         self.renew_routes(context, index, lifetime)?;
         if !self.claim_logged && self.response_watch.is_none() && context.group.is_some() {
             // Start after adding the address, to ignore earlier local traffic, but before announcing it.
             let response_watch = ResponseWatch::open(index, self.ip());
-            let response_watch = response_watch
-                .map_err(|error| eprintln!("{}: cannot watch for the first response: {error}", self.address));
-            self.response_watch =
-                response_watch.ok().map(|response_watch| (response_watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)));
+            let response_watch = response_watch.map_err(|error| {
+                eprintln!(
+                    "{}: cannot watch for the first response: {error}",
+                    self.address
+                )
+            });
+            self.response_watch = response_watch
+                .ok()
+                .map(|response_watch| (response_watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)));
         }
         self.renew_at = now.boot + nanos(lifetime / 3);
         if !was_configured {
@@ -257,28 +320,54 @@ impl Claim {
         self.announce(context);
         if !self.claim_logged {
             if context.group.is_some() {
-                context.netlink.delete(LOOPBACK, host_prefix(self.address.net)).map_err(to_failure)?;
+                context
+                    .netlink
+                    .delete(LOOPBACK, host_prefix(self.address.net))
+                    .map_err(to_failure)?;
             }
-            self.log(context, message_id::ADDRESS_CLAIMED, Priority::Info, "claimed");
+            self.log(
+                context,
+                message_id::ADDRESS_CLAIMED,
+                Priority::Info,
+                "claimed",
+            );
             self.claim_logged = true;
         }
         Ok(())
     }
 
     /// Adds the routes, which also restores those that a link-down or another program has removed.
-    fn renew_routes(&mut self, context: &mut ClaimContext, index: u32, lifetime: Duration) -> Result<(), Failure> {
-        let add = |route| context.netlink.add_route(index, self.ip(), route, lifetime).err();
+    fn renew_routes(
+        &mut self,
+        context: &mut ClaimContext,
+        index: u32,
+        lifetime: Duration,
+    ) -> Result<(), Failure> {
+        let add = |route| {
+            context
+                .netlink
+                .add_route(index, self.ip(), route, lifetime)
+                .err()
+        };
         let errors: Vec<AddressError> = self.routes.iter().filter_map(add).collect();
         let former = self.route_error.take();
-        let Some(failure) = errors.into_iter().next().map(to_failure) else { return Ok(()) };
+        let Some(failure) = errors.into_iter().next().map(to_failure) else {
+            return Ok(());
+        };
         if context.group.is_none() && !self.present {
             self.remove(context)?;
             return Err(failure);
         }
-        if former.as_ref().is_none_or(|former| former.failure.message != failure.message) {
+        if former
+            .as_ref()
+            .is_none_or(|former| former.failure.message != failure.message)
+        {
             eprintln!("{}: {}", self.address, failure.message);
         }
-        self.route_error = Some(ClaimError { since: former.map_or(clock::now().boot, |former| former.since), failure });
+        self.route_error = Some(ClaimError {
+            since: former.map_or(clock::now().boot, |former| former.since),
+            failure,
+        });
         Ok(())
     }
 
@@ -295,7 +384,9 @@ impl Claim {
     }
 
     fn is_configured(&self, context: &mut ClaimContext) -> Result<bool, Failure> {
-        let Some((bound, _)) = self.bound else { return Ok(false) };
+        let Some((bound, _)) = self.bound else {
+            return Ok(false);
+        };
         let found = context.netlink.find(self.ip()).map_err(to_failure)?;
         Ok(found.iter().any(|(index, _)| *index == bound))
     }
@@ -333,15 +424,24 @@ impl Claim {
 
     /// Closes the response watch in the background, because closing a packet socket takes 10 ms or more.
     pub fn close_response_watch(&mut self) {
-        let Some(response_watch) = self.response_watch.take() else { return };
+        let Some(response_watch) = self.response_watch.take() else {
+            return;
+        };
         let _ = std::thread::Builder::new().spawn(move || drop(response_watch)); // Closes inline if the spawn fails.
     }
 
     fn log_first_response(&mut self, context: &ClaimContext) {
-        let Some((response_watch, until)) = &self.response_watch else { return };
+        let Some((response_watch, until)) = &self.response_watch else {
+            return;
+        };
         let readable = response_watch.has_responded();
         if readable {
-            self.log(context, message_id::ADDRESS_FIRST_RESPONSE, Priority::Info, "first response sent to a client");
+            self.log(
+                context,
+                message_id::ADDRESS_FIRST_RESPONSE,
+                Priority::Info,
+                "first response sent to a client",
+            );
         }
         if readable || clock::now().boot > *until {
             self.close_response_watch();
@@ -354,7 +454,10 @@ impl Claim {
     /// See [`Claim::attempt`].
     pub fn handle(&mut self, context: &mut ClaimContext, events: Events) -> Result<(), Failure> {
         if events.readable
-            && let Some(conflict) = self.bound.as_ref().and_then(|(_, announcer)| announcer.read_conflict())
+            && let Some(conflict) = self
+                .bound
+                .as_ref()
+                .and_then(|(_, announcer)| announcer.read_conflict())
         {
             self.defend(context, conflict);
         }
@@ -376,7 +479,9 @@ impl Claim {
 
     /// Announces at once after a link change, and renews to restore the routes that a link-down removes.
     fn on_link_change(&mut self) {
-        let Some((_, announcer)) = &mut self.bound else { return };
+        let Some((_, announcer)) = &mut self.bound else {
+            return;
+        };
         let moved = announcer.refresh_link();
         if !matches!(moved, Ok(false)) {
             self.renew_at = 0;
@@ -388,8 +493,11 @@ impl Claim {
 
     /// Returns the other host that recently claimed this address, if any.
     pub fn conflict(&self) -> Option<ConflictingHost> {
-        let lately = clock::now().boot.saturating_sub(self.conflict_seen_at) < nanos(CONFLICT_EXPIRY);
-        self.conflict.filter(|_| lately).map(|(conflict, _)| conflict)
+        let lately =
+            clock::now().boot.saturating_sub(self.conflict_seen_at) < nanos(CONFLICT_EXPIRY);
+        self.conflict
+            .filter(|_| lately)
+            .map(|(conflict, _)| conflict)
     }
 
     /// Defends the address against a conflicting host. The lease holder is its rightful owner.
@@ -400,15 +508,19 @@ impl Claim {
             return;
         }
         self.quiet_until = now.boot + nanos(DEFEND_INTERVAL);
-        if self
-            .conflict
-            .is_none_or(|(known, logged_at)| known != conflict || now.boot - logged_at > nanos(CONFLICT_LOG_INTERVAL))
-        {
+        if self.conflict.is_none_or(|(known, logged_at)| {
+            known != conflict || now.boot - logged_at > nanos(CONFLICT_LOG_INTERVAL)
+        }) {
             self.conflict = Some((conflict, now.boot));
             let what = format!(
                 "also claimed by {conflict}; announcing again. If this persists, remove the address from that host"
             );
-            self.log(context, message_id::ADDRESS_CONFLICT, Priority::Warning, &what);
+            self.log(
+                context,
+                message_id::ADDRESS_CONFLICT,
+                Priority::Warning,
+                &what,
+            );
         }
         self.announce_at.insert(0, now.boot);
     }
@@ -418,9 +530,18 @@ impl Claim {
     /// # Errors
     /// Fails if the kernel rejects the request.
     pub fn remove(&self, context: &mut ClaimContext) -> Result<(), Failure> {
-        let Some((index, _)) = self.bound else { return Ok(()) };
-        let routes = self.routes.iter().map(|route| context.netlink.delete_route(index, self.ip(), route));
+        let Some((index, _)) = self.bound else {
+            return Ok(());
+        };
+        let routes = self
+            .routes
+            .iter()
+            .map(|route| context.netlink.delete_route(index, self.ip(), route));
         let routes = routes.fold(Ok(()), Result::and);
-        context.netlink.delete(index, self.address.net).and(routes).map_err(to_failure)
+        context
+            .netlink
+            .delete(index, self.address.net)
+            .and(routes)
+            .map_err(to_failure)
     }
 }

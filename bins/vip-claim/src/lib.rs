@@ -36,7 +36,13 @@ const MAX_SLEEP: Duration = Duration::from_secs(3);
 /// Runs `vip-claim`.
 #[must_use]
 pub fn main() -> ExitCode {
-    run(|args: Args| if args.attach.is_empty() { claim(&args) } else { attach::keep_attached(&args) })
+    run(|args: Args| {
+        if args.attach.is_empty() {
+            claim(&args)
+        } else {
+            attach::keep_attached(&args)
+        }
+    })
 }
 
 /// All addresses that this process holds.
@@ -50,7 +56,8 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGTERM);
     set.add(Signal::SIGINT);
-    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
+    set.thread_block()
+        .map_err(Exit::OsErr.context("cannot handle signals"))?;
     let signals = SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
     let signals = signals.map_err(Exit::OsErr.context("cannot handle signals"))?;
     let mut context = ClaimContext {
@@ -59,17 +66,31 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
         group: args.group.clone(),
         lifetime: args.lifetime.map(Duration::from_secs),
     };
-    let first = Claim::new(InterfaceAddress { net: args.address, interface: args.interface.clone() }, None);
-    let others = args.also.iter().map(|also| Claim::new(also.address.clone(), also.unit.clone()));
+    let first = Claim::new(
+        InterfaceAddress {
+            net: args.address,
+            interface: args.interface.clone(),
+        },
+        None,
+    );
+    let others = args
+        .also
+        .iter()
+        .map(|also| Claim::new(also.address.clone(), also.unit.clone()));
     let mut all: Vec<Claim> = std::iter::once(first).chain(others).collect();
-    args.route.iter().try_for_each(|route| assign_route(route, &mut all))?;
+    args.route
+        .iter()
+        .try_for_each(|route| assign_route(route, &mut all))?;
     for claim in &mut all {
         claim.attempt(&mut context, Claim::prepare)?;
         if args.group.is_none() && !args.no_probe {
             claim.probe()?;
         }
     }
-    let (removals, links) = (NetlinkWatch::removals().map_err(to_failure)?, NetlinkWatch::links().map_err(to_failure)?);
+    let (removals, links) = (
+        NetlinkWatch::removals().map_err(to_failure)?,
+        NetlinkWatch::links().map_err(to_failure)?,
+    );
     if let Some(file) = &args.when
         && !trigger::wait_for_file(file, &signals)
             .map_err(Exit::OsErr.context(format!("cannot wait for {}", file.display())))?
@@ -79,13 +100,23 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     for claim in &mut all {
         claim.attempt(&mut context, Claim::renew)?;
         if !claim.present && claim.error.is_none() {
-            return Err(Failure::new(Exit::TempFail, "the lease was lost before the address could be claimed"));
+            return Err(Failure::new(
+                Exit::TempFail,
+                "the lease was lost before the address could be claimed",
+            ));
         }
     }
-    let mut claims = Claims { all, context, report: ProblemReport::default() };
+    let mut claims = Claims {
+        all,
+        context,
+        report: ProblemReport::default(),
+    };
     if args.once {
         claims.notify_ready();
-        let error = claims.all.into_iter().find_map(|claim| claim.error.or(claim.route_error));
+        let error = claims
+            .all
+            .into_iter()
+            .find_map(|claim| claim.error.or(claim.route_error));
         return error.map_or(Ok(Exit::Done), |error| Err(error.failure));
     }
     if let Some(group) = &args.group {
@@ -97,13 +128,25 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
 /// Gives a route to the address that it belongs to.
 fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result<(), Failure> {
     let route = &given.route;
-    let claim = claims.iter_mut().find(|claim| given.address.as_ref().is_none_or(|address| *address == claim.address));
+    let claim = claims.iter_mut().find(|claim| {
+        given
+            .address
+            .as_ref()
+            .is_none_or(|address| *address == claim.address)
+    });
     let fits = |claim: &&mut Claim| {
-        route.via.into_iter().chain([route.destination.ip()]).all(|ip| ip.is_ipv4() == claim.ip().is_ipv4())
+        route
+            .via
+            .into_iter()
+            .chain([route.destination.ip()])
+            .all(|ip| ip.is_ipv4() == claim.ip().is_ipv4())
     };
     let Some(claim) = claim.filter(fits) else {
         let help = "Prefix it with one of the addresses of the same family: ADDRESS/PREFIX@INTERFACE=ROUTE";
-        return Err(Failure::new(Exit::Usage, format!("the route to {} has no address\n{help}", route.destination)));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the route to {} has no address\n{help}", route.destination),
+        ));
     };
     claim.routes.push(route.clone());
     Ok(())
@@ -112,12 +155,23 @@ fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result<(), Failur
 impl Claims {
     /// Signals readiness to systemd, listing the addresses that are present.
     fn notify_ready(&self) {
-        let bound = self.all.iter().filter(|claim| claim.present).map(|claim| &claim.address);
-        let bound: Vec<String> = bound.map(|address| format!("{} on {}", address.net, address.interface)).collect();
+        let bound = self
+            .all
+            .iter()
+            .filter(|claim| claim.present)
+            .map(|claim| &claim.address);
+        let bound: Vec<String> = bound
+            .map(|address| format!("{} on {}", address.net, address.interface))
+            .collect();
         notify::ready(&bound.join(", "));
     }
 
-    fn watch(&mut self, signals: &SignalFd, removals: &NetlinkWatch, links: &NetlinkWatch) -> Result<Exit, Failure> {
+    fn watch(
+        &mut self,
+        signals: &SignalFd,
+        removals: &NetlinkWatch,
+        links: &NetlinkWatch,
+    ) -> Result<Exit, Failure> {
         let mut ready = false;
         loop {
             if !ready && (self.all.iter().all(|claim| claim.present) || self.report.has_failed()) {
@@ -125,20 +179,37 @@ impl Claims {
                 ready = true;
             }
             let now = clock::now().boot;
-            let next_deadline = self.all.iter().map(Claim::next_deadline).min().unwrap_or(u64::MAX);
-            let span =
-                Duration::from_nanos(next_deadline.saturating_sub(now)).clamp(Duration::from_millis(1), MAX_SLEEP);
+            let next_deadline = self
+                .all
+                .iter()
+                .map(Claim::next_deadline)
+                .min()
+                .unwrap_or(u64::MAX);
+            let span = Duration::from_nanos(next_deadline.saturating_sub(now))
+                .clamp(Duration::from_millis(1), MAX_SLEEP);
             let sockets = self.all.iter().flat_map(Claim::sockets);
-            let all = [signals.as_fd(), removals.as_fd(), links.as_fd()].into_iter().chain(sockets);
+            let all = [signals.as_fd(), removals.as_fd(), links.as_fd()]
+                .into_iter()
+                .chain(sockets);
             let mut all: Vec<PollFd> = all.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
-            let _ = poll(&mut all, PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX));
+            let _ = poll(
+                &mut all,
+                PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX),
+            );
             let mut happened = all.iter().map(|one| one.any().unwrap_or(false));
             let [signalled, removed, changed] = [(); 3].map(|()| happened.next().unwrap_or(false));
-            let events = Events { removed, changed, readable: happened.any(|readable| readable) };
+            let events = Events {
+                removed,
+                changed,
+                readable: happened.any(|readable| readable),
+            };
             if signalled && matches!(signals.read_signal(), Ok(Some(_))) {
                 return self.release();
             }
-            for (watch, _) in [(removals, removed), (links, changed)].into_iter().filter(|(_, happened)| *happened) {
+            for (watch, _) in [(removals, removed), (links, changed)]
+                .into_iter()
+                .filter(|(_, happened)| *happened)
+            {
                 watch.drain();
             }
             for claim in &mut self.all {
@@ -153,7 +224,11 @@ impl Claims {
         notify::stopping("removing the address");
         self.all.iter_mut().for_each(Claim::close_response_watch);
         let ended = self.reset_connections();
-        let removed = self.all.iter().map(|claim| claim.remove(&mut self.context)).fold(Ok(()), Result::and);
+        let removed = self
+            .all
+            .iter()
+            .map(|claim| claim.remove(&mut self.context))
+            .fold(Ok(()), Result::and);
         let late = self.reset_connections(); // Connections accepted in the meantime.
         removed?;
         for ((claim, ended), late) in self.all.iter().zip(ended).zip(late) {
@@ -161,7 +236,12 @@ impl Claims {
                 0 => "released".to_owned(),
                 ended => format!("released; {ended} connections reset"),
             };
-            claim.log(&self.context, message_id::ADDRESS_RELEASED, Priority::Info, &what);
+            claim.log(
+                &self.context,
+                message_id::ADDRESS_RELEASED,
+                Priority::Info,
+                &what,
+            );
         }
         Ok(Exit::Done)
     }

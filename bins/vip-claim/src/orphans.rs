@@ -14,18 +14,24 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resets the orphaned connections to `ips` in a background thread.
 pub fn reset(group: &str, ips: Vec<IpAddr>) {
-    let request = ControlRequest::Connections { group: group.into() };
-    let _ = std::thread::Builder::new().name("orphans".into()).spawn(move || {
-        if let Err(error) = send_tickles(&request, &ips) {
-            eprintln!("cannot reset client connections to the previous primary: {error}");
-        }
-    });
+    let request = ControlRequest::Connections {
+        group: group.into(),
+    };
+    let _ = std::thread::Builder::new()
+        .name("orphans".into())
+        .spawn(move || {
+            if let Err(error) = send_tickles(&request, &ips) {
+                eprintln!("cannot reset client connections to the previous primary: {error}");
+            }
+        });
 }
 
 fn send_tickles(request: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlError> {
     let mut leased = Client::leased()?;
     leased.set_timeout(Some(REPLY_TIMEOUT))?;
-    let ControlReply::Connections { mut all } = leased.call(request)? else { return Ok(()) }; // An older lease client.
+    let ControlReply::Connections { mut all } = leased.call(request)? else {
+        return Ok(());
+    }; // An older lease client.
     all.retain(|(local, _)| ips.contains(&local.ip()) && !is_link_scoped(local.ip()));
     let mut done = Ok(());
     for pause in PAUSES.into_iter().filter(|_| !all.is_empty()) {

@@ -17,11 +17,19 @@ impl Permit {
     /// # Errors
     /// Fails if this node does not hold the lease.
     pub fn new(group: Option<&str>) -> Result<Permit, Failure> {
-        let Some(group) = group else { return Ok(Permit::Always) };
-        LeaseWatch::open(group).map(Permit::Leased).map_err(|error| {
-            let exit = if matches!(error, PageError::NotHeld { .. }) { Exit::TempFail } else { Exit::Unavailable };
-            Failure::new(exit, error)
-        })
+        let Some(group) = group else {
+            return Ok(Permit::Always);
+        };
+        LeaseWatch::open(group)
+            .map(Permit::Leased)
+            .map_err(|error| {
+                let exit = if matches!(error, PageError::NotHeld { .. }) {
+                    Exit::TempFail
+                } else {
+                    Exit::Unavailable
+                };
+                Failure::new(exit, error)
+            })
     }
 
     /// Returns true until the first stop deadline, after which the gate removes the address.

@@ -25,19 +25,30 @@ impl ProblemReport {
     pub fn update(&mut self, group: Option<&str>, claims: &[Claim]) {
         let now = clock::now().boot;
         let lasts = |error: &&ClaimError| now - error.since >= nanos(GRACE_PERIOD);
-        let errors = claims.iter().filter_map(|claim| Some((claim, claim.problem().filter(lasts)?)));
-        let what = errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure.message));
+        let errors = claims
+            .iter()
+            .filter_map(|claim| Some((claim, claim.problem().filter(lasts)?)));
+        let what =
+            errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure.message));
         let what: Vec<String> = what.collect();
-        let conflicts = claims.iter().filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));
+        let conflicts = claims
+            .iter()
+            .filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));
         let conflicts: Vec<String> = conflicts.collect();
         self.has_failed |= !what.is_empty();
         if what.is_empty() && conflicts.is_empty() {
             self.connection = None;
         } else if let Some(group) = group.filter(|_| now >= self.repeat_at) {
             self.repeat_at = now + nanos(REPEAT_INTERVAL);
-            let request = ControlRequest::Unclaimed { group: group.into(), what, conflicts };
+            let request = ControlRequest::Unclaimed {
+                group: group.into(),
+                what,
+                conflicts,
+            };
             // The reply is not needed, so do not block on it.
-            self.connection = Client::leased().and_then(|mut leased| leased.send(&request).map(|()| leased)).ok();
+            self.connection = Client::leased()
+                .and_then(|mut leased| leased.send(&request).map(|()| leased))
+                .ok();
         }
     }
 

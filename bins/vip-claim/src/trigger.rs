@@ -12,17 +12,24 @@ use std::path::Path;
 /// # Errors
 /// Fails if the parent directory cannot be created or watched.
 pub fn wait_for_file(file: &Path, signals: &SignalFd) -> io::Result<bool> {
-    let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = file
+        .parent()
+        .filter(|directory| !directory.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     std::fs::create_dir_all(directory)?;
     let watch = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
-    watch.add_watch(directory, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
+    watch.add_watch(
+        directory,
+        AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO,
+    )?;
     loop {
         if file.exists() {
             // Closing an inotify descriptor waits for an RCU grace period, so do it in the background if possible.
             let _ = std::thread::Builder::new().spawn(|| drop(watch));
             return Ok(true);
         }
-        let mut ready = [signals.as_fd(), watch.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        let mut ready =
+            [signals.as_fd(), watch.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let _ = poll(&mut ready, PollTimeout::NONE);
         if matches!(signals.read_signal(), Ok(Some(_))) {
             return Ok(false);
@@ -55,7 +62,10 @@ mod tests {
             std::fs::write(&file, "").unwrap();
             assert!(waits.join().unwrap().unwrap());
         });
-        assert!(wait_for_file(&file, &signals).unwrap(), "it is there already");
+        assert!(
+            wait_for_file(&file, &signals).unwrap(),
+            "it is there already"
+        );
         std::fs::remove_file(&file).unwrap();
         raise(Signal::SIGTERM).unwrap();
         assert!(!wait_for_file(&file, &signals).unwrap());

@@ -48,10 +48,19 @@ impl Announcer {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         // Set the protocol only when binding: changing it later costs an RCU grace period, about 10 ms.
         let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
-        let announcer = Announcer { socket, index, link, mac: mac_of(link)?, ip };
+        let announcer = Announcer {
+            socket,
+            index,
+            link,
+            mac: mac_of(link)?,
+            ip,
+        };
         SockRef::from(&announcer.socket).attach_filter(&filter(ip))?;
         let kind = if ip.is_ipv4() { ETH_ARP } else { ETH_IPV6 };
-        bind(announcer.socket.as_raw_fd(), &link_address(index, kind, BROADCAST))?;
+        bind(
+            announcer.socket.as_raw_fd(),
+            &link_address(index, kind, BROADCAST),
+        )?;
         Ok(announcer)
     }
 
@@ -66,7 +75,12 @@ impl Announcer {
     }
 
     fn send(&self, frame: &[u8], to: [u8; 6], kind: u16) -> io::Result<()> {
-        sendto(self.socket.as_raw_fd(), frame, &link_address(self.index, kind, to), MsgFlags::empty())?;
+        sendto(
+            self.socket.as_raw_fd(),
+            frame,
+            &link_address(self.index, kind, to),
+            MsgFlags::empty(),
+        )?;
         Ok(())
     }
 
@@ -84,7 +98,11 @@ impl Announcer {
             }
             IpAddr::V6(ip) => {
                 let to = [0x33, 0x33, 0, 0, 0, 1];
-                self.send(&advertisement(self.mac, ip, is_router(self.index)), to, ETH_IPV6)
+                self.send(
+                    &advertisement(self.mac, ip, is_router(self.index)),
+                    to,
+                    ETH_IPV6,
+                )
             }
         }
     }
@@ -95,10 +113,18 @@ impl Announcer {
     /// Fails if the interface is down or no longer exists.
     pub fn probe(&self) -> io::Result<()> {
         match self.ip {
-            IpAddr::V4(ip) => self.send(&arp(1, self.mac, Ipv4Addr::UNSPECIFIED, [0; 6], ip), BROADCAST, ETH_ARP),
+            IpAddr::V4(ip) => self.send(
+                &arp(1, self.mac, Ipv4Addr::UNSPECIFIED, [0; 6], ip),
+                BROADCAST,
+                ETH_ARP,
+            ),
             IpAddr::V6(ip) => {
                 let o = ip.octets();
-                self.send(&solicitation(self.mac, ip), [0x33, 0x33, 0xff, o[13], o[14], o[15]], ETH_IPV6)
+                self.send(
+                    &solicitation(self.mac, ip),
+                    [0x33, 0x33, 0xff, o[13], o[14], o[15]],
+                    ETH_IPV6,
+                )
             }
         }
     }
@@ -108,7 +134,8 @@ impl Announcer {
         let mut frame = [0; 1514];
         let mut conflict = None;
         while let Ok(length) = recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::empty()) {
-            let other = claimant(&frame[..length], self.ip).filter(|mac| *mac != self.mac && !is_local_mac(*mac));
+            let other = claimant(&frame[..length], self.ip)
+                .filter(|mac| *mac != self.mac && !is_local_mac(*mac));
             conflict = other.map(|mac| ConflictingHost { mac }).or(conflict);
         }
         conflict
@@ -126,8 +153,17 @@ fn filter(ip: IpAddr) -> Vec<SockFilter> {
     let wanted: Vec<(u16, u32, u32)> = match ip {
         IpAddr::V4(ip) => vec![(HALF, 12, ETH_ARP.into()), (WORD, 28, ip.to_bits())],
         IpAddr::V6(ip) => {
-            let target = (0..4_u8).map(|n| (WORD, 62 + 4 * u32::from(n), (ip.to_bits() >> (96 - 32 * n)) as u32));
-            [(HALF, 12, ETH_IPV6.into()), (BYTE, 20, 58), (BYTE, 54, 136)].into_iter().chain(target).collect()
+            let target = (0..4_u8).map(|n| {
+                (
+                    WORD,
+                    62 + 4 * u32::from(n),
+                    (ip.to_bits() >> (96 - 32 * n)) as u32,
+                )
+            });
+            [(HALF, 12, ETH_IPV6.into()), (BYTE, 20, 58), (BYTE, 54, 136)]
+                .into_iter()
+                .chain(target)
+                .collect()
         }
     };
     match_all(&wanted)
@@ -136,7 +172,8 @@ fn filter(ip: IpAddr) -> Vec<SockFilter> {
 /// Returns the primary name of an interface.
 fn name_of(index: u32) -> io::Result<String> {
     let name = nix::net::if_::if_indextoname(index)?;
-    name.into_string().map_err(|_| io::ErrorKind::InvalidData.into())
+    name.into_string()
+        .map_err(|_| io::ErrorKind::InvalidData.into())
 }
 
 fn link_of(index: u32) -> io::Result<Link> {
@@ -144,7 +181,12 @@ fn link_of(index: u32) -> io::Result<Link> {
 }
 
 fn mac_of(link: Link) -> io::Result<[u8; 6]> {
-    let none = || io::Error::new(io::ErrorKind::AddrNotAvailable, "the interface has no Ethernet address");
+    let none = || {
+        io::Error::new(
+            io::ErrorKind::AddrNotAvailable,
+            "the interface has no Ethernet address",
+        )
+    };
     link.mac.ok_or_else(none)
 }
 
@@ -157,7 +199,9 @@ fn is_local_mac(mac: [u8; 6]) -> bool {
 /// Returns whether IPv6 forwarding is enabled, in which case the kernel advertises itself as a router.
 fn is_router(index: u32) -> bool {
     let sysctl = name_of(index).map(|name| format!("/proc/sys/net/ipv6/conf/{name}/forwarding"));
-    sysctl.and_then(std::fs::read).is_ok_and(|set| set != b"0\n")
+    sysctl
+        .and_then(std::fs::read)
+        .is_ok_and(|set| set != b"0\n")
 }
 
 /// Builds a link-layer socket address. `nix` has no constructor, so `struct sockaddr_ll` is laid out here.
@@ -173,7 +217,13 @@ pub(crate) fn link_address(index: u32, protocol: u16, to: [u8; 6]) -> LinkAddr {
     unsafe { LinkAddr::from_raw(raw.as_ptr().cast(), Some(20)) }.expect("a complete address")
 }
 
-fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target_mac: [u8; 6], target: Ipv4Addr) -> Vec<u8> {
+fn arp(
+    operation: u8,
+    mac: [u8; 6],
+    sender: Ipv4Addr,
+    target_mac: [u8; 6],
+    target: Ipv4Addr,
+) -> Vec<u8> {
     let mut frame = [BROADCAST.as_slice(), &mac, &ETH_ARP.to_be_bytes()].concat();
     frame.extend([0, 1, 8, 0, 6, 4, 0, operation]);
     frame.extend(mac);
@@ -186,7 +236,10 @@ fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target_mac: [u8; 6], targe
 /// Computes the Internet checksum of `message` and its pseudo-header (RFC 1071).
 pub(crate) fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> [u8; 2] {
     let words = |bytes: &[u8]| -> u32 {
-        bytes.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)]))).sum()
+        bytes
+            .chunks(2)
+            .map(|pair| u32::from(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)])))
+            .sum()
     };
     let ip = |ip| match ip {
         IpAddr::V4(ip) => words(&ip.octets()),
@@ -204,7 +257,13 @@ fn ipv6(mac: [u8; 6], to_mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, icmp: &mut 
     let length = u16::try_from(icmp.len()).expect("short");
     let check = checksum(from.into(), to.into(), 58, icmp);
     icmp[2..4].copy_from_slice(&check);
-    let mut frame = [to_mac.as_slice(), &mac, &ETH_IPV6.to_be_bytes(), &[0x60, 0, 0, 0]].concat();
+    let mut frame = [
+        to_mac.as_slice(),
+        &mac,
+        &ETH_IPV6.to_be_bytes(),
+        &[0x60, 0, 0, 0],
+    ]
+    .concat();
     frame.extend(length.to_be_bytes());
     frame.extend([58, 255]);
     frame.extend(from.octets());
@@ -216,7 +275,11 @@ fn ipv6(mac: [u8; 6], to_mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, icmp: &mut 
 /// Builds an unsolicited neighbour advertisement with the override flag. Without the router flag, neighbours remove the
 /// sender from their default router list (RFC 4861, 7.2.5).
 fn advertisement(mac: [u8; 6], ip: Ipv6Addr, is_router: bool) -> Vec<u8> {
-    let flags = if is_router { ROUTER | OVERRIDE } else { OVERRIDE };
+    let flags = if is_router {
+        ROUTER | OVERRIDE
+    } else {
+        OVERRIDE
+    };
     let mut icmp = vec![136, 0, 0, 0, flags, 0, 0, 0];
     icmp.extend(ip.octets());
     icmp.extend([2, 1]);
@@ -231,8 +294,23 @@ fn solicitation(mac: [u8; 6], ip: Ipv6Addr) -> Vec<u8> {
     icmp.extend(ip.octets());
     let o = ip.octets();
     let low = u16::from(o[13]);
-    let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | low, u16::from_be_bytes([o[14], o[15]]));
-    ipv6(mac, [0x33, 0x33, 0xff, o[13], o[14], o[15]], Ipv6Addr::UNSPECIFIED, to, &mut icmp)
+    let to = Ipv6Addr::new(
+        0xff02,
+        0,
+        0,
+        0,
+        0,
+        1,
+        0xff00 | low,
+        u16::from_be_bytes([o[14], o[15]]),
+    );
+    ipv6(
+        mac,
+        [0x33, 0x33, 0xff, o[13], o[14], o[15]],
+        Ipv6Addr::UNSPECIFIED,
+        to,
+        &mut icmp,
+    )
 }
 
 /// Returns the sender's MAC address if `frame` claims `ip`.
@@ -262,8 +340,14 @@ mod tests {
     fn a_gratuitous_arp_is_a_claim_and_a_probe_is_not() {
         let ip = Ipv4Addr::new(192, 0, 2, 10);
         assert_eq!(claimant(&arp(1, MAC, ip, [0; 6], ip), ip.into()), Some(MAC));
-        assert_eq!(claimant(&arp(1, MAC, Ipv4Addr::UNSPECIFIED, [0; 6], ip), ip.into()), None);
-        assert_eq!(claimant(&arp(1, MAC, ip, [0; 6], ip)[..20], ip.into()), None);
+        assert_eq!(
+            claimant(&arp(1, MAC, Ipv4Addr::UNSPECIFIED, [0; 6], ip), ip.into()),
+            None
+        );
+        assert_eq!(
+            claimant(&arp(1, MAC, ip, [0; 6], ip)[..20], ip.into()),
+            None
+        );
         assert_eq!(arp(1, MAC, ip, [0; 6], ip).len(), 42);
     }
 
@@ -274,8 +358,12 @@ mod tests {
         assert_eq!(claimant(&frame, ip.into()), Some(MAC));
         assert_eq!(claimant(&solicitation(MAC, ip), ip.into()), None);
         // The sum over pseudo header and message, checksum included, is all ones (RFC 1071).
-        let words =
-            |bytes: &[u8]| -> u32 { bytes.chunks(2).map(|p| u32::from(u16::from_be_bytes([p[0], p[1]]))).sum() };
+        let words = |bytes: &[u8]| -> u32 {
+            bytes
+                .chunks(2)
+                .map(|p| u32::from(u16::from_be_bytes([p[0], p[1]])))
+                .sum()
+        };
         let mut sum = words(&frame[22..]) + 32 + 58;
         while sum > 0xffff {
             sum = (sum & 0xffff) + (sum >> 16);
@@ -290,15 +378,24 @@ mod tests {
             return assert!(!nix::unistd::geteuid().is_root());
         }
         let run = |words: &str| {
-            assert!(std::process::Command::new("ip").args(words.split(' ')).status().unwrap().success(), "ip {words}");
+            assert!(
+                std::process::Command::new("ip")
+                    .args(words.split(' '))
+                    .status()
+                    .unwrap()
+                    .success(),
+                "ip {words}"
+            );
         };
         run("link add one type veth peer name other");
         run("link set other up");
         run("link set one address 02:00:00:00:00:01 up");
         let index = |name: &str| crate::interface_index(name).unwrap();
         let ip = "2001:db8::9".parse().unwrap();
-        let (mut here, there) =
-            (Announcer::new(index("one"), ip).unwrap(), Announcer::new(index("other"), ip).unwrap());
+        let (mut here, there) = (
+            Announcer::new(index("one"), ip).unwrap(),
+            Announcer::new(index("other"), ip).unwrap(),
+        );
         let last_seen = || {
             let mut frame = [0; 100];
             wait_for_frame(&there);
@@ -319,9 +416,16 @@ mod tests {
         assert_eq!(here.read_conflict(), None, "the address is unused");
         run("addr add 2001:db8::9/64 dev other nodad");
         wait_for_frame(&here);
-        assert_eq!(here.read_conflict(), None, "an interface of this machine has it");
+        assert_eq!(
+            here.read_conflict(),
+            None,
+            "an interface of this machine has it"
+        );
         run("link set other down");
-        assert!(!wait_for_carrier(&mut here, false), "losing carrier needs no announcement");
+        assert!(
+            !wait_for_carrier(&mut here, false),
+            "losing carrier needs no announcement"
+        );
         run("link set other up");
         assert!(wait_for_carrier(&mut here, true));
         run("link del one");
@@ -343,7 +447,10 @@ mod tests {
     /// Probes until a frame arrives. The kernel joins the multicast group of a new address after a short delay.
     fn wait_for_frame(announcer: &Announcer) {
         let began = std::time::Instant::now();
-        let mut ready = [nix::poll::PollFd::new(announcer.as_fd(), nix::poll::PollFlags::POLLIN)];
+        let mut ready = [nix::poll::PollFd::new(
+            announcer.as_fd(),
+            nix::poll::PollFlags::POLLIN,
+        )];
         while nix::poll::poll(&mut ready, 100_u16).unwrap() == 0 {
             assert!(began.elapsed().as_secs() < 10);
             announcer.probe().unwrap();

@@ -25,7 +25,10 @@ fn match_all_then(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<Sock
         lines.push(SockFilter::new(IF_EQUAL, 0, to_reject, *value));
     }
     lines.extend(more);
-    lines.extend([SockFilter::new(RETURN, 0, 0, 0xffff), SockFilter::new(RETURN, 0, 0, 0)]);
+    lines.extend([
+        SockFilter::new(RETURN, 0, 0, 0xffff),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ]);
     lines
 }
 

@@ -15,8 +15,12 @@ const CONNECTED: u32 = 0xfff & !(1 << 10) & !(1 << 7) & !(1 << 6);
 /// # Errors
 /// Fails if the connections cannot be listed.
 pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
-    let found = SockDiag::open()?.tcp(CONNECTED, false, |entry| ips.contains(&entry.local().ip()))?;
-    Ok(found.iter().map(|entry| (entry.local(), entry.remote())).collect())
+    let found =
+        SockDiag::open()?.tcp(CONNECTED, false, |entry| ips.contains(&entry.local().ip()))?;
+    Ok(found
+        .iter()
+        .map(|entry| (entry.local(), entry.remote()))
+        .collect())
 }
 
 /// Resets every TCP connection whose local address is in `ips`, and returns the count per address. Call this before
@@ -54,26 +58,41 @@ mod tests {
             (listener.accept().unwrap().0, client, listener)
         };
         let both = TcpListener::bind(("::", 0)).unwrap();
-        let mut mapped = TcpStream::connect(("127.77.0.1", both.local_addr().unwrap().port())).unwrap();
+        let mut mapped =
+            TcpStream::connect(("127.77.0.1", both.local_addr().unwrap().port())).unwrap();
         let mut accepted = both.accept().unwrap().0;
         let (mut server, mut client, listener) = pair("127.77.0.1");
         let (_kept, mut other, _) = pair("127.77.0.2");
-        let ended = match reset_connections(&["127.77.0.3", "127.77.0.1"].map(|ip| ip.parse().unwrap())) {
-            Ok(ended) => ended,
-            Err(error) => {
-                assert!(!nix::unistd::geteuid().is_root(), "{error}");
-                return assert_eq!(error.raw_os_error(), Some(1), "{error}");
-            }
-        };
-        assert!(ended[0] == 0 && ended[1] >= 2, "the servers' ends, and with them perhaps the clients'");
+        let ended =
+            match reset_connections(&["127.77.0.3", "127.77.0.1"].map(|ip| ip.parse().unwrap())) {
+                Ok(ended) => ended,
+                Err(error) => {
+                    assert!(!nix::unistd::geteuid().is_root(), "{error}");
+                    return assert_eq!(error.raw_os_error(), Some(1), "{error}");
+                }
+            };
+        assert!(
+            ended[0] == 0 && ended[1] >= 2,
+            "the servers' ends, and with them perhaps the clients'"
+        );
         let kind = |result: io::Result<usize>| result.unwrap_err().kind();
         let mut byte = [0];
-        assert_eq!(kind(server.read(&mut byte)), io::ErrorKind::ConnectionAborted);
+        assert_eq!(
+            kind(server.read(&mut byte)),
+            io::ErrorKind::ConnectionAborted
+        );
         assert_eq!(kind(client.read(&mut byte)), io::ErrorKind::ConnectionReset);
-        assert_eq!(kind(accepted.read(&mut byte)), io::ErrorKind::ConnectionAborted, "a socket for both families");
+        assert_eq!(
+            kind(accepted.read(&mut byte)),
+            io::ErrorKind::ConnectionAborted,
+            "a socket for both families"
+        );
         assert_eq!(kind(mapped.read(&mut byte)), io::ErrorKind::ConnectionReset);
         other.set_nonblocking(true).unwrap();
         assert_eq!(kind(other.read(&mut byte)), io::ErrorKind::WouldBlock);
-        assert!(TcpStream::connect(listener.local_addr().unwrap()).is_ok(), "the listener is unaffected");
+        assert!(
+            TcpStream::connect(listener.local_addr().unwrap()).is_ok(),
+            "the listener is unaffected"
+        );
     }
 }

@@ -39,13 +39,23 @@ impl std::str::FromStr for InterfaceAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<InterfaceAddress, String> {
-        let wrong = || format!("\"{text}\" is not ADDRESS/PREFIX@INTERFACE, for example 192.0.2.10/24@eth0");
+        let wrong = || {
+            format!("\"{text}\" is not ADDRESS/PREFIX@INTERFACE, for example 192.0.2.10/24@eth0")
+        };
         let (net, interface) = text.split_once('@').ok_or_else(wrong)?;
-        let net = if net.contains('/') { net.parse().ok() } else { None }.ok_or_else(wrong)?;
+        let net = if net.contains('/') {
+            net.parse().ok()
+        } else {
+            None
+        }
+        .ok_or_else(wrong)?;
         if interface.is_empty() || interface.len() > 127 || interface.contains(['/', ' ']) {
             return Err(wrong());
         }
-        Ok(InterfaceAddress { net, interface: interface.to_owned() })
+        Ok(InterfaceAddress {
+            net,
+            interface: interface.to_owned(),
+        })
     }
 }
 

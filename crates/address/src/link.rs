@@ -22,7 +22,12 @@ impl Link {
     /// Fails if the interface does not exist.
     pub fn query(interface: &str) -> io::Result<Link> {
         let interface = &crate::netlink::kernel_name(interface);
-        let socket = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
+        let socket = socket(
+            AddressFamily::Inet,
+            SockType::Datagram,
+            SockFlag::SOCK_CLOEXEC,
+            None,
+        )?;
         let (mut flags, mut address) = (request(interface)?, request(interface)?);
         ioctl(&socket, libc::SIOCGIFFLAGS, &mut flags)?;
         ioctl(&socket, libc::SIOCGIFHWADDR, &mut address)?;
@@ -30,11 +35,16 @@ impl Link {
         #[allow(unsafe_code)]
         let (flags, address) = unsafe { (flags.ifr_ifru.ifru_flags, address.ifr_ifru.ifru_hwaddr) };
         let mut mac = [0; 6];
-        mac.iter_mut().zip(address.sa_data).for_each(|(byte, character)| *byte = character.to_ne_bytes()[0]);
+        mac.iter_mut()
+            .zip(address.sa_data)
+            .for_each(|(byte, character)| *byte = character.to_ne_bytes()[0]);
         let is_ethernet = [libc::ARPHRD_ETHER, libc::ARPHRD_LOOPBACK].contains(&address.sa_family);
         let (up, running) = (libc::IFF_UP, libc::IFF_RUNNING);
         let has = |flag: i32| i32::from(flags) & flag != 0;
-        Ok(Link { mac: is_ethernet.then_some(mac), carrier: has(up) && (has(running) || has_no_ports(interface)) })
+        Ok(Link {
+            mac: is_ethernet.then_some(mac),
+            carrier: has(up) && (has(running) || has_no_ports(interface)),
+        })
     }
 }
 
@@ -54,8 +64,18 @@ fn request(interface: &str) -> io::Result<libc::ifreq> {
 fn ioctl(socket: &OwnedFd, operation: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
     // SAFETY: both ioctls take a writable `struct ifreq` with a NUL-terminated name.
     #[allow(unsafe_code)]
-    let answer = unsafe { libc::ioctl(socket.as_raw_fd(), operation as _, std::ptr::from_mut(request)) };
-    if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    let answer = unsafe {
+        libc::ioctl(
+            socket.as_raw_fd(),
+            operation as _,
+            std::ptr::from_mut(request),
+        )
+    };
+    if answer < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns whether the interface is an empty bridge, such as one for local guests that have not started.

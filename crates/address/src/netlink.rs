@@ -5,8 +5,8 @@ use crate::nonlocal_bind::host_prefix;
 use crate::{Route, is_link_scoped};
 use ipnetwork::IpNetwork;
 use netlink_packet_core::{
-    DefaultNla, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
-    NetlinkPayload,
+    DefaultNla, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
+    NetlinkMessage, NetlinkPayload,
 };
 use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo};
 use netlink_packet_route::link::{LinkAttribute, LinkMessage};
@@ -38,7 +38,11 @@ pub enum AddressError {
     #[error("netlink: {0}")]
     Socket(#[from] io::Error),
     #[error("the kernel refused to {what} {net}: {source}")]
-    Refused { what: &'static str, net: IpNetwork, source: io::Error },
+    Refused {
+        what: &'static str,
+        net: IpNetwork,
+        source: io::Error,
+    },
     #[error("cannot decode the netlink reply: {0}")]
     Malformed(String),
 }
@@ -49,20 +53,28 @@ pub enum AddressError {
 /// Fails if the interface does not exist.
 pub fn interface_index(name: &str) -> Result<u32, AddressError> {
     let none = || AddressError::NoInterface(name.to_owned());
-    nix::net::if_::if_nametoindex(name).ok().or_else(|| Some(find_by_altname(name)?.header.index)).ok_or_else(none)
+    nix::net::if_::if_nametoindex(name)
+        .ok()
+        .or_else(|| Some(find_by_altname(name)?.header.index))
+        .ok_or_else(none)
 }
 
 /// Resolves a long alternative name to the primary name. Other names are returned unchanged.
 #[must_use]
 pub fn kernel_name(name: &str) -> String {
     let own = |link: LinkMessage| {
-        link.attributes.into_iter().find_map(|attribute| match attribute {
-            LinkAttribute::IfName(own) => Some(own),
-            _ => None,
-        })
+        link.attributes
+            .into_iter()
+            .find_map(|attribute| match attribute {
+                LinkAttribute::IfName(own) => Some(own),
+                _ => None,
+            })
     };
     let short = name.len() < nix::libc::IFNAMSIZ;
-    (!short).then(|| find_by_altname(name).and_then(own)).flatten().unwrap_or_else(|| name.to_owned())
+    (!short)
+        .then(|| find_by_altname(name).and_then(own))
+        .flatten()
+        .unwrap_or_else(|| name.to_owned())
 }
 
 /// Looks up an alternative name, which may be too long for `if_nametoindex`.
@@ -70,8 +82,13 @@ fn find_by_altname(name: &str) -> Option<LinkMessage> {
     const IFLA_ALT_IFNAME: u16 = 53;
     let mut query = LinkMessage::default();
     let name = [name.as_bytes(), &[0]].concat();
-    query.attributes.push(LinkAttribute::Other(DefaultNla::new(IFLA_ALT_IFNAME, name)));
-    let replies = Netlink::new().ok()?.request(RouteNetlinkMessage::GetLink(query), NLM_F_ACK).ok()?;
+    query
+        .attributes
+        .push(LinkAttribute::Other(DefaultNla::new(IFLA_ALT_IFNAME, name)));
+    let replies = Netlink::new()
+        .ok()?
+        .request(RouteNetlinkMessage::GetLink(query), NLM_F_ACK)
+        .ok()?;
     replies.into_iter().find_map(|reply| match reply {
         RouteNetlinkMessage::NewLink(link) => Some(link),
         _ => None,
@@ -86,7 +103,11 @@ pub struct Netlink {
 
 fn message(index: u32, net: IpNetwork) -> AddressMessage {
     let mut message = AddressMessage::default();
-    message.header.family = if net.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    message.header.family = if net.is_ipv4() {
+        AddressFamily::Inet
+    } else {
+        AddressFamily::Inet6
+    };
     message.header.prefix_len = net.prefix();
     message.header.index = index;
     message.attributes.push(AddressAttribute::Local(net.ip()));
@@ -100,20 +121,30 @@ fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
     let with = |net| {
         let mut message = message(index, net);
         if net.is_ipv4() {
-            message.attributes.retain(|attribute| !matches!(attribute, AddressAttribute::Address(_)));
+            message
+                .attributes
+                .retain(|attribute| !matches!(attribute, AddressAttribute::Address(_)));
         }
         RouteNetlinkMessage::DelAddress(message)
     };
     let other = (net.is_ipv6() && net != host_prefix(net)).then(|| with(net));
-    std::iter::once(with(host_prefix(net))).chain(other).collect()
+    std::iter::once(with(host_prefix(net)))
+        .chain(other)
+        .collect()
 }
 
 /// Builds the subnet route of `net`. The kernel removes an IPv4 route with its source address; an IPv6 route needs its
 /// own expiry.
 fn subnet_route(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
-    let route = Route { destination: net, via: None, metric: Some(FALLBACK_METRIC) };
+    let route = Route {
+        destination: net,
+        via: None,
+        metric: Some(FALLBACK_METRIC),
+    };
     let mut message = route.message(index, net.is_ipv4().then_some(net.ip()));
-    message.attributes.extend(net.is_ipv6().then_some(RouteAttribute::Expires(seconds)));
+    message
+        .attributes
+        .extend(net.is_ipv6().then_some(RouteAttribute::Expires(seconds)));
     RouteNetlinkMessage::NewRoute(message)
 }
 
@@ -136,7 +167,10 @@ impl Netlink {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
-        Ok(Netlink { socket, sequence: 0 })
+        Ok(Netlink {
+            socket,
+            sequence: 0,
+        })
     }
 
     /// Sends a request and returns its replies.
@@ -146,7 +180,8 @@ impl Netlink {
         flags: u16,
     ) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
         self.sequence += 1;
-        self.socket.send(&encode(payload, flags, self.sequence), 0)?;
+        self.socket
+            .send(&encode(payload, flags, self.sequence), 0)?;
         let mut replies = Vec::new();
         loop {
             let (buffer, _) = self.socket.recv_from_full()?;
@@ -154,7 +189,9 @@ impl Netlink {
             while rest.len() >= 16 {
                 let reply = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest);
                 let reply = reply.map_err(|error| AddressError::Malformed(error.to_string()))?;
-                let length = usize::try_from(reply.header.length).unwrap_or(usize::MAX).next_multiple_of(4);
+                let length = usize::try_from(reply.header.length)
+                    .unwrap_or(usize::MAX)
+                    .next_multiple_of(4);
                 rest = rest.get(length..).unwrap_or_default();
                 if reply.header.sequence_number != self.sequence {
                     continue; // A reply to an abandoned request.
@@ -162,7 +199,9 @@ impl Netlink {
                 match reply.payload {
                     NetlinkPayload::InnerMessage(inner) => replies.push(inner),
                     NetlinkPayload::Error(error) if error.code.is_none() => return Ok(replies),
-                    NetlinkPayload::Error(error) => return Err(AddressError::Socket(error.to_io())),
+                    NetlinkPayload::Error(error) => {
+                        return Err(AddressError::Socket(error.to_io()));
+                    }
                     NetlinkPayload::Done(_) => return Ok(replies),
                     _ => {}
                 }
@@ -182,27 +221,47 @@ impl Netlink {
     ///
     /// # Errors
     /// Fails if the kernel rejects the address.
-    pub fn add(&mut self, index: u32, net: IpNetwork, lifetime: Option<Duration>) -> Result<(), AddressError> {
+    pub fn add(
+        &mut self,
+        index: u32,
+        net: IpNetwork,
+        lifetime: Option<Duration>,
+    ) -> Result<(), AddressError> {
         let mut message = message(index, host_prefix(net));
-        let seconds = lifetime
-            .map_or(INFINITE_LIFETIME, |span| u32::try_from(span.as_secs()).unwrap_or(INFINITE_LIFETIME - 1).max(1));
+        let seconds = lifetime.map_or(INFINITE_LIFETIME, |span| {
+            u32::try_from(span.as_secs())
+                .unwrap_or(INFINITE_LIFETIME - 1)
+                .max(1)
+        });
         let mut info = CacheInfo::default();
-        (info.ifa_valid, info.ifa_preferred) = (seconds, if net.is_ipv6() { DEPRECATED } else { seconds });
+        (info.ifa_valid, info.ifa_preferred) =
+            (seconds, if net.is_ipv6() { DEPRECATED } else { seconds });
         message.attributes.push(AddressAttribute::CacheInfo(info));
         if net.is_ipv6() {
-            message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+            message.attributes.push(AddressAttribute::Flags(
+                AddressFlags::Nodad | AddressFlags::Noprefixroute,
+            ));
         }
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
         match self.request(RouteNetlinkMessage::NewAddress(message), flags) {
             Ok(_) => {}
-            Err(AddressError::Socket(source)) => return Err(AddressError::Refused { what: "add", net, source }),
+            Err(AddressError::Socket(source)) => {
+                return Err(AddressError::Refused {
+                    what: "add",
+                    net,
+                    source,
+                });
+            }
             Err(other) => return Err(other),
         }
         if net != host_prefix(net) && !is_link_scoped(net.ip()) {
             // An error means that the route exists, which renews its expiry, or that the interface is down. The next
             // renewal retries.
             let alike = if net.is_ipv4() { NLM_F_EXCL } else { 0 };
-            let _ = self.request(subnet_route(index, net, seconds), NLM_F_ACK | NLM_F_CREATE | alike);
+            let _ = self.request(
+                subnet_route(index, net, seconds),
+                NLM_F_ACK | NLM_F_CREATE | alike,
+            );
         }
         Ok(())
     }
@@ -219,18 +278,32 @@ impl Netlink {
         Ok(was_there)
     }
 
-    fn remove(&mut self, net: IpNetwork, removal: &RouteNetlinkMessage) -> Result<bool, AddressError> {
+    fn remove(
+        &mut self,
+        net: IpNetwork,
+        removal: &RouteNetlinkMessage,
+    ) -> Result<bool, AddressError> {
         for removed in 0..=PREFIX_LENGTHS {
             match self.request(removal.clone(), NLM_F_ACK) {
                 Ok(_) => {}
                 Err(AddressError::Socket(source)) if source.raw_os_error().is_some_and(is_gone) => {
                     return Ok(removed > 0);
                 }
-                Err(AddressError::Socket(source)) => return Err(AddressError::Refused { what: "remove", net, source }),
+                Err(AddressError::Socket(source)) => {
+                    return Err(AddressError::Refused {
+                        what: "remove",
+                        net,
+                        source,
+                    });
+                }
                 Err(other) => return Err(other),
             }
         }
-        Err(AddressError::Refused { what: "remove", net, source: io::Error::other("another program keeps adding it") })
+        Err(AddressError::Refused {
+            what: "remove",
+            net,
+            source: io::Error::other("another program keeps adding it"),
+        })
     }
 
     /// Returns the interface index and prefix length of every local instance of `ip`.
@@ -239,26 +312,40 @@ impl Netlink {
     /// Fails if the addresses cannot be listed.
     pub fn find(&mut self, ip: IpAddr) -> Result<Vec<(u32, u8)>, AddressError> {
         let mut query = AddressMessage::default();
-        query.header.family = if ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+        query.header.family = if ip.is_ipv4() {
+            AddressFamily::Inet
+        } else {
+            AddressFamily::Inet6
+        };
         let replies = self.request(RouteNetlinkMessage::GetAddress(query), NLM_F_DUMP)?;
         let found = replies.into_iter().filter_map(|reply| match reply {
-            RouteNetlinkMessage::NewAddress(address) => (ip_of(&address) == Some(ip)).then_some(address),
+            RouteNetlinkMessage::NewAddress(address) => {
+                (ip_of(&address) == Some(ip)).then_some(address)
+            }
             _ => None,
         });
-        Ok(found.map(|address| (address.header.index, address.header.prefix_len)).collect())
+        Ok(found
+            .map(|address| (address.header.index, address.header.prefix_len))
+            .collect())
     }
 }
 
 fn ip_of(message: &AddressMessage) -> Option<IpAddr> {
-    let local = message.attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Local(ip) => Some(*ip),
-        _ => None,
-    });
-    local.or_else(|| {
-        message.attributes.iter().find_map(|attribute| match attribute {
-            AddressAttribute::Address(ip) => Some(*ip),
+    let local = message
+        .attributes
+        .iter()
+        .find_map(|attribute| match attribute {
+            AddressAttribute::Local(ip) => Some(*ip),
             _ => None,
-        })
+        });
+    local.or_else(|| {
+        message
+            .attributes
+            .iter()
+            .find_map(|attribute| match attribute {
+                AddressAttribute::Address(ip) => Some(*ip),
+                _ => None,
+            })
     })
 }
 
@@ -280,8 +367,13 @@ pub struct PreparedRemoval {
 impl PreparedRemoval {
     #[must_use]
     pub fn prepare(index: u32, net: IpNetwork) -> PreparedRemoval {
-        let requests = removals(index, net).into_iter().map(|removal| encode(removal, NLM_F_ACK, 0x6761_7465));
-        PreparedRemoval { requests: requests.collect(), reply: vec![0; 4096] }
+        let requests = removals(index, net)
+            .into_iter()
+            .map(|removal| encode(removal, NLM_F_ACK, 0x6761_7465));
+        PreparedRemoval {
+            requests: requests.collect(),
+            reply: vec![0; 4096],
+        }
     }
 
     /// Removes the address and returns whether it is now absent.
@@ -387,9 +479,16 @@ mod tests {
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("lo").unwrap());
         let watch = NetlinkWatch::removals().unwrap();
         for net in ["192.0.2.9/24", "2001:db8::9/64"].map(|net| net.parse::<IpNetwork>().unwrap()) {
-            netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
-            netlink.add(index, net, Some(Duration::from_secs(90))).unwrap();
-            assert_eq!(netlink.find(net.ip()).unwrap(), [(index, host_prefix(net).prefix())]);
+            netlink
+                .add(index, net, Some(Duration::from_secs(60)))
+                .unwrap();
+            netlink
+                .add(index, net, Some(Duration::from_secs(90)))
+                .unwrap();
+            assert_eq!(
+                netlink.find(net.ip()).unwrap(),
+                [(index, host_prefix(net).prefix())]
+            );
             assert!(!woken(&watch), "{net} was added");
             netlink.delete(index, net).unwrap();
             assert!(woken(&watch), "{net} was removed");
@@ -398,8 +497,15 @@ mod tests {
 
     /// Runs `ip` in this thread's namespace and returns its output.
     fn ip(words: &str) -> String {
-        let done = std::process::Command::new("ip").args(words.split(' ')).output().unwrap();
-        assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
+        let done = std::process::Command::new("ip")
+            .args(words.split(' '))
+            .output()
+            .unwrap();
+        assert!(
+            done.status.success(),
+            "ip {words}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
         String::from_utf8(done.stdout).unwrap()
     }
 
@@ -424,16 +530,31 @@ mod tests {
         ip("link set one up");
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("one").unwrap());
         let net: IpNetwork = "2001:db8::9/64".parse().unwrap();
-        netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
-        assert!(ip("-6 route get 2001:db8::77").contains("dev one"), "the fallback subnet route exists");
+        netlink
+            .add(index, net, Some(Duration::from_secs(60)))
+            .unwrap();
+        assert!(
+            ip("-6 route get 2001:db8::77").contains("dev one"),
+            "the fallback subnet route exists"
+        );
         netlink.delete(index, net).unwrap();
         ip("addr add 2001:db8::1/64 dev one nodad valid_lft 3000 preferred_lft 3000");
         for _ in 0..2 {
-            netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
+            netlink
+                .add(index, net, Some(Duration::from_secs(60)))
+                .unwrap();
             assert!(ip("-6 route get 2001:db8::77").contains("src 2001:db8::1 "));
         }
         let own = ip("-6 route show 2001:db8::/64 metric 256");
-        let end: u32 = own.split("expires ").nth(1).unwrap().split("sec").next().unwrap().parse().unwrap();
+        let end: u32 = own
+            .split("expires ")
+            .nth(1)
+            .unwrap()
+            .split("sec")
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap();
         assert!(end > 2000, "{own}");
         assert!(std::net::TcpListener::bind((net.ip(), 0)).is_ok());
         for (removed, prefix) in [(netlink_removes as RemoveFn, 128), (gate_removes, 64)] {
@@ -443,7 +564,11 @@ mod tests {
                 ip("addr add 2001:db8::9/64 dev one nodad");
             }
             assert!(removed(&mut netlink, index, net));
-            assert_eq!(ip("-o addr show to 2001:db8::9"), "", "every prefix length is removed");
+            assert_eq!(
+                ip("-o addr show to 2001:db8::9"),
+                "",
+                "every prefix length is removed"
+            );
         }
         assert!(!netlink.delete(index, net).unwrap(), "it was not there");
         assert!(ip("-o addr show to 2001:db8::1").contains("2001:db8::1/64"));
@@ -459,8 +584,13 @@ mod tests {
         ip("link set one up");
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("one").unwrap());
         let net: IpNetwork = "192.0.2.9/24".parse().unwrap();
-        netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
-        assert!(ip("route get 192.0.2.77").contains("dev one src 192.0.2.9"), "the fallback subnet route exists");
+        netlink
+            .add(index, net, Some(Duration::from_secs(60)))
+            .unwrap();
+        assert!(
+            ip("route get 192.0.2.77").contains("dev one src 192.0.2.9"),
+            "the fallback subnet route exists"
+        );
         for _ in 0..2 {
             ip("addr add 192.0.2.1/24 dev one");
             assert!(ip("route get 192.0.2.77").contains("dev one src 192.0.2.1"));
@@ -469,13 +599,21 @@ mod tests {
         }
         ip("addr add 192.0.2.1/24 dev one");
         netlink.delete(index, net).unwrap();
-        assert_eq!(ip("route").lines().count(), 1, "the route is removed with the address");
+        assert_eq!(
+            ip("route").lines().count(),
+            1,
+            "the route is removed with the address"
+        );
         assert!(ip("-o addr show to 192.0.2.1").contains("192.0.2.1/24"));
         for removed in [netlink_removes, gate_removes] {
             netlink.add(index, net, None).unwrap();
             ip("addr add 192.0.2.9/24 dev one");
             assert!(removed(&mut netlink, index, net));
-            assert_eq!(ip("-o addr show to 192.0.2.9"), "", "every prefix length is removed");
+            assert_eq!(
+                ip("-o addr show to 192.0.2.9"),
+                "",
+                "every prefix length is removed"
+            );
         }
         assert!(!netlink.delete(index, net).unwrap(), "it was not there");
     }

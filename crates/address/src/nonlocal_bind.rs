@@ -15,11 +15,16 @@ pub const LOOPBACK: u32 = 1;
 pub fn allow_bind(addresses: &[InterfaceAddress]) -> Result<(), AddressError> {
     let mut done = Ok(());
     for address in addresses {
-        let family = if address.net.is_ipv4() { "ipv4" } else { "ipv6" };
+        let family = if address.net.is_ipv4() {
+            "ipv4"
+        } else {
+            "ipv6"
+        };
         let sysctl = PathBuf::from(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
         if !enable_sysctl(&sysctl) {
             // The sysctl is read-only in some containers. With this fallback, ARP requests are answered slightly early.
-            let added = Netlink::new().and_then(|mut netlink| netlink.add(LOOPBACK, host_prefix(address.net), None));
+            let added = Netlink::new()
+                .and_then(|mut netlink| netlink.add(LOOPBACK, host_prefix(address.net), None));
             done = done.and(added.map(drop));
         }
     }

@@ -43,13 +43,19 @@ pub struct Listener {
 impl Listener {
     fn new(entry: &Entry, port: fn(u16) -> Port) -> Listener {
         let local = entry.local();
-        Listener { port: port(local.port()), local, queued: entry.receive_queue(), cgroup: entry.cgroup() }
+        Listener {
+            port: port(local.port()),
+            local,
+            queued: entry.receive_queue(),
+            cgroup: entry.cgroup(),
+        }
     }
 
     /// Returns whether this socket receives the TCP connections to `local`.
     #[must_use]
     pub fn receives(&self, local: SocketAddr) -> bool {
-        self.port == Port::Tcp(local.port()) && (self.local.ip().is_unspecified() || self.local.ip() == local.ip())
+        self.port == Port::Tcp(local.port())
+            && (self.local.ip().is_unspecified() || self.local.ip() == local.ip())
     }
 }
 
@@ -67,19 +73,24 @@ pub fn listeners() -> io::Result<Vec<Listener>> {
     let diag = SockDiag::open()?;
     let tcp = diag.tcp(LISTEN, false, |_| true)?;
 
-    let udp = match diag.udp(UNCONNECTED, |entry| entry.local().port() < EPHEMERAL_PORTS_START) {
+    let udp = match diag.udp(UNCONNECTED, |entry| {
+        entry.local().port() < EPHEMERAL_PORTS_START
+    }) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(), // The kernel lacks udp_diag.
         other => other?,
     };
 
     let tcp = tcp.iter().map(|entry| Listener::new(entry, Port::Tcp));
-    Ok(tcp.chain(udp.iter().map(|entry| Listener::new(entry, Port::Udp))).collect())
+    Ok(tcp
+        .chain(udp.iter().map(|entry| Listener::new(entry, Port::Udp)))
+        .collect())
 }
 
 /// Returns the time since a server last closed a connection of one of the `listeners`, if that is under a minute.
 pub fn last_close(listeners: &[&Listener]) -> io::Result<Option<Duration>> {
-    let closed =
-        SockDiag::open()?.tcp(TIME_WAIT, false, |entry| listeners.iter().any(|it| it.receives(entry.local())))?;
+    let closed = SockDiag::open()?.tcp(TIME_WAIT, false, |entry| {
+        listeners.iter().any(|it| it.receives(entry.local()))
+    })?;
     let left = closed.iter().map(Entry::expires_ms).max();
     Ok(left.map(|ms| TIME_WAIT_LENGTH.saturating_sub(Duration::from_millis(ms.into()))))
 }
@@ -108,7 +119,11 @@ mod tests {
         let local = server.local_addr().unwrap();
         let transferred = || {
             let all = clients(&listeners().unwrap().iter().collect::<Vec<_>>()).unwrap();
-            let mut found: Vec<_> = all.iter().filter(|it| it.local == local).map(|it| it.transferred).collect();
+            let mut found: Vec<_> = all
+                .iter()
+                .filter(|it| it.local == local)
+                .map(|it| it.transferred)
+                .collect();
             found.sort_unstable();
             found
         };

@@ -27,7 +27,10 @@ impl ResponseWatch {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let socket = socket(AddressFamily::Packet, SockType::Datagram, flags, None)?;
         SockRef::from(&socket).attach_filter(&filter(ip))?;
-        bind(socket.as_raw_fd(), &link_address(index, ETH_P_ALL, BROADCAST))?;
+        bind(
+            socket.as_raw_fd(),
+            &link_address(index, ETH_P_ALL, BROADCAST),
+        )?;
         Ok(ResponseWatch(socket))
     }
 
@@ -48,10 +51,27 @@ impl AsFd for ResponseWatch {
 fn filter(ip: IpAddr) -> Vec<SockFilter> {
     let out = (BYTE, SKF_AD_PKTTYPE, PACKET_OUTGOING);
     match ip {
-        IpAddr::V4(ip) => match_responses(&[out, (HALF, SKF_AD_PROTOCOL, 0x0800), (WORD, 12, ip.to_bits())], 9, 20),
+        IpAddr::V4(ip) => match_responses(
+            &[
+                out,
+                (HALF, SKF_AD_PROTOCOL, 0x0800),
+                (WORD, 12, ip.to_bits()),
+            ],
+            9,
+            20,
+        ),
         IpAddr::V6(ip) => {
-            let from = (0..4_u8).map(|n| (WORD, 8 + 4 * u32::from(n), (ip.to_bits() >> (96 - 32 * n)) as u32));
-            let wanted: Vec<_> = [out, (HALF, SKF_AD_PROTOCOL, 0x86dd)].into_iter().chain(from).collect();
+            let from = (0..4_u8).map(|n| {
+                (
+                    WORD,
+                    8 + 4 * u32::from(n),
+                    (ip.to_bits() >> (96 - 32 * n)) as u32,
+                )
+            });
+            let wanted: Vec<_> = [out, (HALF, SKF_AD_PROTOCOL, 0x86dd)]
+                .into_iter()
+                .chain(from)
+                .collect();
             match_responses(&wanted, 6, 40)
         }
     }
@@ -70,14 +90,27 @@ mod tests {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
-        assert!(std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
         assert!(
-            std::process::Command::new("ip").args(["addr", "add", "::2/128", "dev", "lo"]).status().unwrap().success()
+            std::process::Command::new("ip")
+                .args(["link", "set", "lo", "up"])
+                .status()
+                .unwrap()
+                .success()
+        );
+        assert!(
+            std::process::Command::new("ip")
+                .args(["addr", "add", "::2/128", "dev", "lo"])
+                .status()
+                .unwrap()
+                .success()
         );
         // The kernel activates an IPv6 address in the background, and adds its route last.
         let began = std::time::Instant::now();
-        let routes =
-            || std::process::Command::new("ip").args(["-6", "route", "show", "table", "local", "::2"]).output();
+        let routes = || {
+            std::process::Command::new("ip")
+                .args(["-6", "route", "show", "table", "local", "::2"])
+                .output()
+        };
         while routes().unwrap().stdout.is_empty() {
             assert!(began.elapsed().as_secs() < 10, "::2 has no local route");
         }
@@ -86,24 +119,43 @@ mod tests {
             let open_watch = || ResponseWatch::open(loopback, server.parse().unwrap()).unwrap();
             let (watch, listener) = (open_watch(), TcpListener::bind((server, 0)).unwrap());
             // Without a bind, the kernel would use the server's address as the source.
-            let requester =
-                Socket::new(Domain::for_address(listener.local_addr().unwrap()), Type::STREAM, None).unwrap();
-            requester.bind(&SocketAddr::new(client.parse().unwrap(), 0).into()).unwrap();
-            requester.connect(&listener.local_addr().unwrap().into()).unwrap();
+            let requester = Socket::new(
+                Domain::for_address(listener.local_addr().unwrap()),
+                Type::STREAM,
+                None,
+            )
+            .unwrap();
+            requester
+                .bind(&SocketAddr::new(client.parse().unwrap(), 0).into())
+                .unwrap();
+            requester
+                .connect(&listener.local_addr().unwrap().into())
+                .unwrap();
             let mut requester = TcpStream::from(requester);
             requester.write_all(b"?").unwrap();
             let mut responder = listener.accept().unwrap().0;
             responder.read_exact(&mut [0]).unwrap();
-            assert!(!watch.has_responded(), "{server}: a handshake is not a response");
+            assert!(
+                !watch.has_responded(),
+                "{server}: a handshake is not a response"
+            );
             responder.write_all(b"!").unwrap();
             requester.read_exact(&mut [0]).unwrap();
             assert!(watch.has_responded(), "{server}: answered");
             let (watch, responder) = (open_watch(), UdpSocket::bind((server, 53)).unwrap());
             let requester = UdpSocket::bind((client, 0)).unwrap();
-            requester.send_to(b"?", responder.local_addr().unwrap()).unwrap();
+            requester
+                .send_to(b"?", responder.local_addr().unwrap())
+                .unwrap();
             let (_, from) = responder.recv_from(&mut [0]).unwrap();
-            UdpSocket::bind((server, 0)).unwrap().send_to(b"?", requester.local_addr().unwrap()).unwrap();
-            assert!(!watch.has_responded(), "{server}: UDP requests are not responses");
+            UdpSocket::bind((server, 0))
+                .unwrap()
+                .send_to(b"?", requester.local_addr().unwrap())
+                .unwrap();
+            assert!(
+                !watch.has_responded(),
+                "{server}: UDP requests are not responses"
+            );
             requester.recv(&mut [0]).unwrap();
             responder.send_to(b"!", from).unwrap();
             requester.recv(&mut [0]).unwrap();

@@ -24,10 +24,21 @@ impl std::str::FromStr for Route {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Route, String> {
-        let wrong = || format!("\"{text}\" is not a route, for example \"0.0.0.0/0 via 192.0.2.254 metric 10\"");
+        let wrong = || {
+            format!(
+                "\"{text}\" is not a route, for example \"0.0.0.0/0 via 192.0.2.254 metric 10\""
+            )
+        };
         let mut words = text.split_whitespace();
-        let destination = words.next().and_then(|word| word.parse().ok()).ok_or_else(wrong)?;
-        let mut route = Route { destination, via: None, metric: None };
+        let destination = words
+            .next()
+            .and_then(|word| word.parse().ok())
+            .ok_or_else(wrong)?;
+        let mut route = Route {
+            destination,
+            via: None,
+            metric: None,
+        };
         while let Some(key) = words.next() {
             let value = words.next().ok_or_else(wrong)?;
             match key {
@@ -46,14 +57,26 @@ impl Route {
         let is_ipv4 = self.destination.is_ipv4();
         let mut message = RouteMessage::default();
         message.header = RouteHeader {
-            address_family: if is_ipv4 { AddressFamily::Inet } else { AddressFamily::Inet6 },
+            address_family: if is_ipv4 {
+                AddressFamily::Inet
+            } else {
+                AddressFamily::Inet6
+            },
             destination_prefix_length: self.destination.prefix(),
             table: RouteHeader::RT_TABLE_MAIN,
             protocol: RouteProtocol::Static,
-            scope: if is_ipv4 && self.via.is_none() { RouteScope::Link } else { RouteScope::Universe },
+            scope: if is_ipv4 && self.via.is_none() {
+                RouteScope::Link
+            } else {
+                RouteScope::Universe
+            },
             kind: RouteType::Unicast,
             // The next hop of a /32 address is in none of the host's subnets.
-            flags: if self.via.is_some() { RouteFlags::Onlink } else { RouteFlags::empty() },
+            flags: if self.via.is_some() {
+                RouteFlags::Onlink
+            } else {
+                RouteFlags::empty()
+            },
             ..RouteHeader::default()
         };
         // For IPv6, the kernel replaces a metric of 0 with 1024.
@@ -63,9 +86,13 @@ impl Route {
             RouteAttribute::Oif(index),
             RouteAttribute::Priority(metric),
         ];
-        message.attributes.extend(self.via.map(|via| RouteAttribute::Gateway(via.into())));
+        message
+            .attributes
+            .extend(self.via.map(|via| RouteAttribute::Gateway(via.into())));
         let source = source.filter(|ip| !is_link_scoped(*ip));
-        message.attributes.extend(source.map(|ip| RouteAttribute::PrefSource(ip.into())));
+        message
+            .attributes
+            .extend(source.map(|ip| RouteAttribute::PrefSource(ip.into())));
         message
     }
 }
@@ -85,18 +112,41 @@ impl Netlink {
     ) -> Result<(), AddressError> {
         let mut message = route.message(index, Some(source));
         let seconds = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX).max(1);
-        message.attributes.extend(source.is_ipv6().then_some(RouteAttribute::Expires(seconds)));
-        let result = self.request(RouteNetlinkMessage::NewRoute(message), NLM_F_ACK | NLM_F_CREATE);
-        outcome(result.map(drop), [EEXIST, ENETDOWN], "add the route to", route)
+        message
+            .attributes
+            .extend(source.is_ipv6().then_some(RouteAttribute::Expires(seconds)));
+        let result = self.request(
+            RouteNetlinkMessage::NewRoute(message),
+            NLM_F_ACK | NLM_F_CREATE,
+        );
+        outcome(
+            result.map(drop),
+            [EEXIST, ENETDOWN],
+            "add the route to",
+            route,
+        )
     }
 
     /// Removes a route of the address `source`, if it exists.
     ///
     /// # Errors
     /// Fails if the kernel rejects the request.
-    pub fn delete_route(&mut self, index: u32, source: IpAddr, route: &Route) -> Result<(), AddressError> {
-        let result = self.request(RouteNetlinkMessage::DelRoute(route.message(index, Some(source))), NLM_F_ACK);
-        outcome(result.map(drop), [ESRCH, ENODEV], "remove the route to", route)
+    pub fn delete_route(
+        &mut self,
+        index: u32,
+        source: IpAddr,
+        route: &Route,
+    ) -> Result<(), AddressError> {
+        let result = self.request(
+            RouteNetlinkMessage::DelRoute(route.message(index, Some(source))),
+            NLM_F_ACK,
+        );
+        outcome(
+            result.map(drop),
+            [ESRCH, ENODEV],
+            "remove the route to",
+            route,
+        )
     }
 }
 
@@ -107,8 +157,18 @@ fn outcome(
     route: &Route,
 ) -> Result<(), AddressError> {
     match result {
-        Err(AddressError::Socket(error)) if error.raw_os_error().is_some_and(|code| harmless.contains(&code)) => Ok(()),
-        Err(AddressError::Socket(source)) => Err(AddressError::Refused { what, net: route.destination, source }),
+        Err(AddressError::Socket(error))
+            if error
+                .raw_os_error()
+                .is_some_and(|code| harmless.contains(&code)) =>
+        {
+            Ok(())
+        }
+        Err(AddressError::Socket(source)) => Err(AddressError::Refused {
+            what,
+            net: route.destination,
+            source,
+        }),
         other => other,
     }
 }
@@ -118,8 +178,15 @@ mod tests {
     use super::*;
 
     fn ip(words: &str) -> String {
-        let done = std::process::Command::new("ip").args(words.split(' ')).output().unwrap();
-        assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
+        let done = std::process::Command::new("ip")
+            .args(words.split(' '))
+            .output()
+            .unwrap();
+        assert!(
+            done.status.success(),
+            "ip {words}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
         String::from_utf8(done.stdout).unwrap()
     }
 
@@ -132,33 +199,74 @@ mod tests {
         ip("link add one type veth peer name other");
         ip("link set other up");
         ip("link set one up");
-        let (mut netlink, index) = (Netlink::new().unwrap(), crate::interface_index("one").unwrap());
+        let (mut netlink, index) = (
+            Netlink::new().unwrap(),
+            crate::interface_index("one").unwrap(),
+        );
         for (own, own_gateway, address, route, remote) in [
-            ("192.0.2.1/24", "192.0.2.254", "203.0.113.7", "0.0.0.0/0 via 203.0.113.1", "198.51.100.1"),
-            ("2001:db8::1/64 nodad", "2001:db8::fe", "2001:db8:1::7", "::/0 via fe80::1", "2001:db8:2::1"),
+            (
+                "192.0.2.1/24",
+                "192.0.2.254",
+                "203.0.113.7",
+                "0.0.0.0/0 via 203.0.113.1",
+                "198.51.100.1",
+            ),
+            (
+                "2001:db8::1/64 nodad",
+                "2001:db8::fe",
+                "2001:db8:1::7",
+                "::/0 via fe80::1",
+                "2001:db8:2::1",
+            ),
         ] {
             ip(&format!("addr add dev one {own}"));
             ip(&format!("route add default via {own_gateway}"));
-            let (address, route): (IpAddr, Route) = (address.parse().unwrap(), route.parse().unwrap());
+            let (address, route): (IpAddr, Route) =
+                (address.parse().unwrap(), route.parse().unwrap());
             let path = || ip(&format!("route get {remote}"));
             let add = |netlink: &mut Netlink| {
                 netlink.add(index, address.into(), None).unwrap();
-                (0..2).for_each(|_| netlink.add_route(index, address, &route, Duration::from_secs(60)).unwrap());
+                (0..2).for_each(|_| {
+                    netlink
+                        .add_route(index, address, &route, Duration::from_secs(60))
+                        .unwrap()
+                });
                 let path = path();
-                assert!(path.contains(&format!("via {} ", route.via.unwrap())), "{path}");
+                assert!(
+                    path.contains(&format!("via {} ", route.via.unwrap())),
+                    "{path}"
+                );
                 assert!(path.contains(&format!("src {address} ")), "{path}");
             };
             add(&mut netlink);
             (0..2).for_each(|_| netlink.delete_route(index, address, &route).unwrap());
             assert!(path().contains(own_gateway));
             add(&mut netlink);
-            netlink.add_route(index, address, &route, Duration::from_secs(1)).unwrap();
+            netlink
+                .add_route(index, address, &route, Duration::from_secs(1))
+                .unwrap();
             netlink.delete(index, address.into()).unwrap();
-            std::thread::sleep(Duration::from_millis(if address.is_ipv6() { 1100 } else { 0 }));
+            std::thread::sleep(Duration::from_millis(if address.is_ipv6() {
+                1100
+            } else {
+                0
+            }));
             assert!(path().contains(own_gateway), "{}", path());
         }
         let local: Route = "10.0.0.0/8 via 192.0.2.1".parse().unwrap();
-        let error = netlink.add_route(index, "203.0.113.7".parse().unwrap(), &local, Duration::ZERO).unwrap_err();
-        assert!(error.to_string().contains("refused to add the route to 10.0.0.0/8"), "{error}");
+        let error = netlink
+            .add_route(
+                index,
+                "203.0.113.7".parse().unwrap(),
+                &local,
+                Duration::ZERO,
+            )
+            .unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .contains("refused to add the route to 10.0.0.0/8"),
+            "{error}"
+        );
     }
 }

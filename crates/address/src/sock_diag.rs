@@ -79,7 +79,9 @@ impl Entry {
     /// Counts the bytes that the process has read and written. What only the kernel does leaves the sum unchanged.
     pub fn transferred(&self) -> Option<u64> {
         let written = self.attribute(INET_DIAG_INFO, BYTES_ACKED)? + u64::from(self.send_queue());
-        let read = self.attribute(INET_DIAG_INFO, BYTES_RECEIVED)?.saturating_sub(self.receive_queue().into());
+        let read = self
+            .attribute(INET_DIAG_INFO, BYTES_RECEIVED)?
+            .saturating_sub(self.receive_queue().into());
         Some(written + read)
     }
 
@@ -113,7 +115,12 @@ impl SockDiag {
     }
 
     /// Lists the TCP sockets that `select` accepts. [`Entry::transferred`] needs `with_counters`.
-    pub fn tcp(&self, states: u32, with_counters: bool, select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
+    pub fn tcp(
+        &self,
+        states: u32,
+        with_counters: bool,
+        select: impl Fn(&Entry) -> bool,
+    ) -> io::Result<Vec<Entry>> {
         let mut body = [0; DUMP_REQUEST_LEN];
         body[EXTENSIONS] = u8::from(with_counters) << (INET_DIAG_INFO - 1);
         body[STATES].copy_from_slice(&states.to_ne_bytes());
@@ -123,7 +130,10 @@ impl SockDiag {
     pub fn udp(&self, states: u32, select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
         let mut found = Vec::new();
         for family in [AF_INET, AF_INET6] {
-            found.extend(self.call(&request(SOCK_DIAG_BY_FAMILY, DUMP, &selector(family, UDP, states)), &select)?);
+            found.extend(self.call(
+                &request(SOCK_DIAG_BY_FAMILY, DUMP, &selector(family, UDP, states)),
+                &select,
+            )?);
         }
         Ok(found)
     }
@@ -132,7 +142,8 @@ impl SockDiag {
     pub fn destroy(&self, entry: &Entry) -> io::Result<()> {
         let mut body = selector(entry.0[0], TCP, u32::MAX);
         body[ID].copy_from_slice(&entry.0[REPLY_ID]);
-        self.call(&request(SOCK_DESTROY, ACK, &body), |_| false).map(drop)
+        self.call(&request(SOCK_DESTROY, ACK, &body), |_| false)
+            .map(drop)
     }
 
     fn call(&self, request: &[u8], select: impl Fn(&Entry) -> bool) -> io::Result<Vec<Entry>> {
@@ -186,8 +197,13 @@ fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -
         while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
             let length = u32::from_ne_bytes(header[0..4].try_into().expect("four"));
             let length = usize::try_from(length).unwrap_or(usize::MAX);
-            let Some(body) = rest.get(HEADER..length) else { return Err(io::ErrorKind::InvalidData.into()) };
-            if each(u16::from_ne_bytes(header[4..6].try_into().expect("two")), body)? {
+            let Some(body) = rest.get(HEADER..length) else {
+                return Err(io::ErrorKind::InvalidData.into());
+            };
+            if each(
+                u16::from_ne_bytes(header[4..6].try_into().expect("two")),
+                body,
+            )? {
                 return Ok(());
             }
             rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -197,6 +213,12 @@ fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -
 
 /// Converts the body of an `NLMSG_ERROR` or `NLMSG_DONE` message to a result.
 fn decode_ack(body: &[u8]) -> io::Result<()> {
-    let code = body.first_chunk().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
-    if code >= 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(-code)) }
+    let code = body
+        .first_chunk()
+        .map_or(0, |bytes| i32::from_ne_bytes(*bytes));
+    if code >= 0 {
+        Ok(())
+    } else {
+        Err(io::Error::from_raw_os_error(-code))
+    }
 }

@@ -27,7 +27,11 @@ pub fn tickle(connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Resul
 }
 
 fn tickle_from(ip: IpAddr, connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Result<()> {
-    let domain = if ip.is_ipv4() { Domain::IPV4 } else { Domain::IPV6 };
+    let domain = if ip.is_ipv4() {
+        Domain::IPV4
+    } else {
+        Domain::IPV6
+    };
     let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(IPPROTO_RAW)))?;
     socket.bind(&SocketAddr::new(ip, 0).into())?; // Routing may depend on the source address.
     let mut done = Ok(());
@@ -35,7 +39,12 @@ fn tickle_from(ip: IpAddr, connections: &[(SocketAddr, SocketAddr)], guess: u32)
         // Stateful firewalls pass old segments and drop those ahead of the window. One combination is old in both
         // numbers.
         for (sequence, acknowledged) in [(0, 0), (0, HALF), (HALF, 0), (HALF, HALF)] {
-            let ack = packet(*local, *client, guess.wrapping_add(sequence), guess.wrapping_add(acknowledged));
+            let ack = packet(
+                *local,
+                *client,
+                guess.wrapping_add(sequence),
+                guess.wrapping_add(acknowledged),
+            );
             let sent = socket.send_to(&ack, &SocketAddr::new(client.ip(), 0).into());
             done = done.and(sent.map(drop));
         }
@@ -53,12 +62,18 @@ fn packet(from: SocketAddr, to: SocketAddr, sequence: u32, acknowledged: u32) ->
     tcp[16..18].copy_from_slice(&sum);
     let header = match (from.ip(), to.ip()) {
         // The kernel fills in length and checksum.
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            [&[0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0][..], &from.octets(), &to.octets()].concat()
-        }
-        (IpAddr::V6(from), IpAddr::V6(to)) => {
-            [&[0x60, 0, 0, 0, 0, 20, TCP, 64][..], &from.octets(), &to.octets()].concat()
-        }
+        (IpAddr::V4(from), IpAddr::V4(to)) => [
+            &[0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0][..],
+            &from.octets(),
+            &to.octets(),
+        ]
+        .concat(),
+        (IpAddr::V6(from), IpAddr::V6(to)) => [
+            &[0x60, 0, 0, 0, 0, 20, TCP, 64][..],
+            &from.octets(),
+            &to.octets(),
+        ]
+        .concat(),
         _ => Vec::new(), // Mixed families cannot occur, and the kernel would reject the packet.
     };
     [header, tcp].concat()
@@ -78,27 +93,43 @@ mod tests {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
-        assert!(std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        assert!(
+            std::process::Command::new("ip")
+                .args(["link", "set", "lo", "up"])
+                .status()
+                .unwrap()
+                .success()
+        );
         for ip in ["127.77.0.1", "::1"] {
             let listener = TcpListener::bind((ip, 0)).unwrap();
             let pair = || {
                 let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-                client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+                client
+                    .set_read_timeout(Some(Duration::from_secs(10)))
+                    .unwrap();
                 (listener.accept().unwrap().0, client)
             };
             let ((dead, mut waits), (mut lives, mut served)) = (pair(), pair());
-            let both = [&waits, &served].map(|client| (client.peer_addr().unwrap(), client.local_addr().unwrap()));
+            let both = [&waits, &served]
+                .map(|client| (client.peer_addr().unwrap(), client.local_addr().unwrap()));
             setsockopt(&dead, TcpRepair, &1).unwrap();
             drop(dead);
             for guess in [0, 1 << 30, 3 << 30] {
                 tickle(&both, guess).unwrap();
             }
             let ended = waits.read(&mut [0]).unwrap_err();
-            assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset, "{ip}: {ended}");
+            assert_eq!(
+                ended.kind(),
+                io::ErrorKind::ConnectionReset,
+                "{ip}: {ended}"
+            );
             lives.write_all(b"a").unwrap();
             assert_eq!(served.read(&mut [0]).unwrap(), 1);
         }
         let elsewhere = ["192.0.2.1:80", "192.0.2.2:4000"].map(|end| end.parse().unwrap());
-        assert!(tickle(&[elsewhere.into()], 0).is_err(), "the source address is not local");
+        assert!(
+            tickle(&[elsewhere.into()], 0).is_err(),
+            "the source address is not local"
+        );
     }
 }

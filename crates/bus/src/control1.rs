@@ -40,8 +40,12 @@ impl Control1 {
         #[zbus(connection)] bus: &Connection,
     ) -> fdo::Result<(String,)> {
         let to = (!to.is_empty()).then(|| format!("--to={to}"));
-        let arguments = ["switchover".into()].into_iter().chain(to).chain(["--".into(), group]);
-        self.run(bus, &header, "switchover", arguments.collect()).await
+        let arguments = ["switchover".into()]
+            .into_iter()
+            .chain(to)
+            .chain(["--".into(), group]);
+        self.run(bus, &header, "switchover", arguments.collect())
+            .await
     }
 
     /// Pauses automatic failover.
@@ -111,13 +115,25 @@ impl Control1 {
         let action = format!("org.hotspare.{action}");
         match is_authorised(bus, header, &action).await {
             Ok(true) => {}
-            Ok(false) => return Err(fdo::Error::AccessDenied(format!("polkit does not authorise {action}"))),
-            Err(error) => return Err(fdo::Error::AccessDenied(format!("cannot ask polkit about {action}: {error}"))),
+            Ok(false) => {
+                return Err(fdo::Error::AccessDenied(format!(
+                    "polkit does not authorise {action}"
+                )));
+            }
+            Err(error) => {
+                return Err(fdo::Error::AccessDenied(format!(
+                    "cannot ask polkit about {action}: {error}"
+                )));
+            }
         }
         let mut command = Command::new(&self.program);
         command.args(arguments).stdin(Stdio::null());
-        let result = tokio::task::spawn_blocking(move || command.output()).await.map_err(std::io::Error::other);
-        let output = result.flatten().map_err(|error| fdo::Error::Failed(format!("cannot run hotspare: {error}")))?;
+        let result = tokio::task::spawn_blocking(move || command.output())
+            .await
+            .map_err(std::io::Error::other);
+        let output = result
+            .flatten()
+            .map_err(|error| fdo::Error::Failed(format!("cannot run hotspare: {error}")))?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().replace('\0', "");
         if output.status.success() {
             Ok((text(&output.stdout),))
@@ -129,24 +145,61 @@ impl Control1 {
 
 /// Asks polkit about the sender of a method call. root is always authorised, even if polkit is not installed.
 async fn is_authorised(bus: &Connection, header: &Header<'_>, action: &str) -> zbus::Result<bool> {
-    let Some(sender) = header.sender().map(|name| name.as_str()) else { return Ok(false) };
+    let Some(sender) = header.sender().map(|name| name.as_str()) else {
+        return Ok(false);
+    };
     let (name, path) = (Some("org.freedesktop.DBus"), "/org/freedesktop/DBus");
-    if bus.call_method(name, path, name, "GetConnectionUnixUser", &sender).await?.body().deserialize::<u32>()? == 0 {
+    if bus
+        .call_method(name, path, name, "GetConnectionUnixUser", &sender)
+        .await?
+        .body()
+        .deserialize::<u32>()?
+        == 0
+    {
         return Ok(true);
     }
-    let subject = ("system-bus-name", HashMap::from([("name", Variant::from(sender))]));
-    let may_prompt = u32::from(header.primary().flags().contains(Flags::ALLOW_INTERACTIVE_AUTH));
-    let request = (subject, action, HashMap::<&str, &str>::new(), may_prompt, "");
-    let (path, interface) = ("/org/freedesktop/PolicyKit1/Authority", "org.freedesktop.PolicyKit1.Authority");
-    let reply = bus.call_method(Some(POLKIT), path, Some(interface), "CheckAuthorization", &request).await?;
-    let ((authorised, ..),): ((bool, bool, HashMap<String, String>),) = reply.body().deserialize()?;
+    let subject = (
+        "system-bus-name",
+        HashMap::from([("name", Variant::from(sender))]),
+    );
+    let may_prompt = u32::from(
+        header
+            .primary()
+            .flags()
+            .contains(Flags::ALLOW_INTERACTIVE_AUTH),
+    );
+    let request = (
+        subject,
+        action,
+        HashMap::<&str, &str>::new(),
+        may_prompt,
+        "",
+    );
+    let (path, interface) = (
+        "/org/freedesktop/PolicyKit1/Authority",
+        "org.freedesktop.PolicyKit1.Authority",
+    );
+    let reply = bus
+        .call_method(
+            Some(POLKIT),
+            path,
+            Some(interface),
+            "CheckAuthorization",
+            &request,
+        )
+        .await?;
+    let ((authorised, ..),): ((bool, bool, HashMap<String, String>),) =
+        reply.body().deserialize()?;
     Ok(authorised)
 }
 
 /// Returns when no call has been in progress for `period`.
 async fn wait_until_idle(calls: &mut watch::Receiver<usize>, period: Duration) {
     while calls.wait_for(|count| *count == 0).await.is_ok() {
-        if !matches!(tokio::time::timeout(period, calls.changed()).await, Ok(Ok(()))) {
+        if !matches!(
+            tokio::time::timeout(period, calls.changed()).await,
+            Ok(Ok(()))
+        ) {
             return;
         }
     }
@@ -158,15 +211,20 @@ async fn wait_until_idle(calls: &mut watch::Receiver<usize>, period: Duration) {
 /// # Errors
 /// Fails if the system bus is unavailable or refuses the name.
 pub fn serve(program: PathBuf, stopping: impl FnOnce()) -> Result<(), Box<dyn std::error::Error>> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let bus = Connection::system().await?;
-        let (calls, mut activity) = watch::channel(0);
-        bus.object_server().at(PATH, Control1 { program, calls }).await?;
-        bus.request_name(NAME).await?;
-        wait_until_idle(&mut activity, IDLE_TIMEOUT).await;
-        stopping();
-        bus.release_name(NAME).await?;
-        wait_until_idle(&mut activity, DRAIN_TIMEOUT).await;
-        Ok(())
-    })
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?
+        .block_on(async {
+            let bus = Connection::system().await?;
+            let (calls, mut activity) = watch::channel(0);
+            bus.object_server()
+                .at(PATH, Control1 { program, calls })
+                .await?;
+            bus.request_name(NAME).await?;
+            wait_until_idle(&mut activity, IDLE_TIMEOUT).await;
+            stopping();
+            bus.release_name(NAME).await?;
+            wait_until_idle(&mut activity, DRAIN_TIMEOUT).await;
+            Ok(())
+        })
 }

@@ -8,8 +8,17 @@ pub const NAME: &str = "org.hotspare.Heartbeat1";
 /// Returns the object path of `peer`, escaped as systemd does (`_2d` for a dash).
 #[must_use]
 pub fn path(peer: &str) -> String {
-    let escape = |c: char| if c.is_ascii_alphanumeric() { c.to_string() } else { format!("_{:02x}", u32::from(c)) };
-    format!("/org/hotspare/Heartbeat1/peer/{}", peer.chars().map(escape).collect::<String>())
+    let escape = |c: char| {
+        if c.is_ascii_alphanumeric() {
+            c.to_string()
+        } else {
+            format!("_{:02x}", u32::from(c))
+        }
+    };
+    format!(
+        "/org/hotspare/Heartbeat1/peer/{}",
+        peer.chars().map(escape).collect::<String>()
+    )
 }
 
 /// A link: address, state, round trip in microseconds, loss in percent, whether the peer hears us on it.
@@ -42,8 +51,17 @@ impl Heartbeat1 {
     ///
     /// # Errors
     /// Fails if the bus connection is closed.
-    pub async fn update(&mut self, new: Heartbeat1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
-        let states = |links: &[Link]| links.iter().map(|link| (link.1.clone(), link.4)).collect::<Vec<_>>();
+    pub async fn update(
+        &mut self,
+        new: Heartbeat1,
+        emitter: &SignalEmitter<'_>,
+    ) -> zbus::Result<()> {
+        let states = |links: &[Link]| {
+            links
+                .iter()
+                .map(|link| (link.1.clone(), link.4))
+                .collect::<Vec<_>>()
+        };
         let old = std::mem::replace(self, new);
         if states(&old.links) != states(&self.links) {
             self.links_changed(emitter).await?;

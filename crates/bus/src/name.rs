@@ -14,7 +14,10 @@ pub async fn own(connection: Connection, name: String, refused: impl Fn(&Error))
     let mut pause = RETRY_MIN;
     loop {
         // Queue for the name, because a previous instance may still own it.
-        match connection.request_name_with_flags(name.as_str(), RequestNameFlags::REPLACE_EXISTING).await {
+        match connection
+            .request_name_with_flags(name.as_str(), RequestNameFlags::REPLACE_EXISTING)
+            .await
+        {
             Ok(_) => return,
             Err(error @ (Error::FDO(_) | Error::MethodError(..))) if pause < RETRY_MAX => {
                 if pause == RETRY_MIN {

@@ -72,7 +72,11 @@ impl Replicate1 {
     ///
     /// # Errors
     /// Fails if the bus connection is closed.
-    pub async fn update(&mut self, new: Replicate1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
+    pub async fn update(
+        &mut self,
+        new: Replicate1,
+        emitter: &SignalEmitter<'_>,
+    ) -> zbus::Result<()> {
         let old = std::mem::replace(self, new);
         if old.role != self.role {
             self.role_changed(emitter).await?;

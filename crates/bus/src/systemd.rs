@@ -5,10 +5,28 @@ use zbus::OwnedObjectPath;
 use zbus::proxy;
 
 /// Name, description, load state, active state, sub-state, followed unit, path, job, its type, its path.
-type UnitLine = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+type UnitLine = (
+    String,
+    String,
+    String,
+    String,
+    String,
+    String,
+    OwnedObjectPath,
+    u32,
+    String,
+    OwnedObjectPath,
+);
 
 /// ID, unit, type, state, path and the unit's path.
-type JobLine = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
+type JobLine = (
+    u32,
+    String,
+    String,
+    String,
+    OwnedObjectPath,
+    OwnedObjectPath,
+);
 
 /// Path, arguments, whether failure is ignored, four timestamps, PID, exit code and exit status.
 type CommandLine = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
@@ -20,7 +38,9 @@ type CommandLine = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32
 pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let units = manager.list_units_by_names(&names).await?;
-    let left = units.into_iter().filter(|unit| unit.3 == "failed" && unit.7 == 0);
+    let left = units
+        .into_iter()
+        .filter(|unit| unit.3 == "failed" && unit.7 == 0);
     Ok(left.map(|unit| unit.0).collect())
 }
 
@@ -30,10 +50,18 @@ pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
 ///
 /// # Errors
 /// Fails if systemd cannot be queried.
-pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<[BTreeSet<String>; 3]> {
+pub async fn active(
+    manager: &ManagerProxy<'_>,
+    names: &[String],
+) -> zbus::Result<[BTreeSet<String>; 3]> {
     let units = states(manager, names).await?;
-    let of =
-        |wanted: fn(&str) -> bool| units.iter().filter(|unit| wanted(&unit.2)).map(|unit| unit.0.clone()).collect();
+    let of = |wanted: fn(&str) -> bool| {
+        units
+            .iter()
+            .filter(|unit| wanted(&unit.2))
+            .map(|unit| unit.0.clone())
+            .collect()
+    };
     Ok([
         of(|state| !matches!(state, "inactive" | "failed")),
         of(|state| state == "activating"),
@@ -43,12 +71,17 @@ pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
 
 /// Returns the load state and active state of each name. systemd replies in request order but resolves aliases, such as
 /// `mysql.service` to `mariadb.service`.
-async fn states(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<(String, String, String)>> {
+async fn states(
+    manager: &ManagerProxy<'_>,
+    names: &[String],
+) -> zbus::Result<Vec<(String, String, String)>> {
     let asked: Vec<&str> = names.iter().map(String::as_str).collect();
     let units = manager.list_units_by_names(&asked).await?;
     let same = units.len() == names.len(); // systemd omits invalid names
     let named = units.into_iter().enumerate();
-    Ok(named.map(|(n, unit)| (if same { names[n].clone() } else { unit.0 }, unit.2, unit.3)).collect())
+    Ok(named
+        .map(|(n, unit)| (if same { names[n].clone() } else { unit.0 }, unit.2, unit.3))
+        .collect())
 }
 
 /// Returns the units among `names` that are masked, missing or invalid.
@@ -57,7 +90,11 @@ async fn states(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Ve
 /// Fails if systemd cannot be queried.
 pub async fn unloadable(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
-    Ok(units.into_iter().filter(|unit| unit.1 != "loaded").map(|unit| unit.0).collect())
+    Ok(units
+        .into_iter()
+        .filter(|unit| unit.1 != "loaded")
+        .map(|unit| unit.0)
+        .collect())
 }
 
 /// Returns the units among `names` that have failed, cannot be loaded, or wait for a restart after a failure.
@@ -72,7 +109,12 @@ pub async fn broken(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     for (name, _, load, active, sub, _, path, ..) in manager.list_units_by_names(&names).await? {
         let crashed = sub.starts_with("auto-restart")
-            && ServiceProxy::builder(manager.inner().connection()).path(path).build().await?.result().await?
+            && ServiceProxy::builder(manager.inner().connection())
+                .path(path)
+                .build()
+                .await?
+                .result()
+                .await?
                 != "success";
         if crashed || load != "loaded" || active == "failed" {
             broken.push(name);
@@ -87,7 +129,11 @@ pub async fn broken(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
 /// Fails if systemd cannot be queried.
 pub async fn inactive(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
-    Ok(units.into_iter().filter(|unit| unit.2 != "active").map(|unit| unit.0).collect())
+    Ok(units
+        .into_iter()
+        .filter(|unit| unit.2 != "active")
+        .map(|unit| unit.0)
+        .collect())
 }
 
 /// Returns the unit for whose job the `job` of `unit` ultimately waits, which is `unit` itself if nothing precedes it.
@@ -123,7 +169,10 @@ pub trait Manager {
     fn reloading(&self, active: bool) -> zbus::Result<()>;
 }
 
-#[proxy(interface = "org.freedesktop.systemd1.Unit", default_service = "org.freedesktop.systemd1")]
+#[proxy(
+    interface = "org.freedesktop.systemd1.Unit",
+    default_service = "org.freedesktop.systemd1"
+)]
 pub trait Unit {
     #[zbus(property)]
     fn active_state(&self) -> zbus::Result<String>;
@@ -154,7 +203,10 @@ pub trait Unit {
     fn after(&self) -> zbus::Result<Vec<String>>;
 }
 
-#[proxy(interface = "org.freedesktop.systemd1.Service", default_service = "org.freedesktop.systemd1")]
+#[proxy(
+    interface = "org.freedesktop.systemd1.Service",
+    default_service = "org.freedesktop.systemd1"
+)]
 pub trait Service {
     /// How long `Restart=` waits before it starts the service again, in microseconds (systemd 254).
     #[zbus(property(emits_changed_signal = "false"), name = "RestartUSecNext")]

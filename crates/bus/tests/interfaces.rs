@@ -1,6 +1,8 @@
 //! Checks the published interfaces against the installed XML files.
 
-use hotspare_bus::{control1::Control1, heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1};
+use hotspare_bus::{
+    control1::Control1, heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1,
+};
 use zbus::object_server::Interface;
 
 /// Extracts the sorted names, types and access modes of all members.
@@ -10,9 +12,17 @@ fn members(xml: &str) -> Vec<String> {
         Some(rest.split('"').next()?.to_owned())
     };
     let kinds = ["<property ", "<method ", "<signal ", "<arg ", "<interface "];
-    let lines = xml.lines().filter(|line| kinds.iter().any(|kind| line.trim_start().starts_with(kind)));
-    let mut all: Vec<String> =
-        lines.map(|line| format!("{:?}", ["name", "type", "access"].map(|name| attribute(line, name)))).collect();
+    let lines = xml
+        .lines()
+        .filter(|line| kinds.iter().any(|kind| line.trim_start().starts_with(kind)));
+    let mut all: Vec<String> = lines
+        .map(|line| {
+            format!(
+                "{:?}",
+                ["name", "type", "access"].map(|name| attribute(line, name))
+            )
+        })
+        .collect();
     all.sort_unstable();
     all
 }
@@ -26,8 +36,16 @@ fn compare<T: Interface + Default>(file: &str) {
 
 #[test]
 fn interfaces_are_as_installed() {
-    compare::<Lease1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Lease1.xml"));
-    compare::<Control1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Control1.xml"));
-    compare::<Heartbeat1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Heartbeat1.xml"));
-    compare::<Replicate1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Replicate1.xml"));
+    compare::<Lease1>(include_str!(
+        "../../../units/dbus-1/interfaces/org.hotspare.Lease1.xml"
+    ));
+    compare::<Control1>(include_str!(
+        "../../../units/dbus-1/interfaces/org.hotspare.Control1.xml"
+    ));
+    compare::<Heartbeat1>(include_str!(
+        "../../../units/dbus-1/interfaces/org.hotspare.Heartbeat1.xml"
+    ));
+    compare::<Replicate1>(include_str!(
+        "../../../units/dbus-1/interfaces/org.hotspare.Replicate1.xml"
+    ));
 }

@@ -11,8 +11,10 @@ const NIXOS_TARGET: &str = "nixos-modules-";
 /// Hashes a configuration without its derived lines.
 #[must_use]
 pub fn digest(text: &[u8]) -> u64 {
-    let shared: Vec<&[u8]> =
-        text.split_inclusive(|byte| *byte == b'\n').filter(|line| !line.ends_with(DERIVED)).collect();
+    let shared: Vec<&[u8]> = text
+        .split_inclusive(|byte| *byte == b'\n')
+        .filter(|line| !line.ends_with(DERIVED))
+        .collect();
     hotspare_core::id::fnv1a(&shared.concat())
 }
 
@@ -28,7 +30,10 @@ fn encode_nodes(document: &KdlDocument, text: &str, sorts: bool) -> String {
     if sorts {
         nodes.sort_by_key(|node| node.name().value());
     }
-    nodes.into_iter().map(|node| encode_node(node, text)).collect()
+    nodes
+        .into_iter()
+        .map(|node| encode_node(node, text))
+        .collect()
 }
 
 fn encode_node(node: &KdlNode, text: &str) -> String {
@@ -41,27 +46,47 @@ fn encode_node(node: &KdlNode, text: &str) -> String {
             None => words.push(encode_value(entry.value(), node.entries().len() == 1)),
         }
     }
-    words.extend(properties.iter().map(|(name, value)| format!("{name}={value}")));
+    words.extend(
+        properties
+            .iter()
+            .map(|(name, value)| format!("{name}={value}")),
+    );
 
-    if node.get(0).and_then(KdlValue::as_string).is_some_and(|unit| unit.starts_with(NIXOS_TARGET)) {
-        words.extend(source_line(node, text).split_once("//").map(|(_, options)| options.trim().to_owned()));
+    if node
+        .get(0)
+        .and_then(KdlValue::as_string)
+        .is_some_and(|unit| unit.starts_with(NIXOS_TARGET))
+    {
+        words.extend(
+            source_line(node, text)
+                .split_once("//")
+                .map(|(_, options)| options.trim().to_owned()),
+        );
     }
 
     // The layers of a volume are stacked in their order.
-    let children = node.children().map(|children| encode_nodes(children, text, matches!(keyword, "group" | "node")));
+    let children = node
+        .children()
+        .map(|children| encode_nodes(children, text, matches!(keyword, "group" | "node")));
     format!("{}{{{}}}", words.join(" "), children.unwrap_or_default())
 }
 
 fn encode_value(value: &KdlValue, may_be_duration: bool) -> String {
-    let text = value.as_string().map_or_else(|| value.to_string(), str::to_owned);
-    match crate::parse_duration(&text).filter(|_| may_be_duration && text.ends_with(char::is_alphabetic)) {
+    let text = value
+        .as_string()
+        .map_or_else(|| value.to_string(), str::to_owned);
+    match crate::parse_duration(&text)
+        .filter(|_| may_be_duration && text.ends_with(char::is_alphabetic))
+    {
         Some(duration) => format!("{}ns", duration.as_nanos()),
         None => format!("{}:{text}", text.len()),
     }
 }
 
 fn source_line<'a>(node: &KdlNode, text: &'a str) -> &'a str {
-    text.get(node.name().span().offset()..).and_then(|rest| rest.split_inclusive('\n').next()).unwrap_or_default()
+    text.get(node.name().span().offset()..)
+        .and_then(|rest| rest.split_inclusive('\n').next())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -73,9 +98,17 @@ mod tests {
         let of = |text: &str| settings_digest(&KdlDocument::parse_v2(text).unwrap(), text);
         for (one, other, is_same) in [
             ("a \"b\" // one", "/* two */\r\n\ta   b;\n/-c", true),
-            ("a x=1 y=\"2s\"; b \"1min\"", "b \"60s\"; a y=\"2000ms\" x=1", true),
+            (
+                "a x=1 y=\"2s\"; b \"1min\"",
+                "b \"60s\"; a y=\"2000ms\" x=1",
+                true,
+            ),
             ("a {\nb // derived by the NixOS module\n}", "a", true),
-            ("unit nixos-modules-a.target // httpd", "unit nixos-modules-a.target // mysql", false),
+            (
+                "unit nixos-modules-a.target // httpd",
+                "unit nixos-modules-a.target // mysql",
+                false,
+            ),
             ("candidates a b", "candidates b a", false),
             ("link a; link b", "link b; link a", false),
             ("a \"b c\"", "a b c", false),
@@ -84,13 +117,24 @@ mod tests {
         ] {
             assert_eq!(of(one) == of(other), is_same, "{one}");
         }
-        assert_eq!(of("a b c=\"1s\" { d 2; }"), digest(b"a 1:b c=1000000000ns{d 1:2{}}"), "the released encoding");
+        assert_eq!(
+            of("a b c=\"1s\" { d 2; }"),
+            digest(b"a 1:b c=1000000000ns{d 1:2{}}"),
+            "the released encoding"
+        );
     }
 
     #[test]
     fn only_derived_lines_are_left_out() {
         let shared = b"a // derived\r\n\nc";
-        assert_eq!(digest(shared), hotspare_core::id::fnv1a(shared), "earlier releases hash the whole text");
-        assert_eq!(digest(b"a // derived\r\n  b // derived by the NixOS module\n\nc"), digest(shared));
+        assert_eq!(
+            digest(shared),
+            hotspare_core::id::fnv1a(shared),
+            "earlier releases hash the whole text"
+        );
+        assert_eq!(
+            digest(b"a // derived\r\n  b // derived by the NixOS module\n\nc"),
+            digest(shared)
+        );
     }
 }

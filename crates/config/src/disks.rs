@@ -29,35 +29,66 @@ pub fn unit_of_path(path: &str, kind: &str) -> String {
     let escape = |(n, byte): (usize, u8)| match byte {
         b'/' => "-".to_owned(),
         b'.' if n == 0 => "\\x2e".to_owned(),
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' | b':' => char::from(byte).to_string(),
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' | b':' => {
+            char::from(byte).to_string()
+        }
         other => format!("\\x{other:02x}"),
     };
-    let escaped: String = path.trim_start_matches('/').bytes().enumerate().map(escape).collect();
+    let escaped: String = path
+        .trim_start_matches('/')
+        .bytes()
+        .enumerate()
+        .map(escape)
+        .collect();
     format!("{escaped}.{kind}")
 }
 
 pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem>) {
-    let backings = raw.iter().flat_map(|group| &group.volumes).flat_map(|volume| &volume.backings);
-    let mut taken: Vec<&str> = backings.map(|backing| backing.path.value.as_str()).collect();
+    let backings = raw
+        .iter()
+        .flat_map(|group| &group.volumes)
+        .flat_map(|volume| &volume.backings);
+    let mut taken: Vec<&str> = backings
+        .map(|backing| backing.path.value.as_str())
+        .collect();
     for (raw, group) in raw.iter().zip(groups) {
         for disk in &raw.shared {
             let (path, span) = (disk.device.value.as_str(), disk.device.span);
-            let device = path.starts_with("/dev/") && !path.contains(|c: char| c.is_whitespace() || c.is_control());
+            let device = path.starts_with("/dev/")
+                && !path.contains(|c: char| c.is_whitespace() || c.is_control());
             if !device {
                 let help = "use the persistent name of a whole disk that all candidates see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-                report(problems, span, format!("\"{path}\" is not a valid disk path"), help);
+                report(
+                    problems,
+                    span,
+                    format!("\"{path}\" is not a valid disk path"),
+                    help,
+                );
             }
             if taken.contains(&path) {
                 let help = "a shared disk belongs to one group and cannot also back a volume";
-                report(problems, span, format!("\"{path}\" is already in use"), help);
+                report(
+                    problems,
+                    span,
+                    format!("\"{path}\" is already in use"),
+                    help,
+                );
             }
             if group.is_lock() {
                 let help = "add a unit or an address; without either, the group is only a lock for scripts";
-                report(problems, span, format!("lock group \"{}\" cannot have a shared disk", group.name), help);
+                report(
+                    problems,
+                    span,
+                    format!("lock group \"{}\" cannot have a shared disk", group.name),
+                    help,
+                );
             }
             taken.push(path);
             let mount = mount(&disk.mounts, &format!("disk \"{path}\""), problems);
-            group.shared.push(SharedDisk { device: PathBuf::from(path), mount });
+            group.shared.push(SharedDisk {
+                device: PathBuf::from(path),
+                mount,
+            });
         }
     }
 }
@@ -66,20 +97,42 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
 pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<PathBuf> {
     let disk = raw.heartbeat.disks.first()?;
     if let [_, second, ..] = raw.heartbeat.disks.as_slice() {
-        report(problems, second.span, "more than one heartbeat disk", "keep only one `disk` line");
+        report(
+            problems,
+            second.span,
+            "more than one heartbeat disk",
+            "keep only one `disk` line",
+        );
     }
     let path = disk.value.as_str();
     if !path.starts_with('/') || path.contains(|c: char| c.is_whitespace() || c.is_control()) {
         let help = "use the persistent name of a disk of at least 1 MiB that all nodes see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-        report(problems, disk.span, format!("\"{path}\" is not a valid disk path"), help);
+        report(
+            problems,
+            disk.span,
+            format!("\"{path}\" is not a valid disk path"),
+            help,
+        );
     }
     let unit = crate::unit_of_path(path, "device");
     if unit.len() > crate::limits::UNIT {
-        let message = format!("the device unit name for this disk is too long ({} characters)", unit.len());
-        report(problems, disk.span, message, "use another of its names under /dev/disk, with fewer dashes");
+        let message = format!(
+            "the device unit name for this disk is too long ({} characters)",
+            unit.len()
+        );
+        report(
+            problems,
+            disk.span,
+            message,
+            "use another of its names under /dev/disk, with fewer dashes",
+        );
     }
     let data = raw.groups.iter().flat_map(|group| {
-        let backings = group.volumes.iter().flat_map(|volume| &volume.backings).map(|backing| &backing.path);
+        let backings = group
+            .volumes
+            .iter()
+            .flat_map(|volume| &volume.backings)
+            .map(|backing| &backing.path);
         backings.chain(group.shared.iter().map(|disk| &disk.device))
     });
     if data.into_iter().any(|other| other.value == path) {
@@ -100,19 +153,36 @@ pub fn check_mount_points(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     }
     let share_a_node = |one: &RawGroup, other: &RawGroup| {
         let mut nodes = one.candidates.iter();
-        nodes.any(|node| other.candidates.iter().any(|candidate| candidate.value == node.value))
+        nodes.any(|node| {
+            other
+                .candidates
+                .iter()
+                .any(|candidate| candidate.value == node.value)
+        })
     };
     let mut seen: BTreeMap<&str, Vec<&RawGroup>> = BTreeMap::new();
     for group in groups {
         // Additional mounts of the same volume or disk have already been reported.
-        let of_volumes = group.volumes.iter().flat_map(|volume| volume.mount_points());
-        for mount in
-            of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first()).map(|mount| &mount.place))
-        {
+        let of_volumes = group
+            .volumes
+            .iter()
+            .flat_map(|volume| volume.mount_points());
+        for mount in of_volumes.chain(
+            group
+                .shared
+                .iter()
+                .filter_map(|disk| disk.mounts.first())
+                .map(|mount| &mount.place),
+        ) {
             let users = seen.entry(place(mount)).or_default();
             if users.iter().any(|other| share_a_node(group, other)) {
                 let message = format!("mount point \"{}\" is already in use", mount.value);
-                report(problems, mount.span, message, "give each file system its own mount point");
+                report(
+                    problems,
+                    mount.span,
+                    message,
+                    "give each file system its own mount point",
+                );
             }
             users.push(group);
         }
@@ -131,15 +201,28 @@ pub fn mount_point(raw: &Spanned<String>, problems: &mut Vec<Problem>) -> String
     let first = parts.next().unwrap_or_default();
     if !place.starts_with('/') || !plain(first) || !parts.all(plain) {
         let help = "use an absolute path made of letters, digits and - _ . such as \"/srv/data\"";
-        report(problems, raw.span, format!("\"{}\" is not a valid mount point", raw.value), help);
+        report(
+            problems,
+            raw.span,
+            format!("\"{}\" is not a valid mount point", raw.value),
+            help,
+        );
     } else if crate::locations::is_system_directory(place.as_ref()) {
         let help = "use a data directory such as \"/srv/data\" or \"/var/lib/postgresql\"";
-        report(problems, raw.span, format!("cannot mount on the system directory \"{place}\""), help);
+        report(
+            problems,
+            raw.span,
+            format!("cannot mount on the system directory \"{place}\""),
+            help,
+        );
     }
     let unit = crate::unit_of_path(&place, "mount");
     if unit.len() > crate::limits::UNIT {
         let help = "use a shorter path or fewer dashes; systemd escapes each dash as \\x2d";
-        let message = format!("the mount unit name for this directory is too long ({} characters)", unit.len());
+        let message = format!(
+            "the mount unit name for this directory is too long ({} characters)",
+            unit.len()
+        );
         report(problems, raw.span, message, help);
     }
     place
@@ -150,23 +233,41 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
     let raw = mounts.first()?;
     if let [_, second, ..] = mounts {
         let message = format!("{owner} is mounted twice");
-        report(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
+        report(
+            problems,
+            second.place.span,
+            message,
+            "keep one `mount`, and use bind mounts for other locations",
+        );
     }
     let place = mount_point(&raw.place, problems);
     let kind = raw.kind.as_ref();
     match kind {
         None => {
             let help = "add the type: type=\"ext4\"";
-            report(problems, raw.place.span, "`mount` has no file system type", help);
+            report(
+                problems,
+                raw.place.span,
+                "`mount` has no file system type",
+                help,
+            );
         }
         Some(kind) if !FILE_SYSTEMS.contains(&kind.value.as_str()) => {
             let message = format!("unsupported file system \"{}\"", kind.value);
-            report(problems, kind.span, message, suggest(&kind.value, &FILE_SYSTEMS));
+            report(
+                problems,
+                kind.span,
+                message,
+                suggest(&kind.value, &FILE_SYSTEMS),
+            );
         }
         Some(_) => {}
     }
     let options = raw.options.as_ref().filter(|options| {
-        let odd = options.value.is_empty() || options.value.contains(|c: char| c.is_whitespace() || c.is_control());
+        let odd = options.value.is_empty()
+            || options
+                .value
+                .contains(|c: char| c.is_whitespace() || c.is_control());
         if odd {
             report(
                 problems,
@@ -178,7 +279,11 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
         !odd
     });
     let options = options.map(|options| options.value.clone());
-    Some(Mount { mount_point: place, kind: kind.map_or_else(|| "ext4".into(), |kind| kind.value.clone()), options })
+    Some(Mount {
+        mount_point: place,
+        kind: kind.map_or_else(|| "ext4".into(), |kind| kind.value.clone()),
+        options,
+    })
 }
 
 #[cfg(test)]
@@ -189,7 +294,12 @@ mod tests {
     fn groups_on_different_nodes_can_use_the_same_mount_point() {
         let text = include_str!("../../../kdl-examples/shared-disk.kdl");
         let more = r#"group "other" { candidates "CANDIDATE"; shared "/dev/sdx" { mount "/srv/files" type="ext4"; }; unit "other.service"; }"#;
-        let with = |candidate| Config::parse("two.kdl", &format!("{text}\n{}", more.replace("CANDIDATE", candidate)));
+        let with = |candidate| {
+            Config::parse(
+                "two.kdl",
+                &format!("{text}\n{}", more.replace("CANDIDATE", candidate)),
+            )
+        };
         assert!(with("witness").is_ok());
         assert_eq!(with("beta").unwrap_err().problems.len(), 1);
     }

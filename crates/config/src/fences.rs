@@ -12,21 +12,37 @@ const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_s
 const LEVELS: std::ops::RangeInclusive<i128> = 1..=9;
 const KINDS: [&str; 3] = ["agent", "run", "pill"];
 /// Fence agent options that hold secrets.
-const SECRETS: [&str; 6] = ["password", "passwd", "secret", "secret_key", "snmp_priv_passwd", "token"];
+const SECRETS: [&str; 6] = [
+    "password",
+    "passwd",
+    "secret",
+    "secret_key",
+    "snmp_priv_passwd",
+    "token",
+];
 /// Fence agent options that hotspare-fence sets itself.
 const RESERVED_OPTIONS: [&str; 3] = ["action", "nodename", "option"];
 
 /// Fabric fencing agents, which disable a port or storage path but leave the node running. The list comes from the
 /// metadata of fence-agents 4.16 (`<action name="on" automatic="1"/>`). Other agents are detected from their metadata
 /// when they are tested or used.
-const FABRIC_AGENTS: [&str; 7] =
-    ["fence_brocade", "fence_cisco_mds", "fence_compute", "fence_ifmib", "fence_mpath", "fence_sanbox2", "fence_scsi"];
+const FABRIC_AGENTS: [&str; 7] = [
+    "fence_brocade",
+    "fence_cisco_mds",
+    "fence_compute",
+    "fence_ifmib",
+    "fence_mpath",
+    "fence_sanbox2",
+    "fence_scsi",
+];
 
 impl Fence {
     /// Whether this method is known to isolate a node instead of powering it off.
     #[must_use]
     pub fn is_fabric_fencing(&self) -> bool {
-        let FenceKind::Agent(program) = &self.kind else { return false };
+        let FenceKind::Agent(program) = &self.kind else {
+            return false;
+        };
         FABRIC_AGENTS.contains(&program.rsplit('/').next().unwrap_or_default())
     }
 }
@@ -36,8 +52,13 @@ impl Group {
     /// then never acknowledged, which fails its whole level.
     #[must_use]
     pub fn can_fence_without_power(&self, node: &Node) -> bool {
-        let has_pill = |level| node.fences.iter().any(|fence| fence.level == level && fence.kind == FenceKind::Pill);
-        self.proofs.contains(&FenceProofKind::PowerOff) && node.fences.iter().any(|fence| !has_pill(fence.level))
+        let has_pill = |level| {
+            node.fences
+                .iter()
+                .any(|fence| fence.level == level && fence.kind == FenceKind::Pill)
+        };
+        self.proofs.contains(&FenceProofKind::PowerOff)
+            && node.fences.iter().any(|fence| !has_pill(fence.level))
     }
 }
 
@@ -49,14 +70,21 @@ impl Config {
     /// slow queries of each device.
     #[must_use]
     pub fn fence_test_lifetime(&self) -> Duration {
-        let timeouts: Duration = self.fenceable().flat_map(|node| &node.fences).map(|fence| fence.timeout).sum();
+        let timeouts: Duration = self
+            .fenceable()
+            .flat_map(|node| &node.fences)
+            .map(|fence| fence.timeout)
+            .sum();
         (Self::FENCE_TEST_INTERVAL + timeouts) * 2
     }
 }
 
 /// Validates the fence methods of a node. `disk` is true if the cluster has a heartbeat disk.
 pub fn fences(node: &RawNode, disk: bool, problems: &mut Vec<Problem>) -> Vec<Fence> {
-    node.fences.iter().filter_map(|fence| parse_fence(fence, disk, problems)).collect()
+    node.fences
+        .iter()
+        .filter_map(|fence| parse_fence(fence, disk, problems))
+        .collect()
 }
 
 /// Validates the kinds of fencing proof that a group accepts.
@@ -70,23 +98,47 @@ pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<Fence
                     problems,
                     word.span,
                     message,
-                    suggest(&word.value, &FenceProofKind::ALL.map(FenceProofKind::as_str)),
+                    suggest(
+                        &word.value,
+                        &FenceProofKind::ALL.map(FenceProofKind::as_str),
+                    ),
                 );
             }
             Some(proof) if proofs.contains(&proof) => {
-                report(problems, word.span, format!("duplicate proof \"{}\"", word.value), "remove one of the two");
+                report(
+                    problems,
+                    word.span,
+                    format!("duplicate proof \"{}\"", word.value),
+                    "remove one of the two",
+                );
             }
             Some(proof) => proofs.push(proof),
         }
     }
-    if raw.is_empty() { FenceProofKind::ALL.to_vec() } else { proofs }
+    if raw.is_empty() {
+        FenceProofKind::ALL.to_vec()
+    } else {
+        proofs
+    }
 }
 
 fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence> {
     let kind = parse_kind(raw, disk, problems);
-    let timeout = raw.timeout.as_ref().map_or(TIMEOUT, |timeout| timeout.value);
-    if let Some(given) = raw.timeout.as_ref().filter(|_| !(TIMEOUTS.0..=TIMEOUTS.1).contains(&timeout)) {
-        report(problems, given.span, "`timeout` is out of range", "use \"1s\" to \"10min\"");
+    let timeout = raw
+        .timeout
+        .as_ref()
+        .map_or(TIMEOUT, |timeout| timeout.value);
+    if let Some(given) = raw
+        .timeout
+        .as_ref()
+        .filter(|_| !(TIMEOUTS.0..=TIMEOUTS.1).contains(&timeout))
+    {
+        report(
+            problems,
+            given.span,
+            "`timeout` is out of range",
+            "use \"1s\" to \"10min\"",
+        );
     }
     let level = raw.level.as_ref().map_or(1, |level| level.value);
     if let Some(given) = raw.level.as_ref().filter(|_| !LEVELS.contains(&level)) {
@@ -101,7 +153,12 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
                     let help = "pass arguments instead: fence \"run\" \"/path\" \"argument\"; the program must read its own secrets";
                     report(problems, key.span, "fence \"run\" takes no options", help);
                 }
-                Some(FenceKind::Pill) => report(problems, key.span, "fence \"pill\" takes no options", "remove this"),
+                Some(FenceKind::Pill) => report(
+                    problems,
+                    key.span,
+                    "fence \"pill\" takes no options",
+                    "remove this",
+                ),
                 _ => {}
             }
             check_option_name(key, problems);
@@ -118,36 +175,77 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
     }
     for (key, _) in &raw.options {
         if SECRETS.contains(&key.value.as_str()) {
-            let help = format!("store it in a systemd credential: secret \"{}\" \"NAME\"", key.value);
+            let help = format!(
+                "store it in a systemd credential: secret \"{}\" \"NAME\"",
+                key.value
+            );
             report(
                 problems,
                 key.span,
-                format!("\"{}\" is a secret, but the configuration is world-readable", key.value),
+                format!(
+                    "\"{}\" is a secret, but the configuration is world-readable",
+                    key.value
+                ),
                 help,
             );
         }
     }
     for (key, name) in &raw.secrets {
-        let good = !name.value.is_empty() && name.value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let good = !name.value.is_empty()
+            && name
+                .value
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if !good || name.value.starts_with('.') {
-            let help = "use the name of a file in /etc/credstore, made of letters, digits and - _ .";
-            report(problems, name.span, format!("\"{}\" is not a valid credential name", name.value), help);
+            let help =
+                "use the name of a file in /etc/credstore, made of letters, digits and - _ .";
+            report(
+                problems,
+                name.span,
+                format!("\"{}\" is not a valid credential name", name.value),
+                help,
+            );
         }
         if options.contains_key(&key.value) {
-            report(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
+            report(
+                problems,
+                key.span,
+                format!("`{}` is given twice", key.value),
+                "keep one of the two",
+            );
         }
     }
     let level = u8::try_from(level).unwrap_or(1);
-    Some(Fence { kind: kind?, level, timeout, options, secrets })
+    Some(Fence {
+        kind: kind?,
+        level,
+        timeout,
+        options,
+        secrets,
+    })
 }
 
 fn check_option_name(key: &Spanned<String>, problems: &mut Vec<Problem>) {
     let text = key.value.as_str();
     if RESERVED_OPTIONS.contains(&text) {
-        report(problems, key.span, format!("option `{text}` is set by hotspare-fence"), "remove this");
-    } else if text.is_empty() || !text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
+        report(
+            problems,
+            key.span,
+            format!("option `{text}` is set by hotspare-fence"),
+            "remove this",
+        );
+    } else if text.is_empty()
+        || !text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
+    {
         let help = "use a parameter name from the agent's man page, such as ip, username or plug";
-        report(problems, key.span, format!("\"{text}\" is not a valid option name"), help);
+        report(
+            problems,
+            key.span,
+            format!("\"{text}\" is not a valid option name"),
+            help,
+        );
     }
 }
 
@@ -155,17 +253,33 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
     let (kind, arguments) = raw.arguments.split_first()?;
     if kind.value == "pill" {
         if let Some(extra) = arguments.first() {
-            report(problems, extra.span, "fence \"pill\" takes no arguments", "remove this");
+            report(
+                problems,
+                extra.span,
+                "fence \"pill\" takes no arguments",
+                "remove this",
+            );
         }
         if !disk {
             let help = "add a disk that all nodes see: heartbeat { disk \"/dev/disk/by-id/...\"; }";
-            report(problems, kind.span, "fence \"pill\" requires a heartbeat disk", help);
+            report(
+                problems,
+                kind.span,
+                "fence \"pill\" requires a heartbeat disk",
+                help,
+            );
         }
         return Some(FenceKind::Pill);
     }
     let [program, more @ ..] = arguments else {
-        let help = "fence \"agent\" \"fence_ipmilan\" { ... }, or fence \"run\" \"/path/to/program\"";
-        report(problems, kind.span, format!("fence \"{}\" requires a program", kind.value), help);
+        let help =
+            "fence \"agent\" \"fence_ipmilan\" { ... }, or fence \"run\" \"/path/to/program\"";
+        report(
+            problems,
+            kind.span,
+            format!("fence \"{}\" requires a program", kind.value),
+            help,
+        );
         return None;
     };
     match kind.value.as_str() {
@@ -179,22 +293,36 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
                 );
             }
             let name = program.value.rsplit('/').next().unwrap_or_default();
-            let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
+            let plain = name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
             let whole = program.value == name || program.value.starts_with('/');
             if !name.starts_with("fence_") || !plain || !whole {
-                let help =
-                    "use a name such as \"fence_ipmilan\", or for other programs: fence \"run\" \"/path/to/program\"";
-                report(problems, program.span, format!("\"{}\" is not a valid fence agent name", program.value), help);
+                let help = "use a name such as \"fence_ipmilan\", or for other programs: fence \"run\" \"/path/to/program\"";
+                report(
+                    problems,
+                    program.span,
+                    format!("\"{}\" is not a valid fence agent name", program.value),
+                    help,
+                );
             }
             Some(FenceKind::Agent(program.value.clone()))
         }
         "run" => {
             if !program.value.starts_with('/') {
                 let help = "for example: \"/usr/local/sbin/power\"";
-                report(problems, program.span, format!("program \"{}\" is not an absolute path", program.value), help);
+                report(
+                    problems,
+                    program.span,
+                    format!("program \"{}\" is not an absolute path", program.value),
+                    help,
+                );
             }
             let arguments = &raw.arguments[1..];
-            if let Some(word) = arguments.iter().find(|word| word.value.contains(char::is_control)) {
+            if let Some(word) = arguments
+                .iter()
+                .find(|word| word.value.contains(char::is_control))
+            {
                 report(
                     problems,
                     word.span,
@@ -202,7 +330,9 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
                     "move the command into a script",
                 );
             }
-            Some(FenceKind::Run(arguments.iter().map(|word| word.value.clone()).collect()))
+            Some(FenceKind::Run(
+                arguments.iter().map(|word| word.value.clone()).collect(),
+            ))
         }
         other => {
             let message = format!("unknown fence method \"{other}\"");

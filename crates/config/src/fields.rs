@@ -19,8 +19,17 @@ pub fn name_span(node: &KdlNode) -> SourceSpan {
     node.name().span()
 }
 
-pub fn report(problems: &mut Vec<Problem>, span: SourceSpan, message: impl Into<String>, help: impl Into<String>) {
-    problems.push(Problem { span, message: printable_line(&message.into()), help: printable_line(&help.into()) });
+pub fn report(
+    problems: &mut Vec<Problem>,
+    span: SourceSpan,
+    message: impl Into<String>,
+    help: impl Into<String>,
+) {
+    problems.push(Problem {
+        span,
+        message: printable_line(&message.into()),
+        help: printable_line(&help.into()),
+    });
 }
 
 /// Shortens and escapes a message that quotes user input, so that it prints as one line.
@@ -29,8 +38,12 @@ pub fn printable_line(text: &str) -> String {
     if text.len() <= MAX_BYTES {
         return escape_for_terminal(text).replace('\n', "<U+000A>");
     }
-    let (start, end) = (text.floor_char_boundary(MAX_BYTES / 2), text.ceil_char_boundary(text.len() - MAX_BYTES / 2));
-    escape_for_terminal(&format!("{} ... {}", &text[..start], &text[end..])).replace('\n', "<U+000A>")
+    let (start, end) = (
+        text.floor_char_boundary(MAX_BYTES / 2),
+        text.ceil_char_boundary(text.len() - MAX_BYTES / 2),
+    );
+    escape_for_terminal(&format!("{} ... {}", &text[..start], &text[end..]))
+        .replace('\n', "<U+000A>")
 }
 
 fn type_name(value: &KdlValue) -> &'static str {
@@ -43,9 +56,16 @@ fn type_name(value: &KdlValue) -> &'static str {
     }
 }
 
-fn string_value(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
+fn string_value(
+    entry: &KdlEntry,
+    what: &str,
+    problems: &mut Vec<Problem>,
+) -> Option<Spanned<String>> {
     let Some(text) = entry.value().as_string() else {
-        let (found, written) = (type_name(entry.value()), entry.value().to_string().replace('#', ""));
+        let (found, written) = (
+            type_name(entry.value()),
+            entry.value().to_string().replace('#', ""),
+        );
         report(
             problems,
             entry.span(),
@@ -54,7 +74,10 @@ fn string_value(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> Op
         );
         return None;
     };
-    Some(Spanned { value: text.to_owned(), span: entry.span() })
+    Some(Spanned {
+        value: text.to_owned(),
+        span: entry.span(),
+    })
 }
 
 /// Returns the string arguments of `node`, and reports an error unless their number is within `count`.
@@ -64,7 +87,11 @@ pub fn arguments(
     what: &str,
     problems: &mut Vec<Problem>,
 ) -> Vec<Spanned<String>> {
-    let entries: Vec<&KdlEntry> = node.entries().iter().filter(|entry| entry.name().is_none()).collect();
+    let entries: Vec<&KdlEntry> = node
+        .entries()
+        .iter()
+        .filter(|entry| entry.name().is_none())
+        .collect();
     let name = node.name().value();
     let (min, max) = count.into_inner();
     if entries.len() < min {
@@ -77,22 +104,49 @@ pub fn arguments(
     }
     if let Some(extra) = entries.get(max) {
         let message = format!("unexpected argument: `{name}` takes {what}");
-        let help = if REPEATED.contains(&name) { "use one line per value, or remove this" } else { "remove this" };
+        let help = if REPEATED.contains(&name) {
+            "use one line per value, or remove this"
+        } else {
+            "remove this"
+        };
         report(problems, extra.span(), message, help);
     }
-    let found = entries.iter().take(max).filter_map(|entry| string_value(entry, what, problems));
-    if LISTS.contains(&name) { found.flat_map(split).collect() } else { found.collect() }
+    let found = entries
+        .iter()
+        .take(max)
+        .filter_map(|entry| string_value(entry, what, problems));
+    if LISTS.contains(&name) {
+        found.flat_map(split).collect()
+    } else {
+        found.collect()
+    }
 }
 
 /// Keywords that take one value and can be repeated.
 const REPEATED: [&str; 3] = ["unit", "standby-unit", "link"];
 /// Keywords that take a list of node names.
-const LISTS: [&str; 7] = ["candidates", "voters", "previous-voters", "lost", "back", "votes", "asynchronous"];
+const LISTS: [&str; 7] = [
+    "candidates",
+    "voters",
+    "previous-voters",
+    "lost",
+    "back",
+    "votes",
+    "asynchronous",
+];
 
 /// Splits `"alpha, beta"` into two names. Node names never contain commas or spaces.
 fn split(names: Spanned<String>) -> Vec<Spanned<String>> {
-    let parts = names.value.split([',', ';', ' ', '\t']).filter(|part| !part.is_empty());
-    let all: Vec<_> = parts.map(|part| Spanned { value: part.to_owned(), span: names.span }).collect();
+    let parts = names
+        .value
+        .split([',', ';', ' ', '\t'])
+        .filter(|part| !part.is_empty());
+    let all: Vec<_> = parts
+        .map(|part| Spanned {
+            value: part.to_owned(),
+            span: names.span,
+        })
+        .collect();
     if all.is_empty() { vec![names] } else { all }
 }
 
@@ -115,20 +169,36 @@ pub fn property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Optio
 }
 
 /// Returns the property `key` as a duration.
-pub fn duration_property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+pub fn duration_property(
+    node: &KdlNode,
+    key: &str,
+    problems: &mut Vec<Problem>,
+) -> Option<Spanned<Duration>> {
     let entry = node.entry(key)?;
     duration_entry(entry, &format!("`{key}`"), problems)
 }
 
 /// Returns the property `key` as an integer.
-pub fn integer_property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
+pub fn integer_property(
+    node: &KdlNode,
+    key: &str,
+    problems: &mut Vec<Problem>,
+) -> Option<Spanned<i128>> {
     let entry = node.entry(key)?;
     let value = entry.value().as_integer();
     if value.is_none() {
         let example = if key == "port" { 7400 } else { 1 };
-        report(problems, entry.span(), format!("`{key}` must be an integer"), format!("for example: {key}={example}"));
+        report(
+            problems,
+            entry.span(),
+            format!("`{key}` must be an integer"),
+            format!("for example: {key}={example}"),
+        );
     }
-    value.map(|value| Spanned { value, span: entry.span() })
+    value.map(|value| Spanned {
+        value,
+        span: entry.span(),
+    })
 }
 
 /// Returns the only argument of `node` as an integer.
@@ -137,11 +207,20 @@ pub fn integer_argument(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<S
     reject_children(node, problems);
     check_properties(node, &[], problems);
     let mut entries = node.entries().iter().filter(|entry| entry.name().is_none());
-    let number =
-        entries.next().and_then(|entry| Some(Spanned { value: entry.value().as_integer()?, span: entry.span() }));
+    let number = entries.next().and_then(|entry| {
+        Some(Spanned {
+            value: entry.value().as_integer()?,
+            span: entry.span(),
+        })
+    });
     if number.is_none() || entries.next().is_some() {
         let help = format!("for example: {}", example(name));
-        report(problems, name_span(node), format!("`{name}` requires one integer"), help);
+        report(
+            problems,
+            name_span(node),
+            format!("`{name}` requires one integer"),
+            help,
+        );
         return None;
     }
     number
@@ -154,17 +233,31 @@ pub fn duration_argument(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<
     check_properties(node, &[], problems);
     let Some(entry) = node.entries().iter().find(|entry| entry.name().is_none()) else {
         let help = format!("for example: {}", example(name));
-        report(problems, name_span(node), format!("`{name}` requires a duration"), help);
+        report(
+            problems,
+            name_span(node),
+            format!("`{name}` requires a duration"),
+            help,
+        );
         return None;
     };
     duration_entry(entry, &format!("`{name}`"), problems)
 }
 
-fn duration_entry(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+fn duration_entry(
+    entry: &KdlEntry,
+    what: &str,
+    problems: &mut Vec<Problem>,
+) -> Option<Spanned<Duration>> {
     let help = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1min\"";
     if let Some(number) = entry.value().as_integer() {
         let help = format!("add a unit: \"{number}s\" or \"{number}ms\"");
-        report(problems, entry.span(), format!("{what} is a duration without a unit"), help);
+        report(
+            problems,
+            entry.span(),
+            format!("{what} is a duration without a unit"),
+            help,
+        );
         return None;
     }
     let found = match entry.value() {
@@ -172,8 +265,18 @@ fn duration_entry(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> 
         KdlValue::Float(number) => duration(&number.to_string()),
         _ => Err(help.to_owned()),
     };
-    let found = found.map_err(|help| report(problems, entry.span(), format!("{what} is not a valid duration"), help));
-    found.ok().map(|value| Spanned { value, span: entry.span() })
+    let found = found.map_err(|help| {
+        report(
+            problems,
+            entry.span(),
+            format!("{what} is not a valid duration"),
+            help,
+        )
+    });
+    found.ok().map(|value| Spanned {
+        value,
+        span: entry.span(),
+    })
 }
 
 /// Reports unknown and duplicate properties of `node`.
@@ -184,10 +287,19 @@ pub fn check_properties(node: &KdlNode, known: &[&str], problems: &mut Vec<Probl
         let key = name.value();
         if !known.contains(&key) {
             let message = format!("`{}` has no property `{key}`", node.name().value());
-            let help = if known.is_empty() { "remove this".into() } else { suggest(key, known) };
+            let help = if known.is_empty() {
+                "remove this".into()
+            } else {
+                suggest(key, known)
+            };
             report(problems, entry.span(), message, help);
         } else if seen.contains(&key) {
-            report(problems, entry.span(), format!("`{key}` is given twice"), "keep one of the two");
+            report(
+                problems,
+                entry.span(),
+                format!("`{key}` is given twice"),
+                "keep one of the two",
+            );
         }
         seen.push(key);
     }
@@ -209,11 +321,15 @@ pub fn example(node: &str) -> &'static str {
         "proof" => "proof \"power-off\" \"reset\"",
         "shared" | "disk" => "\"/dev/disk/by-id/wwn-0x600140500000001\"",
         "unit" | "standby-unit" => "unit \"nginx.service\"",
-        "replica" => "replica \"postgresql@17-main.service\" adapter=\"postgresql\" first=\"alpha\"",
+        "replica" => {
+            "replica \"postgresql@17-main.service\" adapter=\"postgresql\" first=\"alpha\""
+        }
         "check" => "check \"tcp\" \"127.0.0.1:80\"",
         "uplink" => "uplink \"ping\" \"192.0.2.254\"",
         "probe" => "probe \"http\" \"http://127.0.0.1/health\"",
-        "fence" => "fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; secret \"password\" \"ipmi\"; }",
+        "fence" => {
+            "fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; secret \"password\" \"ipmi\"; }"
+        }
         "option" => "option \"ip\" \"203.0.113.5\"",
         "secret" => "secret \"password\" \"CREDENTIAL_NAME\"",
         "follows" | "apart" => "follows \"database\"",

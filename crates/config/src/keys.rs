@@ -9,10 +9,23 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 #[must_use]
 pub fn parse_key(text: &str) -> Option<[u8; 32]> {
     let around = |c: char| {
-        c == '"' || c.is_whitespace() || is_blank(c) || is_invisible(c) || is_double_quote(c) || is_single_quote(c)
+        c == '"'
+            || c.is_whitespace()
+            || is_blank(c)
+            || is_invisible(c)
+            || is_double_quote(c)
+            || is_single_quote(c)
     };
-    let mut word = text.trim_matches(around).replace('-', "+").replace('_', "/");
+    let mut word = text
+        .trim_matches(around)
+        .replace('-', "+")
+        .replace('_', "/");
     word.retain(|c| !c.is_whitespace()); // Email clients wrap long lines.
-    let config = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
-    GeneralPurpose::new(&STANDARD, config).decode(word).ok()?.try_into().ok()
+    let config =
+        GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    GeneralPurpose::new(&STANDARD, config)
+        .decode(word)
+        .ok()?
+        .try_into()
+        .ok()
 }

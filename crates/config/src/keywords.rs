@@ -109,16 +109,23 @@ pub fn canonical(word: &str) -> Option<&'static str> {
     let mut known = ALL.iter().filter(|known| known.starts_with(first));
     let same = |known: &&&str| {
         let mut ours = known.bytes().filter(|byte| *byte != b'-');
-        let mut theirs = word.chars().map(to_ascii).filter(|c| !matches!(c, '-' | '_'));
-        theirs.all(|c| ours.next().is_some_and(|byte| char::from(byte) == c.to_ascii_lowercase()))
-            && ours.next().is_none()
+        let mut theirs = word
+            .chars()
+            .map(to_ascii)
+            .filter(|c| !matches!(c, '-' | '_'));
+        theirs.all(|c| {
+            ours.next()
+                .is_some_and(|byte| char::from(byte) == c.to_ascii_lowercase())
+        }) && ours.next().is_none()
     };
     known.find(same).copied()
 }
 
 /// Whether `key` can only be a property of `node`, and never an argument.
 pub fn has_property(node: &str, key: &str) -> bool {
-    PROPERTIES.iter().any(|(name, keys)| *name == node && keys.contains(&key))
+    PROPERTIES
+        .iter()
+        .any(|(name, keys)| *name == node && keys.contains(&key))
 }
 
 #[cfg(test)]
@@ -127,8 +134,14 @@ mod tests {
 
     #[test]
     fn capitals_and_dashes_do_not_matter() {
-        for word in ["outage-budget", "Outage-Budget", "outage_budget", "outageBudget", "outage–budget", "OUTAGEBUDGET"]
-        {
+        for word in [
+            "outage-budget",
+            "Outage-Budget",
+            "outage_budget",
+            "outageBudget",
+            "outage–budget",
+            "OUTAGEBUDGET",
+        ] {
             assert_eq!(canonical(word), Some("outage-budget"), "{word}");
         }
         for word in ["", "-", "outage", "budgets", "nodes"] {

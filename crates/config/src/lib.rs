@@ -162,7 +162,11 @@ pub enum FenceProofKind {
 
 impl FenceProofKind {
     /// Every kind of proof.
-    pub const ALL: [FenceProofKind; 3] = [FenceProofKind::PowerOff, FenceProofKind::Reset, FenceProofKind::Human];
+    pub const ALL: [FenceProofKind; 3] = [
+        FenceProofKind::PowerOff,
+        FenceProofKind::Reset,
+        FenceProofKind::Human,
+    ];
 
     /// Returns the name used in the configuration and the journal.
     #[must_use]
@@ -176,7 +180,9 @@ impl FenceProofKind {
 
     #[must_use]
     pub fn from_name(word: &str) -> Option<FenceProofKind> {
-        FenceProofKind::ALL.into_iter().find(|proof| proof.as_str() == word)
+        FenceProofKind::ALL
+            .into_iter()
+            .find(|proof| proof.as_str() == word)
     }
 }
 
@@ -367,7 +373,12 @@ impl Group {
     /// Returns the maximum time between two nodes detecting the same failure of an `uplink` or `check`.
     #[must_use]
     pub fn uplink_lag(&self) -> Duration {
-        self.uplinks.iter().chain(&self.checks).map(|uplink| uplink.interval + uplink.timeout).max().unwrap_or_default()
+        self.uplinks
+            .iter()
+            .chain(&self.checks)
+            .map(|uplink| uplink.interval + uplink.timeout)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the group with the interface overrides of `node` applied.
@@ -393,7 +404,9 @@ impl Group {
     /// Returns the path units through which systemd starts and stops the role. A lock has none.
     #[must_use]
     pub fn path_units(&self) -> Vec<String> {
-        let stems = ["cluster-take", "cluster-yield"].iter().filter(|_| !self.is_lock());
+        let stems = ["cluster-take", "cluster-yield"]
+            .iter()
+            .filter(|_| !self.is_lock());
         stems.map(|stem| self.unit_name(stem, "path")).collect()
     }
 
@@ -432,10 +445,17 @@ impl Group {
     pub fn storage_units(&self) -> Vec<String> {
         let volumes = self.volumes.iter();
         let volumes = volumes.flat_map(|volume| {
-            [Some(volume.unit()), volume.stack_unit()].into_iter().chain(volume.mounts().map(Mount::unit).map(Some))
+            [Some(volume.unit()), volume.stack_unit()]
+                .into_iter()
+                .chain(volume.mounts().map(Mount::unit).map(Some))
         });
         let disks = self.shared.iter().enumerate();
-        let disks = disks.flat_map(|(n, disk)| [Some(self.disk_unit(n)), disk.mount.as_ref().map(Mount::unit)]);
+        let disks = disks.flat_map(|(n, disk)| {
+            [
+                Some(self.disk_unit(n)),
+                disk.mount.as_ref().map(Mount::unit),
+            ]
+        });
         volumes.chain(disks).flatten().collect()
     }
 
@@ -471,9 +491,10 @@ impl Config {
         let mut raw = schema::read(&document, &mut problems);
         list_limits::enforce(&mut raw, &mut problems);
         match rules::check(raw, text, &mut problems) {
-            Some(config) if problems.is_empty() => {
-                Ok(Config { settings: digest::settings_digest(&document, text), ..config })
-            }
+            Some(config) if problems.is_empty() => Ok(Config {
+                settings: digest::settings_digest(&document, text),
+                ..config
+            }),
             _ => Err(Problems::new(name, text, problems)),
         }
     }
@@ -493,7 +514,9 @@ impl Config {
     /// Whether the node was declared permanently lost and has not rejoined.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
-        self.forced.as_ref().is_some_and(|forced| forced.is_excluded(name, &forced.back))
+        self.forced
+            .as_ref()
+            .is_some_and(|forced| forced.is_excluded(name, &forced.back))
     }
 
     /// Returns the nodes that are not lost. Only these take part in the protocol.
@@ -517,8 +540,15 @@ impl Config {
     /// The name of the node or quorum disk with `id`.
     #[must_use]
     pub fn node_name(&self, id: NodeId) -> &str {
-        let disk = self.quorum_disks.iter().find(|disk| disk.id == id).map_or("?", |disk| &disk.name);
-        self.nodes.iter().find(|node| node.id == id).map_or(disk, |node| &node.name)
+        let disk = self
+            .quorum_disks
+            .iter()
+            .find(|disk| disk.id == id)
+            .map_or("?", |disk| &disk.name);
+        self.nodes
+            .iter()
+            .find(|node| node.id == id)
+            .map_or(disk, |node| &node.name)
     }
 
     /// The group called `name`.
@@ -530,13 +560,20 @@ impl Config {
     /// Returns the shortest step (a twelfth of a lease) of any group, from which network timeouts are derived.
     #[must_use]
     pub fn shortest_step(&self) -> Duration {
-        self.groups.iter().map(|group| group.timetable.step()).min().unwrap_or(Duration::from_millis(100))
+        self.groups
+            .iter()
+            .map(|group| group.timetable.step())
+            .min()
+            .unwrap_or(Duration::from_millis(100))
     }
 
     /// Ids of the voters.
     #[must_use]
     pub fn voter_ids(&self) -> Vec<NodeId> {
-        self.voters.iter().map(|name| NodeId::from_name(name)).collect()
+        self.voters
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect()
     }
 
     /// Returns the nodes that have a fence method.
@@ -559,11 +596,15 @@ impl Config {
 
     /// All volumes, each with its group.
     pub fn volumes(&self) -> impl Iterator<Item = (&Group, &Volume)> {
-        self.groups.iter().flat_map(|group| group.volumes.iter().map(move |volume| (group, volume)))
+        self.groups
+            .iter()
+            .flat_map(|group| group.volumes.iter().map(move |volume| (group, volume)))
     }
 
     /// Returns the groups of which `node` is a candidate.
     pub fn groups_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Group> {
-        self.groups.iter().filter(move |group| group.candidates.iter().any(|candidate| candidate == node))
+        self.groups
+            .iter()
+            .filter(move |group| group.candidates.iter().any(|candidate| candidate == node))
     }
 }

@@ -12,16 +12,34 @@ const DISKS: usize = 65;
 
 pub fn enforce(raw: &mut RawConfig, problems: &mut Vec<Problem>) {
     let help = "split the cluster in two; one witness can serve both";
-    limit_list(&mut raw.nodes, limits::NODES, "nodes", help, |node| node.name.span, problems);
-    limit_list(&mut raw.groups, limits::GROUPS, "groups", help, |group| group.name.span, problems);
+    limit_list(
+        &mut raw.nodes,
+        limits::NODES,
+        "nodes",
+        help,
+        |node| node.name.span,
+        problems,
+    );
+    limit_list(
+        &mut raw.groups,
+        limits::GROUPS,
+        "groups",
+        help,
+        |group| group.name.span,
+        problems,
+    );
     limit_names(&mut raw.voters, "voters", problems);
-    raw.previous_voters.iter_mut().for_each(|previous| limit_names(&mut previous.names, "voters", problems));
+    raw.previous_voters
+        .iter_mut()
+        .for_each(|previous| limit_names(&mut previous.names, "voters", problems));
     if let Some(forced) = &mut raw.forced {
         for list in [&mut forced.lost, &mut forced.back, &mut forced.votes] {
             limit_names(list, "nodes in this list", problems);
         }
     }
-    raw.nodes.iter_mut().for_each(|node| limit_node(node, problems));
+    raw.nodes
+        .iter_mut()
+        .for_each(|node| limit_node(node, problems));
     let (mut volumes, mut shared) = (DISKS, DISKS);
     for group in &mut raw.groups {
         limit_group(group, problems);
@@ -40,8 +58,11 @@ fn limit_service_groups(groups: &[RawGroup], problems: &mut Vec<Problem>) {
             let roles = per_node.entry(&candidate.value).or_default();
             *roles += 1;
             if *roles == limits::ROLES + 1 {
-                let message =
-                    format!("more than {} groups with units or addresses on \"{}\"", limits::ROLES, candidate.value);
+                let message = format!(
+                    "more than {} groups with units or addresses on \"{}\"",
+                    limits::ROLES,
+                    candidate.value
+                );
                 report(
                     problems,
                     candidate.span,
@@ -64,14 +85,28 @@ fn limit_node(node: &mut RawNode, problems: &mut Vec<Problem>) {
     );
     let span = node.name.span;
     let help = "remove the least reliable methods";
-    limit_list(&mut node.fences, limits::LINKS, "`fence` lines on one node", help, |_| span, problems);
+    limit_list(
+        &mut node.fences,
+        limits::LINKS,
+        "`fence` lines on one node",
+        help,
+        |_| span,
+        problems,
+    );
 }
 
 fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
     limit_names(&mut group.candidates, "candidates", problems);
     let help = "split the group, or list a target that pulls the units in";
     for list in [&mut group.units, &mut group.standby_units] {
-        limit_list(list, limits::UNITS, "units in one group", help, |unit| unit.span, problems);
+        limit_list(
+            list,
+            limits::UNITS,
+            "units in one group",
+            help,
+            |unit| unit.span,
+            problems,
+        );
     }
     let help = "split the group, or route a subnet to one address";
     limit_list(
@@ -83,22 +118,53 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
         problems,
     );
     for address in &mut group.addresses {
-        let (what, help) = ("routes of one address", "aggregate them, or run a routing daemon");
-        limit_list(&mut address.routes, limits::ROUTES, what, help, |route| route.destination.span, problems);
+        let (what, help) = (
+            "routes of one address",
+            "aggregate them, or run a routing daemon",
+        );
+        limit_list(
+            &mut address.routes,
+            limits::ROUTES,
+            what,
+            help,
+            |route| route.destination.span,
+            problems,
+        );
     }
     for volume in &mut group.volumes {
         let help = "use at most one per node";
         let span = volume.name.span;
-        limit_list(&mut volume.backings, limits::NODES, "`backing` lines in one volume", help, |_| span, problems);
+        limit_list(
+            &mut volume.backings,
+            limits::NODES,
+            "`backing` lines in one volume",
+            help,
+            |_| span,
+            problems,
+        );
     }
     for list in [&mut group.probes, &mut group.uplinks, &mut group.checks] {
         let help = "combine several checks in one script: probe \"exec\" \"/path/to/script\"";
-        limit_list(list, limits::PROBES, "probes in one group", help, |probe| probe.span, problems);
+        limit_list(
+            list,
+            limits::PROBES,
+            "probes in one group",
+            help,
+            |probe| probe.span,
+            problems,
+        );
     }
 }
 
 fn limit_names(list: &mut Vec<Spanned<String>>, what: &str, problems: &mut Vec<Problem>) {
-    limit_list(list, limits::NODES, what, "a cluster cannot have more nodes than that", |name| name.span, problems);
+    limit_list(
+        list,
+        limits::NODES,
+        what,
+        "a cluster cannot have more nodes than that",
+        |name| name.span,
+        problems,
+    );
 }
 
 fn limit_list<T>(
@@ -110,7 +176,12 @@ fn limit_list<T>(
     problems: &mut Vec<Problem>,
 ) {
     if let Some(extra) = list.get(max) {
-        report(problems, span(extra), format!("more than {max} {what}"), help);
+        report(
+            problems,
+            span(extra),
+            format!("more than {max} {what}"),
+            help,
+        );
         list.truncate(max);
     }
 }

@@ -7,7 +7,10 @@ use std::path::Path;
 #[derive(Debug, miette::Diagnostic)]
 pub enum LoadError {
     /// The file could not be read.
-    Unreadable { path: String, source: std::io::Error },
+    Unreadable {
+        path: String,
+        source: std::io::Error,
+    },
     /// The file is not a valid configuration.
     #[diagnostic(transparent)]
     Invalid(Problems),
@@ -16,13 +19,17 @@ pub enum LoadError {
 impl std::fmt::Display for LoadError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            LoadError::Unreadable { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
+            LoadError::Unreadable { path, source }
+                if source.kind() == std::io::ErrorKind::PermissionDenied =>
+            {
                 write!(
                     f,
                     "cannot read the configuration {path}: permission denied\nThe daemons do not run as root. Make its directory world-searchable and run: chmod a+r {path}"
                 )
             }
-            LoadError::Unreadable { path, source } => write!(f, "cannot read the configuration {path}: {source}"),
+            LoadError::Unreadable { path, source } => {
+                write!(f, "cannot read the configuration {path}: {source}")
+            }
             LoadError::Invalid(problems) => write!(f, "{}", problems.render(false)),
         }
     }
@@ -35,7 +42,10 @@ impl std::error::Error for LoadError {}
 /// # Errors
 /// Fails if the file is unreadable or invalid.
 pub fn load(path: &Path) -> Result<Config, LoadError> {
-    let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
+    let unreadable = |source| LoadError::Unreadable {
+        path: path.display().to_string(),
+        source,
+    };
     load_from(path, &encoding::read(path).map_err(unreadable)?)
 }
 
@@ -45,8 +55,12 @@ pub fn load(path: &Path) -> Result<Config, LoadError> {
 /// Fails if `bytes` is not text or not a valid configuration.
 pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     let name = path.display().to_string();
-    let unreadable = |source| LoadError::Unreadable { path: name.clone(), source };
-    let text = decode(bytes).map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
+    let unreadable = |source| LoadError::Unreadable {
+        path: name.clone(),
+        source,
+    };
+    let text = decode(bytes)
+        .map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
     Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Invalid)
 }
 
@@ -57,8 +71,13 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
 /// Fails if the file is unreadable or invalid.
 pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
     load(path)?;
-    let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
+    let unreadable = |source| LoadError::Unreadable {
+        path: path.display().to_string(),
+        source,
+    };
     let bytes = encoding::read(path).map_err(unreadable)?;
-    let text = decode(&bytes).map_err(|what| unreadable(std::io::Error::other(what)))?.text;
+    let text = decode(&bytes)
+        .map_err(|what| unreadable(std::io::Error::other(what)))?
+        .text;
     Ok(syntax::standardize(&text))
 }

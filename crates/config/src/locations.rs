@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 /// Trees of the operating system.
-const SYSTEM: &[&str] = &["/bin", "/boot", "/dev", "/etc", "/lib", "/proc", "/run", "/sbin", "/sys", "/usr"];
+const SYSTEM: &[&str] = &[
+    "/bin", "/boot", "/dev", "/etc", "/lib", "/proc", "/run", "/sbin", "/sys", "/usr",
+];
 /// Further trees that each node needs for itself. Nothing may be mounted on, above or below them.
 const LOCAL: &[&str] = &[
     "/efi",
@@ -31,7 +33,14 @@ const LOCAL: &[&str] = &[
 /// hotspare's state is in these trees, and in those that add `-NAME` to them.
 const STATE: &[&str] = &["/var/lib/hotspare", "/var/lib/private/hotspare"];
 /// Trees that are emptied at boot or cleaned by age. They cannot be mount points either.
-const VOLATILE: &[&str] = &["/dev/shm", "/run", "/tmp", "/var/lock", "/var/run", "/var/tmp"];
+const VOLATILE: &[&str] = &[
+    "/dev/shm",
+    "/run",
+    "/tmp",
+    "/var/lock",
+    "/var/run",
+    "/var/tmp",
+];
 
 pub fn is_system_directory(path: &Path) -> bool {
     path == Path::new("/var") || SYSTEM.iter().any(|tree| path.starts_with(tree))
@@ -40,13 +49,17 @@ pub fn is_system_directory(path: &Path) -> bool {
 /// Checks whether the system may delete the file at `path`.
 #[must_use]
 pub fn is_volatile(path: &Path) -> bool {
-    VOLATILE.iter().any(|tree| normalize(path).starts_with(tree))
+    VOLATILE
+        .iter()
+        .any(|tree| normalize(path).starts_with(tree))
 }
 
 fn must_stay_local(path: &Path) -> bool {
     let overlaps = |tree: &&str| path.starts_with(tree) || Path::new(tree).starts_with(path);
     SYSTEM.iter().chain(LOCAL).chain(STATE).any(overlaps)
-        || STATE.iter().any(|tree| path.to_string_lossy().starts_with(&format!("{tree}-")))
+        || STATE
+            .iter()
+            .any(|tree| path.to_string_lossy().starts_with(&format!("{tree}-")))
         || VOLATILE.iter().any(|tree| path == Path::new(tree))
 }
 
@@ -74,9 +87,15 @@ impl Group {
 impl Config {
     /// Describes the mounts and replicas that are in unsafe places. `resolve` follows the symbolic links in a path on
     /// a node, if the caller has access to that node.
-    pub fn location_problems(&self, resolve: impl Fn(&str, &Path) -> Option<PathBuf>) -> BTreeSet<String> {
+    pub fn location_problems(
+        &self,
+        resolve: impl Fn(&str, &Path) -> Option<PathBuf>,
+    ) -> BTreeSet<String> {
         let mut problems = BTreeSet::new();
-        for (_, volume) in self.volumes().filter(|(_, volume)| volume.stack.binds.len() > limits::BINDS) {
+        for (_, volume) in self
+            .volumes()
+            .filter(|(_, volume)| volume.stack.binds.len() > limits::BINDS)
+        {
             problems.insert(format!(
                 "volume {} has more than {} `bind` lines\nBind a common parent directory instead.",
                 volume.name,
@@ -86,7 +105,11 @@ impl Config {
         for node in self.nodes.iter().map(|node| node.name.as_str()) {
             let aliases = |path: &Path| [normalize(path)].into_iter().chain(resolve(node, path));
             let mut mount_points = BTreeSet::new();
-            for place in self.groups_of(node).flat_map(Group::mounts).map(|mount| &mount.mount_point) {
+            for place in self
+                .groups_of(node)
+                .flat_map(Group::mounts)
+                .map(|mount| &mount.mount_point)
+            {
                 if aliases(Path::new(place)).any(|path| must_stay_local(&path)) {
                     problems.insert(format!(
                         "cannot mount on {place}: it holds files of the system or of hotspare, which must stay local\n\
@@ -96,9 +119,13 @@ impl Config {
                 mount_points.extend(aliases(Path::new(place)));
             }
             for (_, volume) in self.volumes() {
-                let Some(backing) = volume.backings.get(node) else { continue };
+                let Some(backing) = volume.backings.get(node) else {
+                    continue;
+                };
                 for file in [&backing.path].into_iter().chain(&backing.metadata) {
-                    let Some(cause) = aliases(file).find_map(|path| storage_problem(&path, &mount_points)) else {
+                    let Some(cause) =
+                        aliases(file).find_map(|path| storage_problem(&path, &mount_points))
+                    else {
                         continue;
                     };
                     problems.insert(format!(
@@ -114,8 +141,14 @@ impl Config {
 }
 
 fn storage_problem(file: &Path, mount_points: &BTreeSet<PathBuf>) -> Option<String> {
-    match file.ancestors().find(|directory| mount_points.contains(*directory)) {
-        Some(place) => Some(format!("it must stay local, but is inside the mount point {}", place.display())),
+    match file
+        .ancestors()
+        .find(|directory| mount_points.contains(*directory))
+    {
+        Some(place) => Some(format!(
+            "it must stay local, but is inside the mount point {}",
+            place.display()
+        )),
         None => is_volatile(file).then(|| "the system deletes temporary files there".into()),
     }
 }

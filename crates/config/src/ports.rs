@@ -12,22 +12,38 @@ use std::collections::{BTreeMap, BTreeSet};
 const UDP_PORTS: usize = 3;
 
 fn free_ports(cluster_port: u16, claimed: BTreeSet<u16>) -> impl Iterator<Item = u16> {
-    (cluster_port..=u16::MAX).skip(UDP_PORTS).filter(move |port| !claimed.contains(port))
+    (cluster_port..=u16::MAX)
+        .skip(UDP_PORTS)
+        .filter(move |port| !claimed.contains(port))
 }
 
 /// Returns the port of each volume by name.
-pub fn assign<'a>(groups: &'a [RawGroup], cluster_port: u16, problems: &mut Vec<Problem>) -> BTreeMap<&'a str, u16> {
+pub fn assign<'a>(
+    groups: &'a [RawGroup],
+    cluster_port: u16,
+    problems: &mut Vec<Problem>,
+) -> BTreeMap<&'a str, u16> {
     let volumes = || groups.iter().flat_map(|group| &group.volumes);
     let mut ports = BTreeMap::new();
     for volume in volumes() {
         let Some(given) = &volume.port else { continue };
         let Some(port) = u16::try_from(given.value).ok().filter(|port| *port != 0) else {
-            report(problems, given.span, "`port` is out of range", "use 1 to 65535");
+            report(
+                problems,
+                given.span,
+                "`port` is out of range",
+                "use 1 to 65535",
+            );
             continue;
         };
         if let Some((other, _)) = ports.iter().find(|(_, used)| **used == port) {
             let message = format!("port {port} is already used by volume \"{other}\"");
-            report(problems, given.span, message, "give each volume its own port");
+            report(
+                problems,
+                given.span,
+                message,
+                "give each volume its own port",
+            );
         }
         ports.insert(volume.name.value.as_str(), port);
     }
@@ -35,9 +51,12 @@ pub fn assign<'a>(groups: &'a [RawGroup], cluster_port: u16, problems: &mut Vec<
     for volume in volumes().filter(|volume| volume.port.is_none()) {
         match free.next() {
             Some(port) => _ = ports.insert(&volume.name.value, port),
-            None => {
-                report(problems, volume.name.span, "no TCP port is left for this volume", "lower the cluster's `port`")
-            }
+            None => report(
+                problems,
+                volume.name.span,
+                "no TCP port is left for this volume",
+                "lower the cluster's `port`",
+            ),
         }
     }
     ports
@@ -58,13 +77,25 @@ pub fn keep_volume_ports(active: &Config, text: &str) -> String {
 
 /// Returns the offset after the name of a volume whose implicit port has changed, and its previous port.
 fn first_displaced_volume(active: &Config, text: &str) -> Option<(usize, u16)> {
-    let config = Config::parse("", text).ok().filter(|config| config.port == active.port)?;
-    let raw = crate::schema::read(&syntax::parse(text, &mut syntax::repair(text, false))?, &mut Vec::new());
-    raw.groups.iter().flat_map(|group| &group.volumes).filter(|volume| volume.port.is_none()).find_map(|volume| {
-        let name = &volume.name;
-        let (before, after) = (active.volume(&name.value)?.1.port, config.volume(&name.value)?.1.port);
-        (before != after).then_some((name.span.offset() + name.span.len(), before))
-    })
+    let config = Config::parse("", text)
+        .ok()
+        .filter(|config| config.port == active.port)?;
+    let raw = crate::schema::read(
+        &syntax::parse(text, &mut syntax::repair(text, false))?,
+        &mut Vec::new(),
+    );
+    raw.groups
+        .iter()
+        .flat_map(|group| &group.volumes)
+        .filter(|volume| volume.port.is_none())
+        .find_map(|volume| {
+            let name = &volume.name;
+            let (before, after) = (
+                active.volume(&name.value)?.1.port,
+                config.volume(&name.value)?.1.port,
+            );
+            (before != after).then_some((name.span.offset() + name.span.len(), before))
+        })
 }
 
 #[cfg(test)]
@@ -72,20 +103,29 @@ mod tests {
     use super::*;
 
     fn text(volumes: &[&str]) -> String {
-        let lines =
-            volumes.iter().enumerate().map(|(n, volume)| format!("volume {volume} {{ backing \"/dev/d{n}\"; }}\n"));
+        let lines = volumes
+            .iter()
+            .enumerate()
+            .map(|(n, volume)| format!("volume {volume} {{ backing \"/dev/d{n}\"; }}\n"));
         include_str!("../../../kdl-examples/vip-only.kdl")
             .replace("candidates", &(lines.collect::<String>() + "candidates"))
     }
 
     fn ports(text: &str) -> Vec<u16> {
-        Config::parse("", text).unwrap().volumes().map(|(_, volume)| volume.port).collect()
+        Config::parse("", text)
+            .unwrap()
+            .volumes()
+            .map(|(_, volume)| volume.port)
+            .collect()
     }
 
     #[test]
     fn explicit_ports_do_not_displace_other_volumes() {
         assert_eq!(ports(&text(&["data", "log"])), [7403, 7404]);
-        assert_eq!(ports(&text(&["cache port=7405", "data", "log"])), [7405, 7403, 7404]);
+        assert_eq!(
+            ports(&text(&["cache port=7405", "data", "log"])),
+            [7405, 7403, 7404]
+        );
         assert_eq!(ports(&text(&["data port=7403", "log"])), [7403, 7404]);
     }
 
@@ -96,13 +136,25 @@ mod tests {
         assert_eq!(ports(&kept(&["cache", "data", "log"])), [7405, 7403, 7404]);
         assert_eq!(ports(&kept(&["log"])), [7404]);
         assert_eq!(ports(&kept(&["log", "data"])), [7404, 7403]);
-        assert_eq!(kept(&["data", "log", "cache"]), text(&["data", "log", "cache"]));
+        assert_eq!(
+            kept(&["data", "log", "cache"]),
+            text(&["data", "log", "cache"])
+        );
     }
 
     #[test]
     fn invalid_and_duplicate_ports_are_rejected() {
-        let error = |volumes| Config::parse("", &text(volumes)).unwrap_err().problems.remove(0).message;
+        let error = |volumes| {
+            Config::parse("", &text(volumes))
+                .unwrap_err()
+                .problems
+                .remove(0)
+                .message
+        };
         assert_eq!(error(&["a port=65536"]), "`port` is out of range");
-        assert_eq!(error(&["a port=7500", "b port=7500"]), "port 7500 is already used by volume \"a\"");
+        assert_eq!(
+            error(&["a port=7500", "b port=7500"]),
+            "port 7500 is already used by volume \"a\""
+        );
     }
 }

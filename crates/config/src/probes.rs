@@ -17,29 +17,59 @@ const UPLINK_KINDS: [&str; 4] = ["ping", "tcp", "http", "exec"];
 pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
     if let (Some(probe), true) = (group.probes.first(), group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(problems, probe.span, format!("lock group \"{}\" cannot have a probe", group.name.value), help);
+        report(
+            problems,
+            probe.span,
+            format!("lock group \"{}\" cannot have a probe", group.name.value),
+            help,
+        );
     }
-    group.probes.iter().filter_map(|probe| parse_probe(probe, &KINDS, problems)).collect()
+    group
+        .probes
+        .iter()
+        .filter_map(|probe| parse_probe(probe, &KINDS, problems))
+        .collect()
 }
 
 pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
     if let (Some(check), true) = (group.checks.first(), group.is_lock()) {
         let message = format!("lock group \"{}\" cannot have a check", group.name.value);
-        report(problems, check.span, message, "add a unit or an address, or remove the check");
+        report(
+            problems,
+            check.span,
+            message,
+            "add a unit or an address, or remove the check",
+        );
     }
     for user in group.checks.iter().filter_map(|check| check.user.as_ref()) {
         let help = "checks run as root; use runuser(1) in the command to change the user";
         report(problems, user.span, "`check` does not support `user`", help);
     }
-    group.checks.iter().filter_map(|check| parse_probe(check, &UPLINK_KINDS, problems)).collect()
+    group
+        .checks
+        .iter()
+        .filter_map(|check| parse_probe(check, &UPLINK_KINDS, problems))
+        .collect()
 }
 
 pub fn uplinks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
     if let (Some(uplink), true) = (group.uplinks.first(), group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(problems, uplink.span, format!("lock group \"{}\" cannot have an uplink check", group.name.value), help);
+        report(
+            problems,
+            uplink.span,
+            format!(
+                "lock group \"{}\" cannot have an uplink check",
+                group.name.value
+            ),
+            help,
+        );
     }
-    for user in group.uplinks.iter().filter_map(|uplink| uplink.user.as_ref()) {
+    for user in group
+        .uplinks
+        .iter()
+        .filter_map(|uplink| uplink.user.as_ref())
+    {
         report(
             problems,
             user.span,
@@ -47,53 +77,110 @@ pub fn uplinks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
             "remove this; uplink checks run as root with restricted capabilities",
         );
     }
-    group.uplinks.iter().filter_map(|uplink| parse_probe(uplink, &UPLINK_KINDS, problems)).collect()
+    group
+        .uplinks
+        .iter()
+        .filter_map(|uplink| parse_probe(uplink, &UPLINK_KINDS, problems))
+        .collect()
 }
 
 fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Option<Probe> {
     let kind = parse_kind(raw, kinds, problems);
-    let span = |given: &Option<Spanned<Duration>>, default| given.as_ref().map_or(default, |span| span.value);
+    let span = |given: &Option<Spanned<Duration>>, default| {
+        given.as_ref().map_or(default, |span| span.value)
+    };
     let (interval, timeout) = (span(&raw.interval, INTERVAL), span(&raw.timeout, TIMEOUT));
     for (given, what) in [(&raw.interval, "interval"), (&raw.timeout, "timeout")] {
-        if let Some(given) = given.as_ref().filter(|given| !(INTERVALS.0..=INTERVALS.1).contains(&given.value)) {
-            report(problems, given.span, format!("`{what}` is out of range"), "use \"50ms\" to \"1h\"");
+        if let Some(given) = given
+            .as_ref()
+            .filter(|given| !(INTERVALS.0..=INTERVALS.1).contains(&given.value))
+        {
+            report(
+                problems,
+                given.span,
+                format!("`{what}` is out of range"),
+                "use \"50ms\" to \"1h\"",
+            );
         }
     }
     let mut count = |given: &Option<Spanned<i128>>, default, what| {
         let Some(given) = given else { return default };
-        u32::try_from(given.value).ok().filter(|count| (1..=1000).contains(count)).unwrap_or_else(|| {
-            report(problems, given.span, format!("`{what}` is out of range"), "use 1 to 1000 consecutive results");
-            default
-        })
+        u32::try_from(given.value)
+            .ok()
+            .filter(|count| (1..=1000).contains(count))
+            .unwrap_or_else(|| {
+                report(
+                    problems,
+                    given.span,
+                    format!("`{what}` is out of range"),
+                    "use 1 to 1000 consecutive results",
+                );
+                default
+            })
     };
     let (rise, fall) = (count(&raw.rise, 1, "rise"), count(&raw.fall, FALL, "fall"));
     let odd = |c: char| c.is_whitespace() || c.is_control() || "%:/\"'".contains(c);
-    if let Some(user) = raw.user.as_ref().filter(|user| user.value.is_empty() || user.value.contains(odd)) {
-        report(problems, user.span, format!("\"{}\" is not a valid user name", user.value), "for example \"postgres\"");
+    if let Some(user) = raw
+        .user
+        .as_ref()
+        .filter(|user| user.value.is_empty() || user.value.contains(odd))
+    {
+        report(
+            problems,
+            user.span,
+            format!("\"{}\" is not a valid user name", user.value),
+            "for example \"postgres\"",
+        );
     }
-    Some(Probe { kind: kind?, interval, timeout, rise, fall, user: raw.user.as_ref().map(|user| user.value.clone()) })
+    Some(Probe {
+        kind: kind?,
+        interval,
+        timeout,
+        rise,
+        fall,
+        user: raw.user.as_ref().map(|user| user.value.clone()),
+    })
 }
 
 fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Option<ProbeKind> {
-    let [kind, target, more @ ..] = raw.arguments.as_slice() else { return None };
+    let [kind, target, more @ ..] = raw.arguments.as_slice() else {
+        return None;
+    };
     if !kinds.contains(&kind.value.as_str()) {
         let message = format!("unsupported probe type \"{}\"", kind.value);
         report(problems, kind.span, message, suggest(&kind.value, kinds));
         return None;
     }
     if let (Some(extra), true) = (more.first(), kind.value != "exec") {
-        report(problems, extra.span, format!("probe type \"{}\" takes only one target", kind.value), "remove this");
+        report(
+            problems,
+            extra.span,
+            format!("probe type \"{}\" takes only one target", kind.value),
+            "remove this",
+        );
     }
     if let (Some(user), true) = (&raw.user, kind.value != "exec") {
-        report(problems, user.span, "`user` only applies to \"exec\" probes", "remove this");
+        report(
+            problems,
+            user.span,
+            "`user` only applies to \"exec\" probes",
+            "remove this",
+        );
     }
     match kind.value.as_str() {
         "http" => {
             let good = matches!(target.value.split_once("://"), Some(("http" | "https", rest)) if !rest.is_empty());
-            let blank = target.value.contains(|c: char| c.is_whitespace() || c.is_control());
+            let blank = target
+                .value
+                .contains(|c: char| c.is_whitespace() || c.is_control());
             if !good || blank {
                 let help = "for example \"http://127.0.0.1/health\"";
-                report(problems, target.span, format!("\"{}\" is not an http:// or https:// URL", target.value), help);
+                report(
+                    problems,
+                    target.span,
+                    format!("\"{}\" is not an http:// or https:// URL", target.value),
+                    help,
+                );
                 return None;
             }
             Some(ProbeKind::Http(target.value.clone()))
@@ -102,17 +189,30 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
             Ok(address) => Some(ProbeKind::Tcp(address)),
             Err(_) => {
                 let help = "for example \"127.0.0.1:5432\" or \"[::1]:5432\"; host names are not supported";
-                report(problems, target.span, format!("\"{}\" is not an IP address with a port", target.value), help);
+                report(
+                    problems,
+                    target.span,
+                    format!("\"{}\" is not an IP address with a port", target.value),
+                    help,
+                );
                 None
             }
         },
         "exec" => {
             if !target.value.starts_with('/') {
                 let help = "for example: \"/usr/bin/pg_isready\"";
-                report(problems, target.span, format!("program \"{}\" is not an absolute path", target.value), help);
+                report(
+                    problems,
+                    target.span,
+                    format!("program \"{}\" is not an absolute path", target.value),
+                    help,
+                );
             }
             let arguments = raw.arguments.iter().skip(1);
-            if let Some(word) = arguments.clone().find(|word| word.value.contains(char::is_control)) {
+            if let Some(word) = arguments
+                .clone()
+                .find(|word| word.value.contains(char::is_control))
+            {
                 report(
                     problems,
                     word.span,
@@ -120,13 +220,20 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
                     "move the command into a script",
                 );
             }
-            Some(ProbeKind::Exec(arguments.map(|word| word.value.clone()).collect()))
+            Some(ProbeKind::Exec(
+                arguments.map(|word| word.value.clone()).collect(),
+            ))
         }
         _ => match target.value.parse() {
             Ok(address) => Some(ProbeKind::Ping(address)),
             Err(_) => {
                 let help = "use an address such as the router's: \"192.0.2.254\"";
-                report(problems, target.span, format!("\"{}\" is not an IP address", target.value), help);
+                report(
+                    problems,
+                    target.span,
+                    format!("\"{}\" is not an IP address", target.value),
+                    help,
+                );
                 None
             }
         },

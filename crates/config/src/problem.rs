@@ -2,7 +2,9 @@
 
 use crate::excerpt::Excerpt;
 use crate::limits::SHOWN;
-use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, SourceCode, SourceSpan};
+use miette::{
+    Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, SourceCode, SourceSpan,
+};
 use std::fmt;
 
 /// One configuration error, with its location and a suggested fix.
@@ -27,7 +29,10 @@ impl Diagnostic for Problem {
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
-        Some(Box::new(std::iter::once(LabeledSpan::new_with_span(Some("here".into()), self.span))))
+        Some(Box::new(std::iter::once(LabeledSpan::new_with_span(
+            Some("here".into()),
+            self.span,
+        ))))
     }
 }
 
@@ -41,24 +46,47 @@ pub struct Problems {
 
 impl Problems {
     pub(crate) fn new(name: &str, text: &str, mut problems: Vec<Problem>) -> Problems {
-        assert!(!problems.is_empty(), "an error report needs at least one error");
-        problems.sort_by(|one, other| (one.span.offset(), &one.message).cmp(&(other.span.offset(), &other.message)));
+        assert!(
+            !problems.is_empty(),
+            "an error report needs at least one error"
+        );
+        problems.sort_by(|one, other| {
+            (one.span.offset(), &one.message).cmp(&(other.span.offset(), &other.message))
+        });
         let source = Excerpt::new(name, text);
-        problems.iter_mut().take(SHOWN).for_each(|problem| problem.span = source.clip(problem.span));
+        problems
+            .iter_mut()
+            .take(SHOWN)
+            .for_each(|problem| problem.span = source.clip(problem.span));
         Problems { source, problems }
     }
 
     /// Renders each error with a source excerpt, followed by a summary line.
     #[must_use]
     pub fn render(&self, colour: bool) -> String {
-        let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
-        let handler = GraphicalReportHandler::new_themed(theme).with_width(120).with_links(false);
+        let theme = if colour {
+            GraphicalTheme::unicode()
+        } else {
+            GraphicalTheme::unicode_nocolor()
+        };
+        let handler = GraphicalReportHandler::new_themed(theme)
+            .with_width(120)
+            .with_links(false);
         let mut text = String::new();
-        handler.render_report(&mut text, self).expect("writing to a string cannot fail");
+        handler
+            .render_report(&mut text, self)
+            .expect("writing to a string cannot fail");
         // miette puts the summary first. Like a compiler, end with it instead.
         text.drain(..text.find("\nError:").map_or(0, |at| at + 1));
-        if let Some(more) = self.problems.len().checked_sub(SHOWN).filter(|more| *more > 0) {
-            text.push_str(&format!("\n... and {more} more; fix the errors above first\n"));
+        if let Some(more) = self
+            .problems
+            .len()
+            .checked_sub(SHOWN)
+            .filter(|more| *more > 0)
+        {
+            text.push_str(&format!(
+                "\n... and {more} more; fix the errors above first\n"
+            ));
         }
         format!("{text}\n{self}\n")
     }
@@ -67,7 +95,12 @@ impl Problems {
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = self.problems.len();
-        write!(f, "{}: {count} error{}", self.source.name(), if count == 1 { "" } else { "s" })
+        write!(
+            f,
+            "{}: {count} error{}",
+            self.source.name(),
+            if count == 1 { "" } else { "s" }
+        )
     }
 }
 
@@ -79,15 +112,28 @@ impl Diagnostic for Problems {
     }
 
     fn related<'a>(&'a self) -> Option<Box<dyn Iterator<Item = &'a dyn Diagnostic> + 'a>> {
-        Some(Box::new(self.problems.iter().take(SHOWN).map(|problem| problem as &dyn Diagnostic)))
+        Some(Box::new(
+            self.problems
+                .iter()
+                .take(SHOWN)
+                .map(|problem| problem as &dyn Diagnostic),
+        ))
     }
 }
 
 /// Returns the entry of `known` that is closest to `word`, if one is close enough to be a typing error.
 pub(crate) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.trim().to_lowercase();
-    let scored = known.into_iter().map(|name| (strsim::damerau_levenshtein(&word, &name.to_lowercase()), name));
-    scored.filter(|(distance, name)| *distance <= (name.len() / 3).max(1)).min().map(|(_, name)| name)
+    let scored = known.into_iter().map(|name| {
+        (
+            strsim::damerau_levenshtein(&word, &name.to_lowercase()),
+            name,
+        )
+    });
+    scored
+        .filter(|(distance, name)| *distance <= (name.len() / 3).max(1))
+        .min()
+        .map(|(_, name)| name)
 }
 
 /// Suggests the closest entry of `known`, or lists them all.

@@ -19,32 +19,47 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     let mut rest = text.trim();
     let mut total: u128 = 0;
     while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | ',')).unwrap_or(rest.len());
+        let end = rest
+            .find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | ','))
+            .unwrap_or(rest.len());
         let (number, after) = rest.split_at(end);
         let after = after.trim_start();
-        let (word, more) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
+        let (word, more) = after.split_at(
+            after
+                .find(|c: char| !c.is_alphabetic())
+                .unwrap_or(after.len()),
+        );
         if word.is_empty() && after.is_empty() && number.starts_with(|c: char| c.is_ascii_digit()) {
             return Err(format!("add a unit: \"{number}s\" or \"{number}ms\""));
         }
         total = total.saturating_add(scale(number, unit_nanos(word).ok_or(HELP)?)?);
         rest = more.trim_start_matches(between);
     }
-    let total = u64::try_from(total).ok().filter(|_| !text.trim().is_empty());
-    total.map(Duration::from_nanos).ok_or_else(|| HELP.to_owned())
+    let total = u64::try_from(total)
+        .ok()
+        .filter(|_| !text.trim().is_empty());
+    total
+        .map(Duration::from_nanos)
+        .ok_or_else(|| HELP.to_owned())
 }
 
 /// Multiplies the decimal `number` by `unit` nanoseconds. A decimal comma is accepted.
 fn scale(number: &str, unit: u128) -> Result<u128, String> {
     let (whole, part) = number.split_once(['.', ',']).unwrap_or((number, "0"));
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && (1..=9).contains(&text.len());
+    let digits = |text: &str| {
+        text.bytes().all(|byte| byte.is_ascii_digit()) && (1..=9).contains(&text.len())
+    };
     if !digits(part) || !(digits(whole) || whole.is_empty() && number.len() > 1) {
         return Err(HELP.into());
     }
     if part.len() == 3 && !whole.trim_start_matches('0').is_empty() {
-        return Err(format!("\"{number}\" could be {whole}{part} or a decimal fraction; write it without a separator"));
+        return Err(format!(
+            "\"{number}\" could be {whole}{part} or a decimal fraction; write it without a separator"
+        ));
     }
     let value = |text: &str| text.parse::<u128>().unwrap_or(0);
-    Ok(value(whole) * unit + value(part) * unit / 10_u128.pow(u32::try_from(part.len()).expect("at most 9")))
+    Ok(value(whole) * unit
+        + value(part) * unit / 10_u128.pow(u32::try_from(part.len()).expect("at most 9")))
 }
 
 /// Returns the length of a systemd time unit in nanoseconds. `M` is rejected because systemd reads it as months.
@@ -66,7 +81,9 @@ fn unit_nanos(word: &str) -> Option<u128> {
 #[must_use]
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let shift = match text[digits..].trim_start().to_lowercase().as_str() {
         "" => 0,
         "kib" | "k" => 10,
@@ -95,15 +112,34 @@ mod tests {
             "0.025min",
             " 1.5\u{a0}s ",
         ] {
-            assert_eq!(parse_duration(text), Some(Duration::from_millis(1500)), "{text}");
+            assert_eq!(
+                parse_duration(text),
+                Some(Duration::from_millis(1500)),
+                "{text}"
+            );
         }
-        for text in
-            ["", "s", "2", "2 x", "-1s", "1.s", ",s", "1..5s", "5M", "99999999999999999999s", "1.500s", "1,500ms"]
-        {
+        for text in [
+            "",
+            "s",
+            "2",
+            "2 x",
+            "-1s",
+            "1.s",
+            ",s",
+            "1..5s",
+            "5M",
+            "99999999999999999999s",
+            "1.500s",
+            "1,500ms",
+        ] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
         assert!(duration("2").unwrap_err().contains("\"2s\""));
-        assert!(duration("1,500ms").unwrap_err().contains("without a separator"));
+        assert!(
+            duration("1,500ms")
+                .unwrap_err()
+                .contains("without a separator")
+        );
         assert_eq!(parse_duration("0.500s"), Some(Duration::from_millis(500)));
     }
 }

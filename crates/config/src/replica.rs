@@ -36,8 +36,14 @@ impl Group {
     /// Returns the data generation that an operator has abandoned, if any.
     #[must_use]
     pub fn abandoned(&self) -> Option<&AbandonedGeneration> {
-        let of_volume = self.volumes.first().and_then(|volume| volume.abandon.as_ref());
-        of_volume.or(self.replica.as_ref().and_then(|replica| replica.abandon.as_ref()))
+        let of_volume = self
+            .volumes
+            .first()
+            .and_then(|volume| volume.abandon.as_ref());
+        of_volume.or(self
+            .replica
+            .as_ref()
+            .and_then(|replica| replica.abandon.as_ref()))
     }
 
     /// Returns the slice in which the replica unit of the group `name` runs.
@@ -49,19 +55,29 @@ impl Group {
     /// Returns the unit in which the adapter promotes the replica and maintains the in-sync set.
     #[must_use]
     pub fn promote_unit(&self) -> Option<String> {
-        self.replica.as_ref()?.adapter.as_ref().map(|_| self.unit_name("cluster-promote", "service"))
+        self.replica
+            .as_ref()?
+            .adapter
+            .as_ref()
+            .map(|_| self.unit_name("cluster-promote", "service"))
     }
 
     /// Returns the unit that stops the replica cleanly at the end of a switchover.
     #[must_use]
     pub fn demote_unit(&self) -> Option<String> {
-        self.replica.as_ref().map(|_| self.unit_name("cluster-demote", "service"))
+        self.replica
+            .as_ref()
+            .map(|_| self.unit_name("cluster-demote", "service"))
     }
 
     /// Returns the units that provide the group's data, in start order. They start before the listed units.
     #[must_use]
     pub fn data_units(&self) -> Vec<String> {
-        self.storage_units().into_iter().chain(self.demote_unit()).chain(self.promote_unit()).collect()
+        self.storage_units()
+            .into_iter()
+            .chain(self.demote_unit())
+            .chain(self.promote_unit())
+            .collect()
     }
 }
 
@@ -71,48 +87,115 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
     check_unit_name(unit, problems);
     if problems.len() == before && !unit.value.ends_with(".service") {
         let help = "name the service that runs the server, such as \"postgresql@17-main.service\"";
-        report(problems, unit.span, format!("the replica \"{}\" is not a service", unit.value), help);
+        report(
+            problems,
+            unit.span,
+            format!("the replica \"{}\" is not a service", unit.value),
+            help,
+        );
     }
-    if group.standby_units.iter().any(|other| other.value == unit.value) {
+    if group
+        .standby_units
+        .iter()
+        .any(|other| other.value == unit.value)
+    {
         let help = "remove the `standby-unit` line; a replica runs in both roles";
-        report(problems, unit.span, format!("\"{}\" is both a `replica` and a `standby-unit`", unit.value), help);
+        report(
+            problems,
+            unit.span,
+            format!(
+                "\"{}\" is both a `replica` and a `standby-unit`",
+                unit.value
+            ),
+            help,
+        );
     }
     if !group.volumes.is_empty() || !group.shared.is_empty() {
         let message = "a group with a `replica` cannot have a volume or a shared disk";
-        report(problems, unit.span, message, "move the storage to another group that `follows` this one");
+        report(
+            problems,
+            unit.span,
+            message,
+            "move the storage to another group that `follows` this one",
+        );
     }
     if let Some(extra) = group.candidates.get(REPLICAS_MAX) {
-        let help = format!("every candidate runs a replica; list at most {REPLICAS_MAX} candidates");
-        report(problems, extra.span, format!("\"{}\" has more than {REPLICAS_MAX} replicas", unit.value), help);
+        let help =
+            format!("every candidate runs a replica; list at most {REPLICAS_MAX} candidates");
+        report(
+            problems,
+            extra.span,
+            format!("\"{}\" has more than {REPLICAS_MAX} replicas", unit.value),
+            help,
+        );
     }
     match &raw.adapter {
         Some(name) if !ADAPTERS.contains(&name.value.as_str()) => {
-            report(problems, name.span, format!("unknown adapter \"{}\"", name.value), suggest(&name.value, ADAPTERS));
+            report(
+                problems,
+                name.span,
+                format!("unknown adapter \"{}\"", name.value),
+                suggest(&name.value, ADAPTERS),
+            );
         }
-        Some(name) if PAIR_ADAPTERS.contains(&name.value.as_str()) && group.candidates.len() > 2 => {
+        Some(name)
+            if PAIR_ADAPTERS.contains(&name.value.as_str()) && group.candidates.len() > 2 =>
+        {
             let message = format!("the {} adapter supports only two candidates", name.value);
-            report(problems, group.candidates[2].span, message, "list two candidates; other nodes can be witnesses");
+            report(
+                problems,
+                group.candidates[2].span,
+                message,
+                "list two candidates; other nodes can be witnesses",
+            );
         }
         None if group.units.is_empty() => {
             let help = "add adapter=\"postgresql\", or a `unit` that promotes the service";
-            report(problems, unit.span, format!("nothing promotes the replica \"{}\"", unit.value), help);
+            report(
+                problems,
+                unit.span,
+                format!("nothing promotes the replica \"{}\"", unit.value),
+                help,
+            );
         }
         _ => {}
     }
-    let candidates: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
-    if let Some(first) = raw.first.as_ref().filter(|first| !candidates.contains(&first.value.as_str())) {
-        let message = format!("\"{}\" is not a candidate of group \"{}\"", first.value, group.name.value);
-        report(problems, first.span, message, suggest(&first.value, &candidates));
+    let candidates: Vec<&str> = group
+        .candidates
+        .iter()
+        .map(|candidate| candidate.value.as_str())
+        .collect();
+    if let Some(first) = raw
+        .first
+        .as_ref()
+        .filter(|first| !candidates.contains(&first.value.as_str()))
+    {
+        let message = format!(
+            "\"{}\" is not a candidate of group \"{}\"",
+            first.value, group.name.value
+        );
+        report(
+            problems,
+            first.span,
+            message,
+            suggest(&first.value, &candidates),
+        );
     }
     let strict = parse_choice("mode", raw.mode.as_ref(), ["available", "strict"], problems);
     match &raw.mode {
         Some(mode) if raw.adapter.is_none() => {
-            let help = "remove `mode`; without an adapter, the group's units decide when writes wait";
+            let help =
+                "remove `mode`; without an adapter, the group's units decide when writes wait";
             report(problems, mode.span, "`mode` requires `adapter`", help);
         }
         Some(mode) if strict && candidates.len() < 2 => {
             let help = "add a second candidate, or remove `mode`";
-            report(problems, mode.span, "strict mode with one candidate would never commit", help);
+            report(
+                problems,
+                mode.span,
+                "strict mode with one candidate would never commit",
+                help,
+            );
         }
         _ => {}
     }
@@ -121,7 +204,10 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
         adapter: raw.adapter.as_ref().map(|name| name.value.clone()),
         first: raw.first.as_ref().map(|name| name.value.clone()),
         strict,
-        abandon: raw.abandon.as_ref().and_then(|line| crate::volumes::abandon(line, group, problems)),
+        abandon: raw
+            .abandon
+            .as_ref()
+            .and_then(|line| crate::volumes::abandon(line, group, problems)),
     })
 }
 
@@ -129,17 +215,26 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
 mod tests {
     use crate::Config;
 
-    const EXAMPLE: &str = include_str!("../../../kdl-examples/workloads/postgresql-replication.kdl");
+    const EXAMPLE: &str =
+        include_str!("../../../kdl-examples/workloads/postgresql-replication.kdl");
 
     #[test]
     fn a_group_with_only_a_replica_has_data_and_is_no_lock() {
-        let text =
-            EXAMPLE.replace("first=\"alpha\"", "mode=\"strict\" { abandon \"ab\" for=\"beta\" reason=\"fire\"; }");
+        let text = EXAMPLE.replace(
+            "first=\"alpha\"",
+            "mode=\"strict\" { abandon \"ab\" for=\"beta\" reason=\"fire\"; }",
+        );
         let text = text.replace("address \"", "// \"");
         let group = Config::parse("", &text).unwrap().groups.remove(0);
         assert!(group.has_data() && !group.is_lock() && group.replica.as_ref().unwrap().strict);
-        assert_eq!(group.abandoned().map(|it| (it.generation, it.to.as_str())), Some((0xab, "beta")));
-        assert_eq!(group.data_units(), ["cluster-demote.service", "cluster-promote.service"]);
+        assert_eq!(
+            group.abandoned().map(|it| (it.generation, it.to.as_str())),
+            Some((0xab, "beta"))
+        );
+        assert_eq!(
+            group.data_units(),
+            ["cluster-demote.service", "cluster-promote.service"]
+        );
     }
 
     #[test]
@@ -148,7 +243,11 @@ mod tests {
         assert!(Config::parse("", &text).is_ok());
         for adapter in super::PAIR_ADAPTERS {
             let text = text.replace("adapter=\"postgresql\"", &format!("adapter=\"{adapter}\""));
-            assert!(Config::parse("", &text).unwrap_err().problems[0].message.contains("only two candidates"));
+            assert!(
+                Config::parse("", &text).unwrap_err().problems[0]
+                    .message
+                    .contains("only two candidates")
+            );
         }
     }
 
@@ -156,19 +255,52 @@ mod tests {
     fn invalid_replicas_are_refused() {
         for (from, to, message) in [
             ("main.service", "main.target", "is not a service"),
-            ("adapter=\"postgresql\"", "adapter=\"postgres\"", "unknown adapter"),
+            (
+                "adapter=\"postgresql\"",
+                "adapter=\"postgres\"",
+                "unknown adapter",
+            ),
             ("adapter=\"postgresql\"", "", "nothing promotes"),
-            ("adapter=\"postgresql\" first=\"alpha\"", "mode=\"strict\"; unit \"a.service\"", "requires `adapter`"),
+            (
+                "adapter=\"postgresql\" first=\"alpha\"",
+                "mode=\"strict\"; unit \"a.service\"",
+                "requires `adapter`",
+            ),
             ("first=\"alpha\"", "first=\"witness\"", "is not a candidate"),
             ("first=\"alpha\"", "mode=\"fast\"", "invalid value"),
-            (" \"beta\"\n    on-hang \"failover\"\n    replica", "\n    replica mode=\"strict\"", "would never commit"),
-            ("    address", "unit \"postgresql@17-main.service\"; address", "already belongs"),
-            ("    address", "standby-unit \"postgresql@17-main.service\"; address", "is both"),
-            ("    address", "replica \"other.service\"; address", "given twice"),
-            ("    address", "volume \"data\" { backing \"/dev/a\"; }; address", "cannot have a volume"),
+            (
+                " \"beta\"\n    on-hang \"failover\"\n    replica",
+                "\n    replica mode=\"strict\"",
+                "would never commit",
+            ),
+            (
+                "    address",
+                "unit \"postgresql@17-main.service\"; address",
+                "already belongs",
+            ),
+            (
+                "    address",
+                "standby-unit \"postgresql@17-main.service\"; address",
+                "is both",
+            ),
+            (
+                "    address",
+                "replica \"other.service\"; address",
+                "given twice",
+            ),
+            (
+                "    address",
+                "volume \"data\" { backing \"/dev/a\"; }; address",
+                "cannot have a volume",
+            ),
         ] {
-            let problems = Config::parse("", &EXAMPLE.replace(from, to)).unwrap_err().problems;
-            assert!(problems.len() == 1 && problems[0].message.contains(message), "{to}: {problems:?}");
+            let problems = Config::parse("", &EXAMPLE.replace(from, to))
+                .unwrap_err()
+                .problems;
+            assert!(
+                problems.len() == 1 && problems[0].message.contains(message),
+                "{to}: {problems:?}"
+            );
         }
     }
 }

@@ -15,7 +15,11 @@ pub struct MovedResource {
 
 impl std::fmt::Display for MovedResource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} moves from group {} to group {}", self.name, self.from, self.to)
+        write!(
+            f,
+            "{} moves from group {} to group {}",
+            self.name, self.from, self.to
+        )
     }
 }
 
@@ -27,20 +31,33 @@ impl Group {
             ip if is_link_local(ip) => format!("{ip}%{}", address.interface),
             ip => ip.to_string(),
         });
-        let disks = self.shared.iter().map(|disk| disk.device.display().to_string());
-        self.units.iter().cloned().chain(addresses).chain(disks).chain(self.replicated_resource_names())
+        let disks = self
+            .shared
+            .iter()
+            .map(|disk| disk.device.display().to_string());
+        self.units
+            .iter()
+            .cloned()
+            .chain(addresses)
+            .chain(disks)
+            .chain(self.replicated_resource_names())
     }
 
     /// Returns the names of the resources that the group's in-sync set describes.
     pub fn replicated_resource_names(&self) -> impl Iterator<Item = String> {
-        let volumes = self.volumes.iter().map(|volume| format!("volume {}", volume.name));
+        let volumes = self
+            .volumes
+            .iter()
+            .map(|volume| format!("volume {}", volume.name));
         volumes.chain(self.replica.iter().map(|replica| replica.unit.clone()))
     }
 
     /// Returns the resources that the group's lease protects.
     #[must_use]
     pub fn resources(&self) -> ResourceSet {
-        self.resource_names().map(|name| ResourceId::from_name(&name)).collect()
+        self.resource_names()
+            .map(|name| ResourceId::from_name(&name))
+            .collect()
     }
 }
 
@@ -51,12 +68,18 @@ impl Config {
         let before: BTreeMap<String, &String> = self.resource_groups().collect();
         let moved = after.resource_groups().filter_map(|(name, to)| {
             let from = before.get(&name).copied().filter(|from| *from != to)?;
-            Some(MovedResource { name, from: from.clone(), to: to.clone() })
+            Some(MovedResource {
+                name,
+                from: from.clone(),
+                to: to.clone(),
+            })
         });
         moved.collect()
     }
 
     fn resource_groups(&self) -> impl Iterator<Item = (String, &String)> {
-        self.groups.iter().flat_map(|group| group.resource_names().map(move |name| (name, &group.name)))
+        self.groups
+            .iter()
+            .flat_map(|group| group.resource_names().map(move |name| (name, &group.name)))
     }
 }

@@ -34,20 +34,38 @@ pub struct Attach {
 impl Group {
     /// Returns the addresses that have an attach program, each with the unit that runs it.
     pub fn attachments(&self) -> impl Iterator<Item = (String, &Address, &Attach)> {
-        self.addresses.iter().enumerate().filter_map(|(n, address)| {
-            let attach = address.attach.as_ref()?;
-            Some((self.unit_name(&format!("cluster-attach-{}", n + 1), "service"), address, attach))
-        })
+        self.addresses
+            .iter()
+            .enumerate()
+            .filter_map(|(n, address)| {
+                let attach = address.attach.as_ref()?;
+                Some((
+                    self.unit_name(&format!("cluster-attach-{}", n + 1), "service"),
+                    address,
+                    attach,
+                ))
+            })
     }
 }
 
 /// Adds the block of one `address` line to the address. It applies on all nodes, whichever line it is on.
 pub fn add_block(raw: &RawAddress, address: &mut Address, problems: &mut Vec<Problem>) {
     for line in &raw.routes {
-        let Some(route) = route(line, address.net.ip(), problems) else { continue };
-        if address.routes.iter().any(|it| (it.destination, it.metric) == (route.destination, route.metric)) {
+        let Some(route) = route(line, address.net.ip(), problems) else {
+            continue;
+        };
+        if address
+            .routes
+            .iter()
+            .any(|it| (it.destination, it.metric) == (route.destination, route.metric))
+        {
             let help = "remove one of the two, or give them different metrics";
-            report(problems, line.destination.span, format!("duplicate route to {}", route.destination), help);
+            report(
+                problems,
+                line.destination.span,
+                format!("duplicate route to {}", route.destination),
+                help,
+            );
         }
         address.routes.push(route);
     }
@@ -55,18 +73,43 @@ pub fn add_block(raw: &RawAddress, address: &mut Address, problems: &mut Vec<Pro
         && address.attach.replace(attach).is_some()
     {
         let help = "keep one; it runs on every node, and $HOTSPARE_NODE tells the nodes apart";
-        report(problems, raw.net.span, format!("{} has two `attach` lines", address.net.ip()), help);
+        report(
+            problems,
+            raw.net.span,
+            format!("{} has two `attach` lines", address.net.ip()),
+            help,
+        );
     }
 }
 
 fn route(raw: &RawRoute, address: IpAddr, problems: &mut Vec<Problem>) -> Option<Route> {
-    let destination = ok_or_report(destination(&raw.destination.value, address), raw.destination.span, problems);
-    let via = raw.via.as_ref().and_then(|via| ok_or_report(gateway(&via.value, address), via.span, problems));
+    let destination = ok_or_report(
+        destination(&raw.destination.value, address),
+        raw.destination.span,
+        problems,
+    );
+    let via = raw
+        .via
+        .as_ref()
+        .and_then(|via| ok_or_report(gateway(&via.value, address), via.span, problems));
     let metric = raw.metric.as_ref().and_then(|metric| {
-        let error = |_| ("`metric` is out of range".into(), format!("use 0 to {}", u32::MAX));
-        ok_or_report(u32::try_from(metric.value).map_err(error), metric.span, problems)
+        let error = |_| {
+            (
+                "`metric` is out of range".into(),
+                format!("use 0 to {}", u32::MAX),
+            )
+        };
+        ok_or_report(
+            u32::try_from(metric.value).map_err(error),
+            metric.span,
+            problems,
+        )
     });
-    Some(Route { destination: destination?, via, metric })
+    Some(Route {
+        destination: destination?,
+        via,
+        metric,
+    })
 }
 
 fn ensure_same_family(other: IpAddr, address: IpAddr) -> Result<(), ParseError> {
@@ -74,16 +117,33 @@ fn ensure_same_family(other: IpAddr, address: IpAddr) -> Result<(), ParseError> 
         return Ok(());
     }
     let family = if other.is_ipv4() { "IPv4" } else { "IPv6" };
-    parse_error(format!("{other} is {family}, but {address} is not"), format!("move the route to an {family} address"))
+    parse_error(
+        format!("{other} is {family}, but {address} is not"),
+        format!("move the route to an {family} address"),
+    )
 }
 
 fn destination(text: &str, address: IpAddr) -> Result<IpNetwork, ParseError> {
-    let default = if address.is_ipv4() { "0.0.0.0/0" } else { "::/0" };
-    let word = if text.trim() == "default" { default } else { text.trim() };
+    let default = if address.is_ipv4() {
+        "0.0.0.0/0"
+    } else {
+        "::/0"
+    };
+    let word = if text.trim() == "default" {
+        default
+    } else {
+        text.trim()
+    };
     // `IpNetwork` alone would accept abbreviations such as "10/8".
-    let is_complete = word.split('/').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
+    let is_complete = word
+        .split('/')
+        .next()
+        .is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
     let Some(net) = word.parse::<IpNetwork>().ok().filter(|_| is_complete) else {
-        return parse_error(format!("\"{text}\" is not a network"), "use \"default\" or CIDR notation: \"10.0.0.0/8\"");
+        return parse_error(
+            format!("\"{text}\" is not a network"),
+            "use \"default\" or CIDR notation: \"10.0.0.0/8\"",
+        );
     };
     ensure_same_family(net.ip(), address)?;
     if net.ip() != net.network() {
@@ -96,12 +156,17 @@ fn destination(text: &str, address: IpAddr) -> Result<IpNetwork, ParseError> {
 }
 
 fn gateway(text: &str, address: IpAddr) -> Result<IpAddr, ParseError> {
-    if let Some((bare, _)) = text.split_once('%').filter(|(bare, _)| bare.parse().is_ok_and(is_link_local)) {
+    if let Some((bare, _)) = text
+        .split_once('%')
+        .filter(|(bare, _)| bare.parse().is_ok_and(is_link_local))
+    {
         let help = format!("write via=\"{bare}\"; the route uses the interface of its address");
         return parse_error(format!("\"{text}\" must not name an interface"), help);
     }
     let help = "use the address of a router on the same link";
-    let Some(via) = ip(text)? else { return parse_error(format!("\"{text}\" is not an IP address"), help) };
+    let Some(via) = ip(text)? else {
+        return parse_error(format!("\"{text}\" is not an IP address"), help);
+    };
     ensure_same_family(via, address)?;
     if via == address || via.is_unspecified() || via.is_multicast() || via.is_loopback() {
         return parse_error(format!("{via} cannot be the next hop"), help);
@@ -113,18 +178,47 @@ fn attach(raw: &RawAttach, problems: &mut Vec<Problem>) -> Attach {
     let mut duration = |given: &Option<Spanned<Duration>>, name: &str, default| {
         let Some(given) = given else { return default };
         if !(Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&given.value) {
-            report(problems, given.span, format!("`{name}` is out of range"), "use \"1s\" to \"1h\"");
+            report(
+                problems,
+                given.span,
+                format!("`{name}` is out of range"),
+                "use \"1s\" to \"1h\"",
+            );
         }
         given.value
     };
-    let (interval, timeout) =
-        (duration(&raw.interval, "interval", INTERVAL), duration(&raw.timeout, "timeout", TIMEOUT));
-    if let Some(program) = raw.command.first().filter(|program| !program.value.starts_with('/')) {
+    let (interval, timeout) = (
+        duration(&raw.interval, "interval", INTERVAL),
+        duration(&raw.timeout, "timeout", TIMEOUT),
+    );
+    if let Some(program) = raw
+        .command
+        .first()
+        .filter(|program| !program.value.starts_with('/'))
+    {
         let message = format!("program \"{}\" is not an absolute path", program.value);
-        report(problems, program.span, message, "for example: \"/usr/local/sbin/attach-address\"");
+        report(
+            problems,
+            program.span,
+            message,
+            "for example: \"/usr/local/sbin/attach-address\"",
+        );
     }
-    if let Some(word) = raw.command.iter().find(|word| word.value.contains(char::is_control)) {
-        report(problems, word.span, "the argument contains a control character", "move the command into a script");
+    if let Some(word) = raw
+        .command
+        .iter()
+        .find(|word| word.value.contains(char::is_control))
+    {
+        report(
+            problems,
+            word.span,
+            "the argument contains a control character",
+            "move the command into a script",
+        );
     }
-    Attach { command: raw.command.iter().map(|word| word.value.clone()).collect(), interval, timeout }
+    Attach {
+        command: raw.command.iter().map(|word| word.value.clone()).collect(),
+        interval,
+        timeout,
+    }
 }

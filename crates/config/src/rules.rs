@@ -30,11 +30,21 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             || !std::path::Path::new(&name.value).components().all(part)
     };
     if let Some(name) = raw.cluster.as_ref().filter(odd) {
-        let help = format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
+        let help =
+            format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
         report(problems, name.span, "invalid cluster name", help);
     }
-    if cluster.is_none() && !problems.iter().any(|problem| problem.message.contains("`cluster`")) {
-        report(problems, top, "the cluster has no name", "add a line: cluster \"demo\"");
+    if cluster.is_none()
+        && !problems
+            .iter()
+            .any(|problem| problem.message.contains("`cluster`"))
+    {
+        report(
+            problems,
+            top,
+            "the cluster has no name",
+            "add a line: cluster \"demo\"",
+        );
     }
     let nodes = nodes(&raw.nodes, !raw.heartbeat.disks.is_empty(), problems);
     if raw.nodes.is_empty() {
@@ -45,16 +55,28 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             "add one line for each machine: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }",
         );
     }
-    let names: Vec<&str> = raw.nodes.iter().map(|node| node.name.value.as_str()).collect();
+    let names: Vec<&str> = raw
+        .nodes
+        .iter()
+        .map(|node| node.name.value.as_str())
+        .collect();
     let quorum_disks = crate::quorum_disks::disks(&raw, &nodes, problems);
-    let possible: Vec<&str> = names.iter().copied().chain(quorum_disks.iter().map(|it| it.name.as_str())).collect();
+    let possible: Vec<&str> = names
+        .iter()
+        .copied()
+        .chain(quorum_disks.iter().map(|it| it.name.as_str()))
+        .collect();
     let mut voters = voters(&raw, &possible, &nodes, problems);
     let listed: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
-    let (voters_generation, voter_change) = crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
+    let (voters_generation, voter_change) =
+        crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
     let mut groups = groups(&raw.groups, &names, problems);
     crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
     crate::links::require_addresses_for_adapters(&raw.groups, &nodes, problems);
-    let forced = raw.forced.as_ref().and_then(|raw| forced(raw, &voters, &mut groups, problems));
+    let forced = raw
+        .forced
+        .as_ref()
+        .and_then(|raw| forced(raw, &voters, &mut groups, problems));
     if let Some(forced) = &forced {
         voters.retain(|voter| !forced.is_excluded(voter, &forced.votes));
     }
@@ -67,18 +89,38 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         );
     }
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
-        let value = u16::try_from(port.value).ok().filter(|port| (1..=65533).contains(port));
+        let value = u16::try_from(port.value)
+            .ok()
+            .filter(|port| (1..=65533).contains(port));
         if value.is_none() {
-            report(problems, port.span, "`port` is out of range", "use 1 to 65533; the next two ports are also used");
+            report(
+                problems,
+                port.span,
+                "`port` is out of range",
+                "use 1 to 65533; the next two ports are also used",
+            );
         }
         value
     });
     let name = cluster.as_deref().unwrap_or_default();
-    crate::volumes::volumes(name, &raw.groups, port.unwrap_or(PORT_DEFAULT), &mut groups, problems);
+    crate::volumes::volumes(
+        name,
+        &raw.groups,
+        port.unwrap_or(PORT_DEFAULT),
+        &mut groups,
+        problems,
+    );
     crate::disks::shared(&raw.groups, &mut groups, problems);
     crate::disks::check_mount_points(&raw.groups, problems);
     crate::placement::apply_rules(&raw.groups, &mut groups, problems);
-    crate::quorum_disks::check_use(&raw, &quorum_disks, &listed, voter_change.as_ref(), &groups, problems);
+    crate::quorum_disks::check_use(
+        &raw,
+        &quorum_disks,
+        &listed,
+        voter_change.as_ref(),
+        &groups,
+        problems,
+    );
     Some(Config {
         cluster: cluster?,
         port: port?,
@@ -107,7 +149,12 @@ fn check_host_name(name: &Spanned<String>, what: &str, source: &str, problems: &
         || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
     {
         let help = format!("use {source}: at most 63 letters, digits, dashes and dots");
-        report(problems, name.span, format!("{what} \"{text}\" is not a valid host name"), help);
+        report(
+            problems,
+            name.span,
+            format!("{what} \"{text}\" is not a valid host name"),
+            help,
+        );
     }
 }
 
@@ -118,7 +165,12 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
         let name = node.name.value.clone();
         let id = NodeId::from_name(&name);
         if nodes.iter().any(|other| other.name == name) {
-            report(problems, node.name.span, format!("duplicate node \"{name}\""), "give each node a unique name");
+            report(
+                problems,
+                node.name.span,
+                format!("duplicate node \"{name}\""),
+                "give each node a unique name",
+            );
         } else if id == NodeId::default() || nodes.iter().any(|other| other.id == id) {
             report(
                 problems,
@@ -132,7 +184,15 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
         let fences = crate::fences::fences(node, disk, problems);
         let room = crate::placement::capacity(node, problems);
         let ssh = crate::addresses::ssh_destination(node, problems);
-        nodes.push(Node { name, id, key: key.unwrap_or_default(), links, fences, room, ssh });
+        nodes.push(Node {
+            name,
+            id,
+            key: key.unwrap_or_default(),
+            links,
+            fences,
+            room,
+            ssh,
+        });
     }
     crate::links::reject_loopback_links(raw, &nodes, problems);
     nodes
@@ -140,18 +200,34 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
 
 fn key(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Option<[u8; 32]> {
     let name = &node.name.value;
-    let make = format!("run `hotspare keygen` on {name} and put the key it prints here: key=\"...\"");
+    let make =
+        format!("run `hotspare keygen` on {name} and put the key it prints here: key=\"...\"");
     let Some(text) = &node.key else {
-        report(problems, node.name.span, format!("node \"{name}\" has no key"), make);
+        report(
+            problems,
+            node.name.span,
+            format!("node \"{name}\" has no key"),
+            make,
+        );
         return None;
     };
     let Some(key) = crate::parse_key(&text.value) else {
-        report(problems, text.span, "invalid public key: expected 32 bytes in base64 (44 characters)", make);
+        report(
+            problems,
+            text.span,
+            "invalid public key: expected 32 bytes in base64 (44 characters)",
+            make,
+        );
         return None;
     };
     if let Some(other) = before.iter().find(|other| other.key == key) {
         let message = format!("\"{name}\" has the same key as \"{}\"", other.name);
-        report(problems, text.span, message, "run `hotspare keygen` on each node to give it its own key");
+        report(
+            problems,
+            text.span,
+            message,
+            "run `hotspare keygen` on each node to give it its own key",
+        );
     }
     Some(key)
 }
@@ -159,8 +235,17 @@ fn key(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Option<[
 fn check_node_exists(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
     if !names.contains(&name.value.as_str()) {
         // Suggestions are expensive, and only the first errors are shown.
-        let help = if problems.len() < 10 * SHOWN { suggest(&name.value, names) } else { String::new() };
-        report(problems, name.span, format!("unknown node \"{}\"", name.value), help);
+        let help = if problems.len() < 10 * SHOWN {
+            suggest(&name.value, names)
+        } else {
+            String::new()
+        };
+        report(
+            problems,
+            name.span,
+            format!("unknown node \"{}\"", name.value),
+            help,
+        );
     }
 }
 
@@ -168,7 +253,12 @@ fn reject_duplicates(list: &[Spanned<String>], what: &str, problems: &mut Vec<Pr
     let mut seen = HashSet::new();
     for item in list {
         if !seen.insert(&item.value) {
-            report(problems, item.span, format!("duplicate {what} \"{}\"", item.value), "remove one of the two");
+            report(
+                problems,
+                item.span,
+                format!("duplicate {what} \"{}\"", item.value),
+                "remove one of the two",
+            );
         }
     }
 }
@@ -182,13 +272,26 @@ fn forced(
 ) -> Option<QuorumOverride> {
     let before = problems.len();
     let names: Vec<&str> = voters.iter().map(String::as_str).collect();
-    for name in raw.lost.iter().filter(|name| !names.contains(&name.value.as_str())) {
-        let message = format!("\"{}\" cannot be declared lost because it is not a voter", name.value);
+    for name in raw
+        .lost
+        .iter()
+        .filter(|name| !names.contains(&name.value.as_str()))
+    {
+        let message = format!(
+            "\"{}\" cannot be declared lost because it is not a voter",
+            name.value
+        );
         report(problems, name.span, message, suggest(&name.value, &names));
     }
-    for (list, of, what) in [(&raw.back, &raw.lost, "lost"), (&raw.votes, &raw.back, "back")] {
+    for (list, of, what) in [
+        (&raw.back, &raw.lost, "lost"),
+        (&raw.votes, &raw.back, "back"),
+    ] {
         let known: Vec<&str> = of.iter().map(|name| name.value.as_str()).collect();
-        for name in list.iter().filter(|name| !known.contains(&name.value.as_str())) {
+        for name in list
+            .iter()
+            .filter(|name| !known.contains(&name.value.as_str()))
+        {
             report(
                 problems,
                 name.span,
@@ -197,54 +300,110 @@ fn forced(
             );
         }
     }
-    [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| reject_duplicates(list, "node", problems));
-    let example =
-        "`hotspare force` writes this: forced count=1 reason=\"fire in room 2\" { lost \"beta\" \"witness\"; }";
-    let count = raw.count.as_ref().and_then(|count| u32::try_from(count.value).ok()).filter(|count| *count > 0);
+    [&raw.lost, &raw.back, &raw.votes]
+        .into_iter()
+        .for_each(|list| reject_duplicates(list, "node", problems));
+    let example = "`hotspare force` writes this: forced count=1 reason=\"fire in room 2\" { lost \"beta\" \"witness\"; }";
+    let count = raw
+        .count
+        .as_ref()
+        .and_then(|count| u32::try_from(count.value).ok())
+        .filter(|count| *count > 0);
     if count.is_none() {
-        report(problems, raw.span, "`forced` requires `count`, the number of quorum overrides so far", example);
+        report(
+            problems,
+            raw.span,
+            "`forced` requires `count`, the number of quorum overrides so far",
+            example,
+        );
     }
-    let reason = raw.reason.as_ref().map(|reason| reason.value.clone()).filter(|reason| !reason.trim().is_empty());
+    let reason = raw
+        .reason
+        .as_ref()
+        .map(|reason| reason.value.clone())
+        .filter(|reason| !reason.trim().is_empty());
     if reason.is_none() {
         report(problems, raw.span, "`forced` requires `reason`", example);
     }
     let texts = |list: &[Spanned<String>]| list.iter().map(|name| name.value.clone()).collect();
     let (lost, back, votes) = (texts(&raw.lost), texts(&raw.back), texts(&raw.votes));
-    let forced =
-        QuorumOverride { count: count.unwrap_or(1), reason: reason.clone().unwrap_or_default(), lost, back, votes };
-    if voters.iter().all(|voter| forced.is_excluded(voter, &forced.votes)) {
-        report(problems, raw.span, "all voters are declared lost", "remove the surviving nodes from `lost`");
+    let forced = QuorumOverride {
+        count: count.unwrap_or(1),
+        reason: reason.clone().unwrap_or_default(),
+        lost,
+        back,
+        votes,
+    };
+    if voters
+        .iter()
+        .all(|voter| forced.is_excluded(voter, &forced.votes))
+    {
+        report(
+            problems,
+            raw.span,
+            "all voters are declared lost",
+            "remove the surviving nodes from `lost`",
+        );
     }
     for group in groups {
-        group.candidates.retain(|candidate| !forced.is_excluded(candidate, &forced.back));
+        group
+            .candidates
+            .retain(|candidate| !forced.is_excluded(candidate, &forced.back));
         if group.candidates.is_empty() {
             let help = "add another candidate, or remove the group";
-            report(problems, raw.span, format!("all candidates of group \"{}\" are declared lost", group.name), help);
+            report(
+                problems,
+                raw.span,
+                format!(
+                    "all candidates of group \"{}\" are declared lost",
+                    group.name
+                ),
+                help,
+            );
         }
     }
     (problems.len() == before).then_some(forced)
 }
 
 /// Validates the voters: an odd number, or a fence pair (F3) or manual pair (P2) without other candidates.
-fn voters(raw: &RawConfig, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>) -> Vec<String> {
-    raw.voters.iter().for_each(|voter| check_node_exists(voter, names, problems));
+fn voters(
+    raw: &RawConfig,
+    names: &[&str],
+    nodes: &[Node],
+    problems: &mut Vec<Problem>,
+) -> Vec<String> {
+    raw.voters
+        .iter()
+        .for_each(|voter| check_node_exists(voter, names, problems));
     reject_duplicates(&raw.voters, "voter", problems);
     let voters: Vec<String> = match raw.voters_span {
         Some(_) => raw.voters.iter().map(|voter| voter.value.clone()).collect(),
         None => names.iter().map(ToString::to_string).collect(),
     };
-    let span = raw.voters_span.or_else(|| raw.nodes.last().map(|node| node.name.span));
+    let span = raw
+        .voters_span
+        .or_else(|| raw.nodes.last().map(|node| node.name.span));
     // A node that has lost power cannot acknowledge a poison pill.
     let can = |name: &String| {
-        let of_node = nodes.iter().filter(|node| node.name == *name).flat_map(|node| &node.fences);
-        of_node.into_iter().any(|fence| fence.kind != FenceKind::Pill)
+        let of_node = nodes
+            .iter()
+            .filter(|node| node.name == *name)
+            .flat_map(|node| &node.fences);
+        of_node
+            .into_iter()
+            .any(|fence| fence.kind != FenceKind::Pill)
     };
     crate::pair::check_failover(raw, problems);
     if voters.len() == 2 && (raw.failover.is_some() || voters.iter().all(can)) {
         for candidate in raw.groups.iter().flat_map(|group| &group.candidates) {
             if names.contains(&candidate.value.as_str()) && !voters.contains(&candidate.value) {
                 let help = "in a two-voter cluster only voters can be candidates; add it to `voters` or remove it here";
-                report(problems, candidate.span, format!("candidate \"{}\" is not a voter", candidate.value), help);
+                report(
+                    problems,
+                    candidate.span,
+                    format!("candidate \"{}\" is not a voter", candidate.value),
+                    help,
+                );
             }
         }
         return voters;
@@ -253,7 +412,10 @@ fn voters(raw: &RawConfig, names: &[&str], nodes: &[Node], problems: &mut Vec<Pr
         && voters.len().is_multiple_of(2)
         && !voters.is_empty()
     {
-        let message = format!("even number of voters ({}): losing half of them would stop the cluster", voters.len());
+        let message = format!(
+            "even number of voters ({}): losing half of them would stop the cluster",
+            voters.len()
+        );
         let help = "add a witness (see hotspare-arbiter(8)), or select an odd number of nodes: \
                     voters \"alpha\" \"beta\" \"witness\"; two voters are enough if each has a `fence` method \
                     (see hotspare-fence(8)), or with failover=\"manual\"";
@@ -267,15 +429,30 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
     for group in raw {
         let name = &group.name.value;
         let good = name.starts_with(|c: char| c.is_ascii_lowercase())
-            && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+            && name
+                .chars()
+                .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
             && name.len() <= 32;
         if !good {
             let help = "use at most 32 lowercase letters, digits and _, starting with a letter (a dash would nest systemd slices)";
-            report(problems, group.name.span, format!("\"{name}\" is not a valid group name"), help);
+            report(
+                problems,
+                group.name.span,
+                format!("\"{name}\" is not a valid group name"),
+                help,
+            );
         }
         if groups.iter().any(|other| other.name == *name) {
-            report(problems, group.name.span, format!("duplicate group \"{name}\""), "give each group a unique name");
-        } else if groups.iter().any(|other| other.id == GroupId::from_name(name)) {
+            report(
+                problems,
+                group.name.span,
+                format!("duplicate group \"{name}\""),
+                "give each group a unique name",
+            );
+        } else if groups
+            .iter()
+            .any(|other| other.id == GroupId::from_name(name))
+        {
             report(
                 problems,
                 group.name.span,
@@ -292,22 +469,50 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
 fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> Group {
     let name = group.name.value.clone();
     if group.candidates.is_empty() {
-        let help = "list the nodes that can run it, in order of preference: candidates \"alpha\" \"beta\"";
-        report(problems, group.name.span, format!("group \"{name}\" has no candidates"), help);
+        let help =
+            "list the nodes that can run it, in order of preference: candidates \"alpha\" \"beta\"";
+        report(
+            problems,
+            group.name.span,
+            format!("group \"{name}\" has no candidates"),
+            help,
+        );
     }
-    group.candidates.iter().for_each(|candidate| check_node_exists(candidate, names, problems));
+    group
+        .candidates
+        .iter()
+        .for_each(|candidate| check_node_exists(candidate, names, problems));
     reject_duplicates(&group.candidates, "candidate", problems);
-    let budget = group.outage_budget.as_ref().map_or(BUDGET_DEFAULT, |budget| budget.value);
+    let budget = group
+        .outage_budget
+        .as_ref()
+        .map_or(BUDGET_DEFAULT, |budget| budget.value);
     let timetable = Timetable::for_budget(budget);
     if let (None, Some(written)) = (timetable, &group.outage_budget) {
-        let help = "use \"550ms\" to \"66s\"; the default is \"2s\" (see `hotspare explain timing`)";
-        report(problems, written.span, "`outage-budget` is out of range", help);
+        let help =
+            "use \"550ms\" to \"66s\"; the default is \"2s\" (see `hotspare explain timing`)";
+        report(
+            problems,
+            written.span,
+            "`outage-budget` is out of range",
+            help,
+        );
     }
-    let failback = parse_choice("failback", group.failback.as_ref(), ["manual", "auto"], problems);
+    let failback = parse_choice(
+        "failback",
+        group.failback.as_ref(),
+        ["manual", "auto"],
+        problems,
+    );
     let health_moves = parse_choice("health", group.health.as_ref(), ["tell", "move"], problems);
     if let (Some(health), true) = (&group.health, group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        report(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
+        report(
+            problems,
+            health.span,
+            format!("lock group \"{name}\" cannot have a `health` policy"),
+            help,
+        );
     }
     if let Some(hostname) = &group.hostname {
         check_host_name(hostname, "`hostname`", "a name for the service", problems);
@@ -318,25 +523,55 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
     for unit in &group.standby_units {
         if group.units.iter().any(|other| other.value == unit.value) {
             let help = "remove one of the two lines; a stateless unit that both roles need can run outside the group";
-            report(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
+            report(
+                problems,
+                unit.span,
+                format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value),
+                help,
+            );
         }
     }
     Group {
         id: GroupId::from_name(&name),
-        candidates: group.candidates.iter().map(|candidate| candidate.value.clone()).collect(),
+        candidates: group
+            .candidates
+            .iter()
+            .map(|candidate| candidate.value.clone())
+            .collect(),
         outage_budget: budget,
-        timetable: timetable.unwrap_or_else(|| Timetable::for_budget(BUDGET_DEFAULT).expect("the default is in range")),
+        timetable: timetable.unwrap_or_else(|| {
+            Timetable::for_budget(BUDGET_DEFAULT).expect("the default is in range")
+        }),
         failback,
         health_moves,
         fails_over_on_hang: (group.on_hang.as_ref())
             .map(|choice| parse_choice("on-hang", Some(choice), ["warn", "failover"], problems)),
-        boot_grace: group.boot_grace.as_ref().map_or(BOOT_GRACE, |grace| grace.value),
+        boot_grace: group
+            .boot_grace
+            .as_ref()
+            .map_or(BOOT_GRACE, |grace| grace.value),
         moves_per_hour: moves_per_hour(group, problems),
-        hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),
+        hold_down: group
+            .hold_down
+            .as_ref()
+            .map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
-        enforces_footprint: parse_choice("footprint", group.footprint.as_ref(), ["warn", "enforce"], problems),
-        addresses_first: parse_choice("address-order", group.address_order.as_ref(), ["last", "first"], problems),
-        hostname: group.hostname.as_ref().map(|hostname| hostname.value.clone()),
+        enforces_footprint: parse_choice(
+            "footprint",
+            group.footprint.as_ref(),
+            ["warn", "enforce"],
+            problems,
+        ),
+        addresses_first: parse_choice(
+            "address-order",
+            group.address_order.as_ref(),
+            ["last", "first"],
+            problems,
+        ),
+        hostname: group
+            .hostname
+            .as_ref()
+            .map(|hostname| hostname.value.clone()),
         volumes: Vec::new(),
         replica: crate::replica::replica(group, problems),
         removed_data: crate::volumes::removed_data(group, problems),
@@ -346,7 +581,11 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         probes: crate::probes::probes(group, problems),
         uplinks: crate::probes::uplinks(group, problems),
         checks: crate::probes::checks(group, problems),
-        standby_units: group.standby_units.iter().map(|unit| unit.value.clone()).collect(),
+        standby_units: group
+            .standby_units
+            .iter()
+            .map(|unit| unit.value.clone())
+            .collect(),
         follows: None,
         apart: None,
         priority: 0,
@@ -363,18 +602,33 @@ pub fn parse_choice(
 ) -> bool {
     if let Some(word) = given.filter(|word| !words.contains(&word.value.as_str())) {
         let help = suggest(&word.value, &words);
-        report(problems, word.span, format!("invalid value \"{}\" for `{line}`", word.value), help);
+        report(
+            problems,
+            word.span,
+            format!("invalid value \"{}\" for `{line}`", word.value),
+            help,
+        );
     }
     given.is_some_and(|word| word.value == words[1])
 }
 
 fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
-    let Some(written) = &group.moves_per_hour else { return MOVES_PER_HOUR };
-    usize::try_from(written.value).ok().filter(|moves| *moves <= 1000).unwrap_or_else(|| {
-        let help = "use 0 to 1000; 0 means no limit, and the default is 10";
-        report(problems, written.span, "`moves-per-hour` is out of range", help);
-        MOVES_PER_HOUR
-    })
+    let Some(written) = &group.moves_per_hour else {
+        return MOVES_PER_HOUR;
+    };
+    usize::try_from(written.value)
+        .ok()
+        .filter(|moves| *moves <= 1000)
+        .unwrap_or_else(|| {
+            let help = "use 0 to 1000; 0 means no limit, and the default is 10";
+            report(
+                problems,
+                written.span,
+                "`moves-per-hour` is out of range",
+                help,
+            );
+            MOVES_PER_HOUR
+        })
 }
 
 const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"];
@@ -384,25 +638,52 @@ pub fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     let name = &unit.value;
     let fits = |c: char| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c);
     let (message, help): (String, String) = if !name.chars().all(fits) || name.is_empty() {
-        (format!("\"{name}\" is not a valid unit name"), suggest_unit_name(name))
+        (
+            format!("\"{name}\" is not a valid unit name"),
+            suggest_unit_name(name),
+        )
     } else if name.len() > UNIT {
-        (format!("the unit name is too long ({} characters)", name.len()), format!("use at most {UNIT} characters"))
+        (
+            format!("the unit name is too long ({} characters)", name.len()),
+            format!("use at most {UNIT} characters"),
+        )
     } else if name.ends_with(".mount") || name.ends_with(".automount") {
         (
             format!("\"{name}\": mount units cannot be listed in a group"),
             "add `mount \"/srv/data\" type=\"ext4\"` to the group's `volume` or `shared` disk instead".into(),
         )
-    } else if [".slice", ".scope", ".swap", ".device"].iter().any(|kind| name.ends_with(kind)) {
-        (format!("\"{name}\" has an unsupported unit type"), format!("use one of: {}", SUFFIXES.join(", ")))
+    } else if [".slice", ".scope", ".swap", ".device"]
+        .iter()
+        .any(|kind| name.ends_with(kind))
+    {
+        (
+            format!("\"{name}\" has an unsupported unit type"),
+            format!("use one of: {}", SUFFIXES.join(", ")),
+        )
     } else if !SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
-        let small = SUFFIXES.iter().any(|suffix| name.to_lowercase().ends_with(suffix));
-        let full = if small { name.to_lowercase() } else { format!("{name}.service") };
-        (format!("\"{name}\" has no unit type"), format!("add the suffix: \"{full}\""))
+        let small = SUFFIXES
+            .iter()
+            .any(|suffix| name.to_lowercase().ends_with(suffix));
+        let full = if small {
+            name.to_lowercase()
+        } else {
+            format!("{name}.service")
+        };
+        (
+            format!("\"{name}\" has no unit type"),
+            format!("add the suffix: \"{full}\""),
+        )
     } else if name.contains("@.") {
         let instance = name.replace("@.", "@main.");
-        (format!("\"{name}\" is a template without an instance"), format!("name the instance: \"{instance}\""))
+        (
+            format!("\"{name}\" is a template without an instance"),
+            format!("name the instance: \"{instance}\""),
+        )
     } else if name.starts_with("cluster-") || name.starts_with("hotspare") {
-        (format!("\"{name}\" uses a prefix that is reserved for hotspare's units"), "list your own units only".into())
+        (
+            format!("\"{name}\" uses a prefix that is reserved for hotspare's units"),
+            "list your own units only".into(),
+        )
     } else {
         return;
     };
@@ -411,12 +692,22 @@ pub fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
 
 /// Suggests a fix for a unit that was given as a path or as a list.
 fn suggest_unit_name(name: &str) -> String {
-    let known = |part: &str| SUFFIXES.iter().any(|suffix| part.len() > suffix.len() && part.ends_with(suffix));
-    let parts: Vec<&str> = name.split([' ', '\t', ',']).filter(|part| !part.is_empty()).collect();
+    let known = |part: &str| {
+        SUFFIXES
+            .iter()
+            .any(|suffix| part.len() > suffix.len() && part.ends_with(suffix))
+    };
+    let parts: Vec<&str> = name
+        .split([' ', '\t', ','])
+        .filter(|part| !part.is_empty())
+        .collect();
     match name.rsplit_once('/') {
         Some((_, file)) if known(file) => format!("use the name without the directory: \"{file}\""),
         None if parts.len() > 1 && parts.iter().all(|part| known(part)) => {
-            let lines: Vec<String> = parts.iter().map(|part| format!("unit \"{part}\"")).collect();
+            let lines: Vec<String> = parts
+                .iter()
+                .map(|part| format!("unit \"{part}\""))
+                .collect();
             format!("use one line per unit: {}", lines.join("; "))
         }
         _ => "for example \"nginx.service\"".into(),
@@ -431,14 +722,29 @@ fn check_exclusive_resources(groups: &[RawGroup], problems: &mut Vec<Problem>) {
         // Within its group, an address can be repeated to override the interface on a node.
         let addresses = group.addresses.iter().map(|address| {
             let ip = crate::addresses::canonical_ip(address);
-            (Spanned { value: ip, span: address.net.span }, address.on.is_some())
+            (
+                Spanned {
+                    value: ip,
+                    span: address.net.span,
+                },
+                address.on.is_some(),
+            )
         });
-        let units = group.units.iter().chain(group.replica.iter().map(|replica| &replica.unit));
+        let units = group
+            .units
+            .iter()
+            .chain(group.replica.iter().map(|replica| &replica.unit));
         for (item, apart) in addresses.chain(units.map(|unit| (unit.clone(), false))) {
             match seen.get(&item.value) {
                 Some((owner, other)) if *owner != name || !(apart || *other) => {
-                    let message = format!("\"{}\" already belongs to group \"{owner}\"", item.value);
-                    report(problems, item.span, message, "list each unit and address once, in one group");
+                    let message =
+                        format!("\"{}\" already belongs to group \"{owner}\"", item.value);
+                    report(
+                        problems,
+                        item.span,
+                        message,
+                        "list each unit and address once, in one group",
+                    );
                 }
                 Some(_) => {}
                 None => {
@@ -450,7 +756,9 @@ fn check_exclusive_resources(groups: &[RawGroup], problems: &mut Vec<Problem>) {
 }
 
 fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<HeartbeatTimes> {
-    let or = |span: &Option<Spanned<Duration>>, default| span.as_ref().map_or(default, |span| span.value);
+    let or = |span: &Option<Spanned<Duration>>, default| {
+        span.as_ref().map_or(default, |span| span.value)
+    };
     let times = HeartbeatTimes {
         interval: or(&raw.interval, HEARTBEAT_INTERVAL),
         late: or(&raw.late, or(&raw.interval, HEARTBEAT_INTERVAL) * 3),
@@ -470,7 +778,12 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
             return None;
         }
         if times.interval < Duration::from_millis(10) {
-            report(problems, span, "the heartbeat interval is too short", "use at least \"10ms\"");
+            report(
+                problems,
+                span,
+                "the heartbeat interval is too short",
+                "use at least \"10ms\"",
+            );
             return None;
         }
         if !(times.interval < times.late && times.late < times.dead) {
@@ -478,7 +791,12 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
                 "heartbeat times must increase, but interval is {:?}, late is {:?} and dead is {:?}",
                 times.interval, times.late, times.dead
             );
-            report(problems, span, message, "for example: interval=\"100ms\" late=\"300ms\" dead=\"1s\"");
+            report(
+                problems,
+                span,
+                message,
+                "for example: interval=\"100ms\" late=\"300ms\" dead=\"1s\"",
+            );
             return None;
         }
     }

@@ -6,8 +6,8 @@ mod stack;
 pub use address::{RawAddress, RawAttach, RawRoute};
 
 use crate::fields::{
-    Spanned, arguments, check_properties, duration_argument, duration_property, example, integer_argument,
-    integer_property, name_span, property, reject_children, report,
+    Spanned, arguments, check_properties, duration_argument, duration_property, example,
+    integer_argument, integer_property, name_span, property, reject_children, report,
 };
 use crate::limits;
 use crate::problem::{Problem, suggest};
@@ -178,9 +178,26 @@ pub struct RawProbe {
     pub user: Option<Spanned<String>>,
 }
 
-const TOP_LEVEL: &[&str] =
-    &["cluster", "heartbeat", "node", "quorum-disk", "voters", "previous-voters", "group", "forced"];
-const VOLUME: &[&str] = &["backing", "frontend", "mount", "luks", "lvm", "bind", "asynchronous", "abandon"];
+const TOP_LEVEL: &[&str] = &[
+    "cluster",
+    "heartbeat",
+    "node",
+    "quorum-disk",
+    "voters",
+    "previous-voters",
+    "group",
+    "forced",
+];
+const VOLUME: &[&str] = &[
+    "backing",
+    "frontend",
+    "mount",
+    "luks",
+    "lvm",
+    "bind",
+    "asynchronous",
+    "abandon",
+];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
 const GROUP: &[&str] = &[
     "candidates",
@@ -235,7 +252,9 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     for node in document.nodes() {
         match node.name().value() {
             "cluster" if keywords.first(node, problems) => cluster(node, &mut raw, problems),
-            "heartbeat" if keywords.first(node, problems) => raw.heartbeat = heartbeat(node, problems),
+            "heartbeat" if keywords.first(node, problems) => {
+                raw.heartbeat = heartbeat(node, problems)
+            }
             "voters" if keywords.first(node, problems) => {
                 check_properties(node, &["generation", "failover"], problems);
                 raw.failover = property(node, "failover", problems);
@@ -249,7 +268,9 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
             }
             "forced" if keywords.first(node, problems) => raw.forced = Some(forced(node, problems)),
             "node" => raw.nodes.extend(cluster_node(node, problems)),
-            "quorum-disk" => raw.quorum_disks.extend(crate::quorum_disks::read(node, problems)),
+            "quorum-disk" => raw
+                .quorum_disks
+                .extend(crate::quorum_disks::read(node, problems)),
             "group" => raw.groups.extend(group(node, problems)),
             "cluster" | "heartbeat" | "voters" | "previous-voters" | "forced" => {}
             other => report_unknown(node, other, TOP_LEVEL, "the configuration", problems),
@@ -273,7 +294,12 @@ impl SeenKeywords {
             } else {
                 "keep one of the two".into()
             };
-            report(problems, name_span(node), format!("`{name}` is given twice"), help);
+            report(
+                problems,
+                name_span(node),
+                format!("`{name}` is given twice"),
+                help,
+            );
             return false;
         }
         self.0.push(name.to_owned());
@@ -281,10 +307,25 @@ impl SeenKeywords {
     }
 }
 
-fn report_unknown(node: &KdlNode, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
+fn report_unknown(
+    node: &KdlNode,
+    name: &str,
+    known: &[&str],
+    place: &str,
+    problems: &mut Vec<Problem>,
+) {
     // Suggestions are expensive, and only the first errors are shown.
-    let help = if problems.len() < limits::SHOWN { suggest(name, known) } else { String::new() };
-    report(problems, name_span(node), format!("unknown keyword `{name}` in {place}"), help);
+    let help = if problems.len() < limits::SHOWN {
+        suggest(name, known)
+    } else {
+        String::new()
+    };
+    report(
+        problems,
+        name_span(node),
+        format!("unknown keyword `{name}` in {place}"),
+        help,
+    );
 }
 
 fn cluster(node: &KdlNode, raw: &mut RawConfig, problems: &mut Vec<Problem>) {
@@ -322,8 +363,14 @@ fn forced(node: &KdlNode, problems: &mut Vec<Problem>) -> RawForced {
     arguments(node, 0..=0, "properties only", problems);
     let count = integer_property(node, "count", problems);
     let reason = property(node, "reason", problems);
-    let mut forced =
-        RawForced { span: name_span(node), count, reason, lost: Vec::new(), back: Vec::new(), votes: Vec::new() };
+    let mut forced = RawForced {
+        span: name_span(node),
+        count,
+        reason,
+        lost: Vec::new(),
+        back: Vec::new(),
+        votes: Vec::new(),
+    };
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         let name = child.name().value();
@@ -348,27 +395,53 @@ fn forced(node: &KdlNode, problems: &mut Vec<Problem>) -> RawForced {
 fn cluster_node(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawNode> {
     check_properties(node, &["key", "room", "ssh"], problems);
     let name = arguments(node, 1..=1, "one host name", problems).pop();
-    let (key, room) = (property(node, "key", problems), integer_property(node, "room", problems));
+    let (key, room) = (
+        property(node, "key", problems),
+        integer_property(node, "room", problems),
+    );
     let (mut links, mut fences) = (Vec::new(), Vec::new());
     for child in node.iter_children() {
         match child.name().value() {
             "link" => {
                 check_properties(child, &[], problems);
                 reject_children(child, problems);
-                links.extend(arguments(child, 1..=1, "one IP address or DNS name", problems));
+                links.extend(arguments(
+                    child,
+                    1..=1,
+                    "one IP address or DNS name",
+                    problems,
+                ));
             }
             "fence" => fences.push(fence(child, problems)),
             other => report_unknown(child, other, &["link", "fence"], "`node`", problems),
         }
     }
-    Some(RawNode { name: name?, key, links, fences, room, ssh: property(node, "ssh", problems) })
+    Some(RawNode {
+        name: name?,
+        key,
+        links,
+        fences,
+        room,
+        ssh: property(node, "ssh", problems),
+    })
 }
 
 fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {
     check_properties(node, &["level", "timeout"], problems);
-    let method = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
-    let (level, timeout) = (integer_property(node, "level", problems), duration_property(node, "timeout", problems));
-    let (mut options, mut secrets) = (Vec::<(Spanned<String>, _)>::new(), Vec::<(Spanned<String>, _)>::new());
+    let method = arguments(
+        node,
+        1..=usize::MAX,
+        "\"agent\" or \"run\" and the program, or \"pill\"",
+        problems,
+    );
+    let (level, timeout) = (
+        integer_property(node, "level", problems),
+        duration_property(node, "timeout", problems),
+    );
+    let (mut options, mut secrets) = (
+        Vec::<(Spanned<String>, _)>::new(),
+        Vec::<(Spanned<String>, _)>::new(),
+    );
     for child in node.iter_children() {
         let list = match child.name().value() {
             "option" => &mut options,
@@ -381,30 +454,53 @@ fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {
         reject_children(child, problems);
         let many = list.len() + child.entries().len().saturating_sub(1) > limits::OPTIONS;
         if many {
-            let message = format!("more than {} options or secrets in one fence method", limits::OPTIONS);
-            report(problems, name_span(child), message, "remove those that the agent does not need");
+            let message = format!(
+                "more than {} options or secrets in one fence method",
+                limits::OPTIONS
+            );
+            report(
+                problems,
+                name_span(child),
+                message,
+                "remove those that the agent does not need",
+            );
             break;
         }
         for (key, value) in pairs(child, problems) {
             if list.iter().any(|(other, _)| other.value == key.value) {
-                report(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
+                report(
+                    problems,
+                    key.span,
+                    format!("`{}` is given twice", key.value),
+                    "keep one of the two",
+                );
             }
             list.push((key, value));
         }
     }
-    RawFence { arguments: method, level, timeout, options, secrets }
+    RawFence {
+        arguments: method,
+        level,
+        timeout,
+        options,
+        secrets,
+    }
 }
 
 /// Reads `option "ip" "203.0.113.5"` or the equivalent `option ip="203.0.113.5"`.
 fn pairs(node: &KdlNode, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Spanned<String>)> {
     if node.entries().is_empty() || node.entries().iter().any(|entry| entry.name().is_none()) {
         check_properties(node, &[], problems);
-        let pair: Result<[_; 2], _> = arguments(node, 2..=2, "a name and a value", problems).try_into();
+        let pair: Result<[_; 2], _> =
+            arguments(node, 2..=2, "a name and a value", problems).try_into();
         return pair.into_iter().map(|[key, value]| (key, value)).collect();
     }
     let names = node.entries().iter().filter_map(|entry| entry.name());
     let pair = |name: &kdl::KdlIdentifier| {
-        let key = Spanned { value: name.value().to_owned(), span: name.span() };
+        let key = Spanned {
+            value: name.value().to_owned(),
+            span: name.span(),
+        };
         Some((key, property(node, name.value(), problems)?))
     };
     names.filter_map(pair).collect()
@@ -414,7 +510,10 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     check_properties(node, &[], problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let mut group = RawGroup {
-        name: Spanned { value: String::new(), span: name_span(node) },
+        name: Spanned {
+            value: String::new(),
+            span: name_span(node),
+        },
         candidates: Vec::new(),
         outage_budget: None,
         failback: None,
@@ -444,8 +543,17 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         let name = child.name().value();
-        let repeatable =
-            matches!(name, "address" | "unit" | "probe" | "uplink" | "check" | "standby-unit" | "volume" | "shared");
+        let repeatable = matches!(
+            name,
+            "address"
+                | "unit"
+                | "probe"
+                | "uplink"
+                | "check"
+                | "standby-unit"
+                | "volume"
+                | "shared"
+        );
         if !GROUP.contains(&name) {
             report_unknown(child, name, GROUP, "`group`", problems);
         } else if repeatable || keywords.first(child, problems) {
@@ -457,7 +565,11 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
 }
 
 fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
-    check_properties(node, &["interval", "timeout", "rise", "fall", "user"], problems);
+    check_properties(
+        node,
+        &["interval", "timeout", "rise", "fall", "user"],
+        problems,
+    );
     reject_children(node, problems);
     RawProbe {
         span: name_span(node),
@@ -474,20 +586,25 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     check_properties(node, &["port"], problems);
     let port = integer_property(node, "port", problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
-    let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
+    let (mut backings, mut frontend, mut mounts, mut abandon) =
+        (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
     let mut stack = stack::RawStack::default();
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         match child.name().value() {
-            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous" if !keywords.first(child, problems) => {}
+            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous"
+                if !keywords.first(child, problems) => {}
             "luks" => stack.read_luks(child, problems),
             "lvm" => stack.read_lvm(child, problems),
             "bind" => stack.read_bind(child, problems),
             "asynchronous" => {
                 check_properties(child, &["lag", "lag-bytes"], problems);
                 reject_children(child, problems);
-                let (lag, bytes) = (duration_property(child, "lag", problems), property(child, "lag-bytes", problems));
+                let (lag, bytes) = (
+                    duration_property(child, "lag", problems),
+                    property(child, "lag-bytes", problems),
+                );
                 let nodes = arguments(child, 1..=usize::MAX, "the names of candidates", problems);
                 asynchronous = Some(RawAsynchronous { nodes, lag, bytes });
             }
@@ -495,20 +612,36 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
             "frontend" => {
                 check_properties(child, &[], problems);
                 reject_children(child, problems);
-                frontend = arguments(child, 1..=1, "\"ublk\", \"nbd\" or \"socket\"", problems).pop();
+                frontend =
+                    arguments(child, 1..=1, "\"ublk\", \"nbd\" or \"socket\"", problems).pop();
             }
             "mount" => mounts.extend(mount(child, problems)),
             "backing" => {
                 check_properties(child, &["node", "metadata"], problems);
                 reject_children(child, problems);
                 let [on, metadata] = ["node", "metadata"].map(|key| property(child, key, problems));
-                let path = arguments(child, 1..=1, "the path of one block device or file", problems).pop();
+                let path = arguments(
+                    child,
+                    1..=1,
+                    "the path of one block device or file",
+                    problems,
+                )
+                .pop();
                 backings.extend(path.map(|path| RawBacking { path, on, metadata }));
             }
             other => report_unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
-    Some(RawVolume { name: name?, port, backings, frontend, mounts, stack, abandon, asynchronous })
+    Some(RawVolume {
+        name: name?,
+        port,
+        backings,
+        frontend,
+        mounts,
+        stack,
+        abandon,
+        asynchronous,
+    })
 }
 
 fn abandoned_generation(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawAbandon> {
@@ -516,12 +649,17 @@ fn abandoned_generation(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<R
     reject_children(node, problems);
     let [to, reason] = ["for", "reason"].map(|key| property(node, key, problems));
     let generation = arguments(node, 1..=1, "the generation to abandon", problems).pop();
-    generation.map(|generation| RawAbandon { generation, to, reason })
+    generation.map(|generation| RawAbandon {
+        generation,
+        to,
+        reason,
+    })
 }
 
 fn replica(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawReplica> {
     check_properties(node, &["adapter", "first", "mode"], problems);
-    let [adapter, first, mode] = ["adapter", "first", "mode"].map(|key| property(node, key, problems));
+    let [adapter, first, mode] =
+        ["adapter", "first", "mode"].map(|key| property(node, key, problems));
     let unit = arguments(node, 1..=1, "the name of one service", problems).pop();
     let (mut abandon, mut keywords) = (None, SeenKeywords::default());
     for child in node.iter_children() {
@@ -531,7 +669,13 @@ fn replica(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawReplica> {
             other => report_unknown(child, other, &["abandon"], "`replica`", problems),
         }
     }
-    Some(RawReplica { unit: unit?, adapter, first, mode, abandon })
+    Some(RawReplica {
+        unit: unit?,
+        adapter,
+        first,
+        mode,
+        abandon,
+    })
 }
 
 fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {
@@ -539,7 +683,11 @@ fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {
     reject_children(node, problems);
     let [kind, options] = ["type", "options"].map(|key| property(node, key, problems));
     let place = arguments(node, 1..=1, "one mount point", problems).pop();
-    place.map(|place| RawMount { place, kind, options })
+    place.map(|place| RawMount {
+        place,
+        kind,
+        options,
+    })
 }
 
 fn shared(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawDisk> {
@@ -562,10 +710,22 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
         "hold-down" => group.hold_down = duration_argument(child, problems),
         "moves-per-hour" => group.moves_per_hour = integer_argument(child, problems),
         "priority" => group.priority = integer_argument(child, problems),
-        "probe" => group.probes.push(probe(child, "a type (\"http\", \"tcp\" or \"exec\") and a target", problems)),
+        "probe" => group.probes.push(probe(
+            child,
+            "a type (\"http\", \"tcp\" or \"exec\") and a target",
+            problems,
+        )),
         "uplink" | "check" => {
-            let list = if name == "check" { &mut group.checks } else { &mut group.uplinks };
-            list.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
+            let list = if name == "check" {
+                &mut group.checks
+            } else {
+                &mut group.uplinks
+            };
+            list.push(probe(
+                child,
+                "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target",
+                problems,
+            ))
         }
         "volume" => group.volumes.extend(volume(child, problems)),
         "replica" => group.replica = replica(child, problems),
@@ -576,22 +736,69 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
             reject_children(child, problems);
             match name {
                 "candidates" => {
-                    group.candidates = arguments(child, 1..=usize::MAX, "node names in order of preference", problems);
+                    group.candidates = arguments(
+                        child,
+                        1..=usize::MAX,
+                        "node names in order of preference",
+                        problems,
+                    );
                 }
-                "proof" => group.proofs = arguments(child, 1..=usize::MAX, "the accepted fencing proofs", problems),
-                "failback" => group.failback = arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop(),
-                "removed-data" => group.removed_data = arguments(child, 1..=1, "a data generation", problems).pop(),
-                "footprint" => group.footprint = arguments(child, 1..=1, "\"warn\" or \"enforce\"", problems).pop(),
+                "proof" => {
+                    group.proofs = arguments(
+                        child,
+                        1..=usize::MAX,
+                        "the accepted fencing proofs",
+                        problems,
+                    )
+                }
+                "failback" => {
+                    group.failback =
+                        arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop()
+                }
+                "removed-data" => {
+                    group.removed_data =
+                        arguments(child, 1..=1, "a data generation", problems).pop()
+                }
+                "footprint" => {
+                    group.footprint =
+                        arguments(child, 1..=1, "\"warn\" or \"enforce\"", problems).pop()
+                }
                 "address-order" => {
-                    group.address_order = arguments(child, 1..=1, "\"last\" or \"first\"", problems).pop()
+                    group.address_order =
+                        arguments(child, 1..=1, "\"last\" or \"first\"", problems).pop()
                 }
-                "hostname" => group.hostname = arguments(child, 1..=1, "one host name", problems).pop(),
-                "follows" => group.follows = arguments(child, 1..=1, "the name of one group", problems).pop(),
-                "apart" => group.apart = Some(arguments(child, 0..=usize::MAX, "the names of groups", problems)),
-                "health" => group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop(),
-                "on-hang" => group.on_hang = arguments(child, 1..=1, "\"warn\" or \"failover\"", problems).pop(),
-                "unit" => group.units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
-                _ => group.standby_units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
+                "hostname" => {
+                    group.hostname = arguments(child, 1..=1, "one host name", problems).pop()
+                }
+                "follows" => {
+                    group.follows = arguments(child, 1..=1, "the name of one group", problems).pop()
+                }
+                "apart" => {
+                    group.apart = Some(arguments(
+                        child,
+                        0..=usize::MAX,
+                        "the names of groups",
+                        problems,
+                    ))
+                }
+                "health" => {
+                    group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop()
+                }
+                "on-hang" => {
+                    group.on_hang =
+                        arguments(child, 1..=1, "\"warn\" or \"failover\"", problems).pop()
+                }
+                "unit" => {
+                    group
+                        .units
+                        .extend(arguments(child, 1..=1, "the name of one unit", problems))
+                }
+                _ => group.standby_units.extend(arguments(
+                    child,
+                    1..=1,
+                    "the name of one unit",
+                    problems,
+                )),
             }
         }
     }

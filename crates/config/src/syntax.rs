@@ -37,7 +37,12 @@ pub fn parse(text: &str, repaired: &mut Repaired) -> Option<KdlDocument> {
             let first = error.diagnostics.first();
             let span = first.map_or((0, 0).into(), |first| map.to_source(first.span));
             let cause = first.map_or_else(|| error.to_string(), ToString::to_string);
-            report(&mut repaired.problems, span, format!("invalid KDL: {cause}"), "see https://kdl.dev for the syntax");
+            report(
+                &mut repaired.problems,
+                span,
+                format!("invalid KDL: {cause}"),
+                "see https://kdl.dev for the syntax",
+            );
             None
         }
     }

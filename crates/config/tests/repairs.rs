@@ -5,7 +5,8 @@ use hotspare_config::{Config, decode, load};
 const CLEAN: &str = include_str!("../../../kdl-examples/three-node.kdl");
 
 fn read(name: &str, text: &str) -> Config {
-    let mut config = Config::parse(name, text).unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let mut config =
+        Config::parse(name, text).unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     config.digest = 0; // The source texts differ.
     config.settings = 0;
     config
@@ -81,18 +82,33 @@ fn unambiguous_typing_errors_are_repaired() {
         (address, "address 192.0.2.10/24 interface=eth0"),
         (address, "address \"192.0.2.10/24\" interface \"eth0\""),
         (address, "address \"192.0.2.10/24\" interface: \"eth0\""),
-        (address, "address \"192.0.2.10/255.255.255.0\" interface=\"eth0\""),
+        (
+            address,
+            "address \"192.0.2.10/255.255.255.0\" interface=\"eth0\"",
+        ),
         (address, "address \"192.0.2.10/24\" interface=\"eth0@if5\""),
         (address, "address \"192.0.2.10/24\" interface=\"eth0:1\""),
         ("\"2001:db8::10/64\"", "2001:DB8::10/64"),
         ("link \"192.0.2.1\"", "link 192.0.2.1"),
         ("link \"192.0.2.1\"", "link \"192.0.2.1/24\""),
         ("\"http://127.0.0.1/\"", "http://127.0.0.1/"),
-        ("key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\"", "key=k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU="),
-        ("key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\"", "key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU\""),
-        (" key=\"k8TKgT8DfNqaWXhcV8yt8b", "\n    key=\"k8TKgT8DfNqaWXhcV8yt8b"),
+        (
+            "key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\"",
+            "key=k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=",
+        ),
+        (
+            "key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\"",
+            "key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU\"",
+        ),
+        (
+            " key=\"k8TKgT8DfNqaWXhcV8yt8b",
+            "\n    key=\"k8TKgT8DfNqaWXhcV8yt8b",
+        ),
         ("k8TKgT8DfNqaWXhcV8yt8b", "k8TKgT8DfNqaWXhcV8yt8b "),
-        (address, "address \"192.0.2.10/24\"\n        interface=\"eth0\""),
+        (
+            address,
+            "address \"192.0.2.10/24\"\n        interface=\"eth0\"",
+        ),
         // the whole file
         (
             "    address \"2001:db8::10/64\" interface=\"eth0\"\n}\n",
@@ -109,7 +125,12 @@ fn unambiguous_typing_errors_are_repaired() {
     for (from, to) in cases {
         assert!(CLEAN.contains(from), "{from}");
         match Config::parse(to, &CLEAN.replace(from, to)) {
-            Ok(config) if Config { digest: 0, settings: 0, ..config.clone() } == clean => {}
+            Ok(config)
+                if Config {
+                    digest: 0,
+                    settings: 0,
+                    ..config.clone()
+                } == clean => {}
             Ok(config) => wrong.push(format!("{to}: means something else: {config:?}")),
             Err(problems) => wrong.push(problems.render(false)),
         }
@@ -121,7 +142,9 @@ fn unambiguous_typing_errors_are_repaired() {
 fn interfaces_can_be_overridden_per_node() {
     let one = "address \"192.0.2.10/24\" interface=\"eth0\"";
     let more = format!("{one}\n    address \"192.0.2.10/24\" interface=\"ens18\" node=\"beta\"");
-    let each = format!("{one} node=\"alpha\"\n    address \"192.0.2.10/24\" interface=\"ens18\" node=\"beta\"");
+    let each = format!(
+        "{one} node=\"alpha\"\n    address \"192.0.2.10/24\" interface=\"ens18\" node=\"beta\""
+    );
     for text in [more, each] {
         let config = read("two names", &CLEAN.replace(one, &text));
         let group = &config.groups[0];
@@ -135,18 +158,35 @@ fn interfaces_can_be_overridden_per_node() {
 fn common_encodings_are_decoded() {
     let directory = std::env::temp_dir().join(format!("hotspare-typed-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
-    let wide = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+    let wide = |text: &str, unit: fn(u16) -> [u8; 2]| {
+        text.encode_utf16().flat_map(unit).collect::<Vec<u8>>()
+    };
     let german = CLEAN.replace("// Two", "// für Two");
-    let old: Vec<u8> = german.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect();
+    let old: Vec<u8> = german
+        .chars()
+        .map(|c| u8::try_from(u32::from(c)).unwrap())
+        .collect();
     let files = [
         ("mark", format!("\u{feff}{CLEAN}").into_bytes(), true),
-        ("little", wide(&format!("\u{feff}{CLEAN}"), u16::to_le_bytes), true),
-        ("big", wide(&format!("\u{feff}{CLEAN}"), u16::to_be_bytes), true),
+        (
+            "little",
+            wide(&format!("\u{feff}{CLEAN}"), u16::to_le_bytes),
+            true,
+        ),
+        (
+            "big",
+            wide(&format!("\u{feff}{CLEAN}"), u16::to_be_bytes),
+            true,
+        ),
         ("no-mark", wide(CLEAN, u16::to_le_bytes), true),
         ("latin", old, true),
         (
             "latin-name",
-            [&b"cluster \"B\xfcro\"\n"[..], CLEAN.replace("cluster \"shop\"", "").as_bytes()].concat(),
+            [
+                &b"cluster \"B\xfcro\"\n"[..],
+                CLEAN.replace("cluster \"shop\"", "").as_bytes(),
+            ]
+            .concat(),
             false,
         ),
         ("binary", b"\x7fELF\0\0\0".to_vec(), false),

@@ -40,12 +40,18 @@ impl LeaseRecord {
     /// Returns whether both values belong to the same lease term, ignoring the in-sync set.
     #[must_use]
     pub fn is_same_term(&self, other: &LeaseRecord) -> bool {
-        (self.epoch, self.holder, self.incarnation) == (other.epoch, other.holder, other.incarnation)
+        (self.epoch, self.holder, self.incarnation)
+            == (other.epoch, other.holder, other.incarnation)
     }
 
     /// Creates the value of a lease term without replica information.
     #[must_use]
     pub fn lease_term(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> LeaseRecord {
-        LeaseRecord { epoch, holder, incarnation, copies: InSyncSet::default() }
+        LeaseRecord {
+            epoch,
+            holder,
+            incarnation,
+            copies: InSyncSet::default(),
+        }
     }
 }

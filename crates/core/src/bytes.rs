@@ -117,7 +117,10 @@ pub struct Reader<'a>(pub &'a [u8]);
 
 impl Reader<'_> {
     pub fn take<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        let (head, rest) = self.0.split_first_chunk::<N>().ok_or(Malformed::Short(N - self.0.len().min(N)))?;
+        let (head, rest) = self
+            .0
+            .split_first_chunk::<N>()
+            .ok_or(Malformed::Short(N - self.0.len().min(N)))?;
         self.0 = rest;
         Ok(*head)
     }
@@ -131,13 +134,18 @@ impl Reader<'_> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            value => Err(Malformed::Unknown { what: "flag", value }),
+            value => Err(Malformed::Unknown {
+                what: "flag",
+                value,
+            }),
         }
     }
     pub fn text(&mut self) -> Result<String, Malformed> {
         let length = usize::from(self.u8()?);
-        let (text, rest) =
-            self.0.split_at_checked(length).ok_or(Malformed::Short(length - self.0.len().min(length)))?;
+        let (text, rest) = self
+            .0
+            .split_at_checked(length)
+            .ok_or(Malformed::Short(length - self.0.len().min(length)))?;
         self.0 = rest;
         String::from_utf8(text.to_vec()).map_err(|_| Malformed::Text)
     }
@@ -145,23 +153,38 @@ impl Reader<'_> {
         Ok(Duration::from_nanos(self.u64()?))
     }
     pub fn stamp(&mut self) -> Result<Timestamp, Malformed> {
-        Ok(Timestamp { boot: self.u64()?, raw: self.u64()? })
+        Ok(Timestamp {
+            boot: self.u64()?,
+            raw: self.u64()?,
+        })
     }
     pub fn node(&mut self) -> Result<NodeId, Malformed> {
         Ok(NodeId(self.u64()?))
     }
     pub fn ballot(&mut self) -> Result<Ballot, Malformed> {
-        Ok(Ballot { counter: self.u64()?, node: self.node()?, nonce: self.u64()? })
+        Ok(Ballot {
+            counter: self.u64()?,
+            node: self.node()?,
+            nonce: self.u64()?,
+        })
     }
     pub fn incarnation(&mut self) -> Result<Incarnation, Malformed> {
-        Ok(Incarnation { boot: self.u64()?, nonce: self.u64()? })
+        Ok(Incarnation {
+            boot: self.u64()?,
+            nonce: self.u64()?,
+        })
     }
     pub fn epoch(&mut self) -> Result<Epoch, Malformed> {
         Ok(Epoch(self.u64()?))
     }
     pub fn value(&mut self) -> Result<LeaseRecord, Malformed> {
         let (epoch, holder, incarnation) = (self.epoch()?, self.node()?, self.incarnation()?);
-        Ok(LeaseRecord { epoch, holder, incarnation, copies: self.copies()? })
+        Ok(LeaseRecord {
+            epoch,
+            holder,
+            incarnation,
+            copies: self.copies()?,
+        })
     }
     pub fn copies(&mut self) -> Result<InSyncSet, Malformed> {
         let generation = self.u64()?;
@@ -169,28 +192,59 @@ impl Reader<'_> {
             return Ok(InSyncSet::default());
         }
         let (rev, count) = (self.u64()?, self.u8()?);
-        let wrong = Malformed::Unknown { what: "number of copies", value: count };
+        let wrong = Malformed::Unknown {
+            what: "number of copies",
+            value: count,
+        };
         if usize::from(count) > REPLICAS_MAX {
             return Err(wrong);
         }
-        let nodes = (0..count).map(|_| self.node()).collect::<Result<Vec<_>, _>>()?;
+        let nodes = (0..count)
+            .map(|_| self.node())
+            .collect::<Result<Vec<_>, _>>()?;
         // Require the canonical encoding: sorted, unique and non-null.
-        let insync = NodeSet::from_nodes(nodes.iter().copied()).filter(|set| set.iter().eq(nodes)).ok_or(wrong)?;
-        Ok(InSyncSet { generation, rev, insync })
+        let insync = NodeSet::from_nodes(nodes.iter().copied())
+            .filter(|set| set.iter().eq(nodes))
+            .ok_or(wrong)?;
+        Ok(InSyncSet {
+            generation,
+            rev,
+            insync,
+        })
     }
     pub fn fenced(&mut self) -> Result<FenceProof, Malformed> {
-        Ok(FenceProof { node: self.node()?, incarnation: self.incarnation()? })
+        Ok(FenceProof {
+            node: self.node()?,
+            incarnation: self.incarnation()?,
+        })
     }
-    pub fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Malformed>) -> Result<Option<T>, Malformed> {
-        if self.bool()? { read(self).map(Some) } else { Ok(None) }
+    pub fn option<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<Option<T>, Malformed> {
+        if self.bool()? {
+            read(self).map(Some)
+        } else {
+            Ok(None)
+        }
     }
     pub fn accepted(&mut self) -> Result<Option<(Ballot, LeaseRecord)>, Malformed> {
         self.option(|r| Ok((r.ballot()?, r.value()?)))
     }
     pub fn live(&mut self) -> Result<Option<LiveLease>, Malformed> {
-        self.option(|r| Ok(LiveLease { holder: r.node()?, epoch: r.epoch()?, left: r.span()? }))
+        self.option(|r| {
+            Ok(LiveLease {
+                holder: r.node()?,
+                epoch: r.epoch()?,
+                left: r.span()?,
+            })
+        })
     }
     pub fn end(&self) -> Result<(), Malformed> {
-        if self.0.is_empty() { Ok(()) } else { Err(Malformed::Trailing(self.0.len())) }
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(Malformed::Trailing(self.0.len()))
+        }
     }
 }

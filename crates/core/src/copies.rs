@@ -39,13 +39,17 @@ impl NodeSet {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.0.iter().copied().filter(|node| *node != NodeId::default())
+        self.0
+            .iter()
+            .copied()
+            .filter(|node| *node != NodeId::default())
     }
 
     /// Returns the union of both sets.
     #[must_use]
     pub fn union(&self, other: &NodeSet) -> NodeSet {
-        NodeSet::from_nodes(self.iter().chain(other.iter())).expect("both are of one group's candidates")
+        NodeSet::from_nodes(self.iter().chain(other.iter()))
+            .expect("both are of one group's candidates")
     }
 }
 
@@ -112,7 +116,11 @@ impl InSyncSet {
     /// Creates the initial set with one node. `generation` is random.
     #[must_use]
     pub fn initial(generation: u64, on: NodeId) -> InSyncSet {
-        InSyncSet { generation: generation.max(1), rev: 0, insync: NodeSet::only(on) }
+        InSyncSet {
+            generation: generation.max(1),
+            rev: 0,
+            insync: NodeSet::only(on),
+        }
     }
 
     /// Returns the recorded checkpoint.
@@ -128,7 +136,11 @@ impl InSyncSet {
             (true, _) => noted.0 << Checkpoint::BELOW,
             (false, changed) => self.rev + u64::from(changed),
         };
-        InSyncSet { rev, insync, ..*self }
+        InSyncSet {
+            rev,
+            insync,
+            ..*self
+        }
     }
 
     /// Returns whether `node` has every acknowledged write (D0, D5).
@@ -141,7 +153,10 @@ impl InSyncSet {
     /// and fails to start does not exclude the others.
     #[must_use]
     pub fn next_term(&self) -> InSyncSet {
-        InSyncSet { rev: self.noted().0 << Checkpoint::BELOW, ..*self }
+        InSyncSet {
+            rev: self.noted().0 << Checkpoint::BELOW,
+            ..*self
+        }
     }
 }
 
@@ -152,21 +167,41 @@ mod tests {
     #[test]
     fn sets_are_ordered_and_bounded() {
         let [a, b] = [NodeId(7), NodeId(3)];
-        assert_eq!(NodeSet::from_nodes([a, b, a]), NodeSet::from_nodes([b, a]), "no order, nothing twice");
-        assert_eq!(NodeSet::from_nodes((1..=7).map(NodeId)).map(|set| set.iter().count()), Some(7));
+        assert_eq!(
+            NodeSet::from_nodes([a, b, a]),
+            NodeSet::from_nodes([b, a]),
+            "no order, nothing twice"
+        );
+        assert_eq!(
+            NodeSet::from_nodes((1..=7).map(NodeId)).map(|set| set.iter().count()),
+            Some(7)
+        );
         assert_eq!(NodeSet::from_nodes((1..=8).map(NodeId)), None);
         assert!(NodeSet::only(a).union(&NodeSet::only(b)).contains(b));
-        assert!(!NodeSet::default().contains(NodeId::default()), "zeros are nobody");
+        assert!(
+            !NodeSet::default().contains(NodeId::default()),
+            "zeros are nobody"
+        );
     }
 
     #[test]
     fn only_in_sync_replicas_are_eligible_and_new_term_keeps_the_set() {
         let [a, b] = [NodeId(1), NodeId(2)];
         assert!(InSyncSet::default().is_in_sync(a), "no data, no rule");
-        let both = InSyncSet { generation: 9, rev: 4, insync: NodeSet::from_nodes([a, b]).unwrap() };
-        assert!(both.is_in_sync(a) && both.is_in_sync(b) && !InSyncSet::initial(9, a).is_in_sync(b));
+        let both = InSyncSet {
+            generation: 9,
+            rev: 4,
+            insync: NodeSet::from_nodes([a, b]).unwrap(),
+        };
+        assert!(
+            both.is_in_sync(a) && both.is_in_sync(b) && !InSyncSet::initial(9, a).is_in_sync(b)
+        );
         assert_eq!(both.next_term(), InSyncSet { rev: 0, ..both });
-        assert_eq!(InSyncSet::initial(0, a).generation, 1, "0 means that there is none");
+        assert_eq!(
+            InSyncSet::initial(0, a).generation,
+            1,
+            "0 means that there is none"
+        );
     }
 
     #[test]
@@ -179,15 +214,41 @@ mod tests {
             born.changed(both, Checkpoint::default()),
             born.changed(both, noted),
             born.changed(both, noted).changed(one, noted),
-            born.changed(both, noted).changed(one, noted).changed(one, Checkpoint::at(Epoch(7), 6)),
+            born.changed(both, noted)
+                .changed(one, noted)
+                .changed(one, Checkpoint::at(Epoch(7), 6)),
         ];
-        assert!(all.is_sorted_by(|one, other| one.rev < other.rev), "{all:?}");
-        assert_eq!(all[3].changed(one, Checkpoint::at(Epoch(6), 9)), all[3], "nothing is new");
-        assert_eq!(all[3].next_term(), InSyncSet { rev: noted.to_bits() << 16, ..all[3] });
-        assert_eq!(all[1].next_term(), InSyncSet { rev: 0, ..all[1] }, "as programs without notes have it");
+        assert!(
+            all.is_sorted_by(|one, other| one.rev < other.rev),
+            "{all:?}"
+        );
+        assert_eq!(
+            all[3].changed(one, Checkpoint::at(Epoch(6), 9)),
+            all[3],
+            "nothing is new"
+        );
+        assert_eq!(
+            all[3].next_term(),
+            InSyncSet {
+                rev: noted.to_bits() << 16,
+                ..all[3]
+            }
+        );
+        assert_eq!(
+            all[1].next_term(),
+            InSyncSet { rev: 0, ..all[1] },
+            "as programs without notes have it"
+        );
         assert_eq!((noted.steps_in(Epoch(7)), noted.steps_in(Epoch(8))), (5, 0));
-        assert!(Checkpoint::at(Epoch(8), 0) > Checkpoint::last_of(Epoch(7)) && Checkpoint::last_of(Epoch(7)) > noted);
-        assert_eq!(Checkpoint::last_of(Epoch(u64::MAX)), Checkpoint::from_bits(u64::MAX), "the greatest there is");
+        assert!(
+            Checkpoint::at(Epoch(8), 0) > Checkpoint::last_of(Epoch(7))
+                && Checkpoint::last_of(Epoch(7)) > noted
+        );
+        assert_eq!(
+            Checkpoint::last_of(Epoch(u64::MAX)),
+            Checkpoint::from_bits(u64::MAX),
+            "the greatest there is"
+        );
         assert_eq!(Checkpoint::from_bits(noted.to_bits()), noted);
     }
 }

@@ -49,7 +49,9 @@ impl CandidateCondition {
 
     #[must_use]
     pub fn from_name(word: &str) -> Option<CandidateCondition> {
-        CandidateCondition::ALL.into_iter().find(|condition| condition.as_str() == word)
+        CandidateCondition::ALL
+            .into_iter()
+            .find(|condition| condition.as_str() == word)
     }
 }
 
@@ -164,16 +166,22 @@ causes! {
 /// Returns the causes that follow from the state of the lease alone. The lease client adds what it observes on its host.
 pub fn lease_causes(status: &Status) -> impl Iterator<Item = Cause> + use<> {
     let is_standby = matches!(status.phase, PhaseName::Watching | PhaseName::Bidding);
-    let lacks_data = status.unconfigured_data.is_some() || status.data.is_some_and(|data| !(data.fit && data.counts));
+    let lacks_data = status.unconfigured_data.is_some()
+        || status.data.is_some_and(|data| !(data.fit && data.counts));
     let causes = [
         (Cause::NoQuorum, !status.quorum),
         (Cause::Paused, is_standby && status.paused),
         (Cause::Backoff, is_standby && status.backoff_left.is_some()),
         (Cause::Replica, is_standby && lacks_data),
         (Cause::Uplink, !status.uplink),
-        (Cause::TooManyFailovers, status.too_many_moves && status.phase == PhaseName::Held),
+        (
+            Cause::TooManyFailovers,
+            status.too_many_moves && status.phase == PhaseName::Held,
+        ),
     ];
-    causes.into_iter().filter_map(|(cause, applies)| applies.then_some(cause))
+    causes
+        .into_iter()
+        .filter_map(|(cause, applies)| applies.then_some(cause))
 }
 
 /// Returns whether a node with these `reasons` is a standby without restrictions.
@@ -194,14 +202,21 @@ pub struct Reason {
 impl Reason {
     /// Creates a reason with the usual effect of `cause`.
     pub fn new(cause: Cause, text: impl Into<String>) -> Reason {
-        Reason { cause, effect: cause.default_effect(), text: text.into() }
+        Reason {
+            cause,
+            effect: cause.default_effect(),
+            text: text.into(),
+        }
     }
 
     /// Returns whether this is only advice, which leaves the node healthy.
     #[must_use]
     pub fn is_advisory(&self) -> bool {
         !self.restricts()
-            && matches!(self.cause, Cause::Footprint | Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers)
+            && matches!(
+                self.cause,
+                Cause::Footprint | Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers
+            )
     }
 
     /// Returns whether this is more than a warning.
@@ -214,10 +229,18 @@ impl Reason {
 /// Returns the most severe restriction among `reasons`, or `None` for an eligible node.
 #[must_use]
 pub fn restriction(reasons: &[Reason]) -> Option<EligibilityImpact> {
-    reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.effect).max()
+    reasons
+        .iter()
+        .filter(|reason| reason.restricts())
+        .map(|reason| reason.effect)
+        .max()
 }
 
 /// Joins the explanations of `reasons` into one line.
 pub fn describe<'a>(reasons: impl IntoIterator<Item = &'a Reason>) -> String {
-    reasons.into_iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join("; ")
+    reasons
+        .into_iter()
+        .map(|reason| reason.text.as_str())
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -24,7 +24,9 @@ pub struct HeartbeatTimes {
 }
 
 /// The state of a link, or of a peer across all its links.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     Alive,
@@ -71,7 +73,10 @@ impl Detector {
     /// A detector that has heard nothing yet.
     #[must_use]
     pub fn new(times: HeartbeatTimes, now: Timestamp) -> Detector {
-        assert!(times.interval < times.late && times.late < times.dead, "{times:?}");
+        assert!(
+            times.interval < times.late && times.late < times.dead,
+            "{times:?}"
+        );
         Detector {
             times,
             started: now,
@@ -95,7 +100,8 @@ impl Detector {
     /// Returns the time since the last heartbeat, excluding local scheduling gaps.
     #[must_use]
     pub fn silence(&self, now: Timestamp) -> Option<Duration> {
-        self.last_seen_ago(now).map(|ago| ago.saturating_sub(self.slept))
+        self.last_seen_ago(now)
+            .map(|ago| ago.saturating_sub(self.slept))
     }
 
     /// Returns the time since the last heartbeat.
@@ -120,23 +126,39 @@ impl Detector {
         if beat.sequence <= self.sequence && !restarted && self.last_seen.is_some() {
             return None;
         }
-        let step = if self.last_seen.is_none() || restarted { 1 } else { beat.sequence - self.sequence };
-        self.window = if step >= 64 { 1 } else { (self.window << step) | 1 };
-        self.expected = self.expected.saturating_add(u32::try_from(step.min(64)).expect("bounded")).min(64);
+        let step = if self.last_seen.is_none() || restarted {
+            1
+        } else {
+            beat.sequence - self.sequence
+        };
+        self.window = if step >= 64 {
+            1
+        } else {
+            (self.window << step) | 1
+        };
+        self.expected = self
+            .expected
+            .saturating_add(u32::try_from(step.min(64)).expect("bounded"))
+            .min(64);
         self.sequence = beat.sequence;
         self.last_seen = Some(now);
         self.slept = Duration::ZERO;
         self.hears_us = beat.hears_us;
         if let Some((sent, held)) = beat.echo {
             let sample = now.longest_since(sent).saturating_sub(held);
-            self.round_trip = Some(self.round_trip.map_or(sample, |smooth| (smooth * 7 + sample) / 8));
+            self.round_trip = Some(
+                self.round_trip
+                    .map_or(sample, |smooth| (smooth * 7 + sample) / 8),
+            );
         }
         self.settle(now)
     }
 
     /// Moves time on. Returns the new health if it changed.
     pub fn tick(&mut self, now: Timestamp) -> Option<Health> {
-        let gap = now.longest_since(self.last_tick).saturating_sub(self.times.interval);
+        let gap = now
+            .longest_since(self.last_tick)
+            .saturating_sub(self.times.interval);
         if gap > self.times.interval {
             // This process was stalled, so heartbeats may be queued in the socket. Only the part of the gap after the
             // last heartbeat is discounted.
@@ -148,7 +170,12 @@ impl Detector {
     }
 
     fn settle(&mut self, now: Timestamp) -> Option<Health> {
-        let HeartbeatTimes { late, dead, boot_grace, .. } = self.times;
+        let HeartbeatTimes {
+            late,
+            dead,
+            boot_grace,
+            ..
+        } = self.times;
         let health = match self.silence(now) {
             None if now.longest_since(self.started) < boot_grace => Health::Unknown,
             None => Health::Dead,
@@ -179,12 +206,19 @@ mod tests {
     }
 
     fn beat(sequence: u64) -> Beat {
-        Beat { sequence, hears_us: true, echo: None }
+        Beat {
+            sequence,
+            hears_us: true,
+            echo: None,
+        }
     }
 
     /// Ticks every interval from `from` to `to` and returns what changed.
     fn tick(detector: &mut Detector, from: u64, to: u64) -> Vec<(u64, Health)> {
-        (from..=to).step_by(100).filter_map(|ms| Some((ms, detector.tick(at(ms))?))).collect()
+        (from..=to)
+            .step_by(100)
+            .filter_map(|ms| Some((ms, detector.tick(at(ms))?)))
+            .collect()
     }
 
     #[test]
@@ -192,7 +226,14 @@ mod tests {
         let mut detector = Detector::new(TIMES, at(0));
         assert_eq!(detector.on_beat(at(0), beat(1)), Some(Health::Alive));
         let timeline_view = tick(&mut detector, 100, 1200);
-        assert_eq!(timeline_view, [(300, Health::Late), (700, Health::Suspect), (1000, Health::Dead)]);
+        assert_eq!(
+            timeline_view,
+            [
+                (300, Health::Late),
+                (700, Health::Suspect),
+                (1000, Health::Dead)
+            ]
+        );
         assert_eq!(detector.on_beat(at(1250), beat(13)), Some(Health::Alive));
         assert!(detector.loss_percent() > 80, "{}", detector.loss_percent());
     }
@@ -201,7 +242,10 @@ mod tests {
     fn a_peer_never_heard_has_the_boot_grace() {
         let mut detector = Detector::new(TIMES, at(0));
         assert_eq!(tick(&mut detector, 100, 9_900), []);
-        assert_eq!(tick(&mut detector, 10_000, 10_000), [(10_000, Health::Dead)]);
+        assert_eq!(
+            tick(&mut detector, 10_000, 10_000),
+            [(10_000, Health::Dead)]
+        );
     }
 
     #[test]
@@ -209,7 +253,11 @@ mod tests {
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(0), beat(1));
         tick(&mut detector, 100, 100);
-        assert_eq!(detector.tick(at(7_100)), None, "seven seconds of our own sleep are not silence");
+        assert_eq!(
+            detector.tick(at(7_100)),
+            None,
+            "seven seconds of our own sleep are not silence"
+        );
         assert_eq!(detector.health(), Health::Alive);
     }
 
@@ -220,7 +268,14 @@ mod tests {
         tick(&mut detector, 100, 100);
         detector.on_beat(at(7_100), beat(72)); // it lay in the socket, and is read first
         let timeline_view = tick(&mut detector, 7_100, 8_200);
-        assert_eq!(timeline_view, [(7_400, Health::Late), (7_800, Health::Suspect), (8_100, Health::Dead)]);
+        assert_eq!(
+            timeline_view,
+            [
+                (7_400, Health::Late),
+                (7_800, Health::Suspect),
+                (8_100, Health::Dead)
+            ]
+        );
     }
 
     #[test]
@@ -244,7 +299,11 @@ mod tests {
         assert_eq!(detector.loss_percent(), 40, "a thousand behind is old");
         assert_eq!(detector.silence(at(160)), Some(Duration::from_millis(60)));
         detector.on_beat(at(200), beat(1));
-        assert_eq!(detector.silence(at(260)), Some(Duration::from_millis(60)), "more is a restart");
+        assert_eq!(
+            detector.silence(at(260)),
+            Some(Duration::from_millis(60)),
+            "more is a restart"
+        );
         for sequence in 2..=64 {
             detector.on_beat(at(200), beat(sequence));
         }
@@ -253,17 +312,39 @@ mod tests {
         assert_eq!(detector.loss_percent(), 98, "63 of 64");
         detector.on_beat(at(200), beat(1127));
         assert_eq!(detector.on_beat(at(300), beat(127)), None);
-        assert_eq!(detector.silence(at(300)), Some(Duration::from_millis(100)), "127 is old: exactly a thousand");
+        assert_eq!(
+            detector.silence(at(300)),
+            Some(Duration::from_millis(100)),
+            "127 is old: exactly a thousand"
+        );
     }
 
     #[test]
     fn tracks_reverse_path_and_smoothed_round_trip() {
         let mut detector = Detector::new(TIMES, at(0));
-        detector.on_beat(at(100), Beat { sequence: 1, hears_us: false, echo: Some((at(20), Duration::ZERO)) });
+        detector.on_beat(
+            at(100),
+            Beat {
+                sequence: 1,
+                hears_us: false,
+                echo: Some((at(20), Duration::ZERO)),
+            },
+        );
         assert!(!detector.hears_us);
-        detector.on_beat(at(200), Beat { sequence: 2, hears_us: true, echo: Some((at(40), Duration::ZERO)) });
+        detector.on_beat(
+            at(200),
+            Beat {
+                sequence: 2,
+                hears_us: true,
+                echo: Some((at(40), Duration::ZERO)),
+            },
+        );
         assert!(detector.hears_us);
-        assert_eq!(detector.round_trip, Some(Duration::from_millis(90)), "an eighth of the new one");
+        assert_eq!(
+            detector.round_trip,
+            Some(Duration::from_millis(90)),
+            "an eighth of the new one"
+        );
     }
 
     #[test]
@@ -271,7 +352,11 @@ mod tests {
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(0), beat(1));
         tick(&mut detector, 100, 100);
-        assert_eq!(detector.tick(at(300)), Some(Health::Late), "200 ms are no pause: 300 ms of silence");
+        assert_eq!(
+            detector.tick(at(300)),
+            Some(Health::Late),
+            "200 ms are no pause: 300 ms of silence"
+        );
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(0), beat(1));
         tick(&mut detector, 100, 100);
@@ -282,7 +367,14 @@ mod tests {
     fn round_trip_excludes_peer_hold_time() {
         let mut detector = Detector::new(TIMES, at(0));
         let echo = Some((at(100), Duration::from_millis(80)));
-        detector.on_beat(at(190), Beat { sequence: 1, hears_us: true, echo });
+        detector.on_beat(
+            at(190),
+            Beat {
+                sequence: 1,
+                hears_us: true,
+                echo,
+            },
+        );
         assert_eq!(detector.round_trip, Some(Duration::from_millis(10)));
     }
 }

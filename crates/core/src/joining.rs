@@ -93,12 +93,24 @@ impl VoterJoin {
         nonce: u64,
     ) -> VoterJoin {
         assert!(matches!(stage, JoinStage::Fresh | JoinStage::Ready));
-        let peers: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
+        let peers: Vec<NodeId> = voters
+            .iter()
+            .copied()
+            .filter(|voter| *voter != me)
+            .collect();
         let majority = crate::id::majority(voters.len());
         // V11: half of an even list can miss a value that was chosen before its last member was added.
         let is_newcomer = !voters.contains(&me) && !is_disabled(Fault::ReadmissionFromMinority);
-        let enough = if is_newcomer { majority } else { voters.len() - majority + 1 };
-        let enough = if is_disabled(Fault::JoinFromOnePeer) { 1 } else { enough };
+        let enough = if is_newcomer {
+            majority
+        } else {
+            voters.len() - majority + 1
+        };
+        let enough = if is_disabled(Fault::JoinFromOnePeer) {
+            1
+        } else {
+            enough
+        };
         VoterJoin {
             peers,
             enough,
@@ -144,13 +156,18 @@ impl VoterJoin {
     /// Joins without the peer of a manual pair, which an operator has confirmed to be off (P10). With replicated data,
     /// only the last recorded holder may, because a holder can drop the other replica without the other voter (P1).
     pub fn resume_alone(&mut self, me: NodeId, has_data: bool) -> Option<JoinCommand> {
-        let &[peer] = self.peers.as_slice() else { return None };
-        let own = self.own.filter(|_| self.stage == JoinStage::Returning && self.answers.is_empty())?;
+        let &[peer] = self.peers.as_slice() else {
+            return None;
+        };
+        let own = self
+            .own
+            .filter(|_| self.stage == JoinStage::Returning && self.answers.is_empty())?;
         if has_data && own.accepted.is_none_or(|(_, value)| value.holder != me) {
             return None;
         }
 
-        self.answers.insert(peer, (JoinStage::Returning, own, UNSEEN_BOOT));
+        self.answers
+            .insert(peer, (JoinStage::Returning, own, UNSEEN_BOOT));
         Some(self.merged())
     }
 
@@ -168,7 +185,12 @@ impl VoterJoin {
         question: &VoterMessage,
     ) -> Option<VoterMessage> {
         match *question {
-            VoterMessage::Recall { round, .. } => Some(VoterMessage::Recalled { round, stage, register, boot }),
+            VoterMessage::Recall { round, .. } => Some(VoterMessage::Recalled {
+                round,
+                stage,
+                register,
+                boot,
+            }),
             VoterMessage::Recalled { .. } => None,
         }
     }
@@ -186,7 +208,10 @@ impl VoterJoin {
 
     /// Returns the peers that have not replied.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
-        self.peers.iter().copied().filter(|peer| !self.answers.contains_key(peer))
+        self.peers
+            .iter()
+            .copied()
+            .filter(|peer| !self.answers.contains_key(peer))
     }
 
     /// Boot-clock time of the next [`VoterJoin::tick`].
@@ -211,9 +236,19 @@ impl VoterJoin {
         }
         self.next_ask = now.plus(QUERY_INTERVAL);
         let is_waiting = self.own.is_some() && self.stage == JoinStage::Fresh && !self.waited;
-        let boot = if is_waiting && !is_disabled(Fault::CreditEndsEarly) { STILL_WAITING } else { self.boot };
-        let message = VoterMessage::Recall { round: self.round, boot };
-        self.peers.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
+        let boot = if is_waiting && !is_disabled(Fault::CreditEndsEarly) {
+            STILL_WAITING
+        } else {
+            self.boot
+        };
+        let message = VoterMessage::Recall {
+            round: self.round,
+            boot,
+        };
+        self.peers
+            .iter()
+            .map(|to| JoinCommand::Send { to: *to, message })
+            .collect()
     }
 
     /// Handles a peer's reply.
@@ -234,20 +269,28 @@ impl VoterJoin {
             reported.filter(|(stage, ..)| wanted(*stage)).count() == self.peers.len()
         };
         match self.stage {
-            JoinStage::Returning if all(|stage| matches!(stage, JoinStage::Joined | JoinStage::Returning)) => {
+            JoinStage::Returning
+                if all(|stage| matches!(stage, JoinStage::Joined | JoinStage::Returning)) =>
+            {
                 Some(self.merged())
             }
             JoinStage::Returning if self.follows_override && all(|_| true) => Some(self.merged()),
             JoinStage::Returning => None,
-            JoinStage::Fresh if all(|stage| matches!(stage, JoinStage::Fresh | JoinStage::Ready)) => {
+            JoinStage::Fresh
+                if all(|stage| matches!(stage, JoinStage::Fresh | JoinStage::Ready)) =>
+            {
                 self.stage = JoinStage::Ready;
                 let reported = self.answers.values().map(|(_, register, _)| *register);
                 self.founding = newest(&reported.chain([self.founding]).collect::<Vec<_>>());
                 Some(JoinCommand::Persist(JoinStage::Ready, self.founding))
             }
-            JoinStage::Ready if self.own.is_some() && all(|stage| stage != JoinStage::Fresh) => Some(self.merged()),
+            JoinStage::Ready if self.own.is_some() && all(|stage| stage != JoinStage::Fresh) => {
+                Some(self.merged())
+            }
             JoinStage::Ready if self.own.is_some() => None,
-            JoinStage::Ready if all(|stage| stage != JoinStage::Fresh) || stage == JoinStage::Joined => {
+            JoinStage::Ready
+                if all(|stage| stage != JoinStage::Fresh) || stage == JoinStage::Joined =>
+            {
                 Some(JoinCommand::Persist(JoinStage::Joined, self.founding))
             }
             JoinStage::Fresh => self.recover(),
@@ -256,7 +299,10 @@ impl VoterJoin {
     }
 
     fn recover(&self) -> Option<JoinCommand> {
-        let joined = self.answers.values().filter(|(stage, ..)| *stage == JoinStage::Joined);
+        let joined = self
+            .answers
+            .values()
+            .filter(|(stage, ..)| *stage == JoinStage::Joined);
         let known: Vec<Register> = joined.map(|(_, register, _)| *register).collect();
         if !self.waited || known.len() < self.enough {
             return None;
@@ -267,14 +313,24 @@ impl VoterJoin {
     /// Merges the registers of all voters, including this one (F4, V12).
     fn merged(&self) -> JoinCommand {
         let reported = self.answers.values().map(|(_, register, _)| *register);
-        JoinCommand::Persist(JoinStage::Joined, newest(&reported.chain(self.own).collect::<Vec<_>>()))
+        JoinCommand::Persist(
+            JoinStage::Joined,
+            newest(&reported.chain(self.own).collect::<Vec<_>>()),
+        )
     }
 }
 
 /// The highest promise and the newest value of `known`, to vote with.
 fn newest(known: &[Register]) -> Register {
-    let promised = known.iter().map(|register| register.promised).max().unwrap_or_default();
-    let accepted = known.iter().filter_map(|register| register.accepted).max_by_key(|(ballot, _)| *ballot);
+    let promised = known
+        .iter()
+        .map(|register| register.promised)
+        .max()
+        .unwrap_or_default();
+    let accepted = known
+        .iter()
+        .filter_map(|register| register.accepted)
+        .max_by_key(|(ballot, _)| *ballot);
     let accepted = accepted.filter(|_| !is_disabled(Fault::JoinForgetsValue));
     Register { promised, accepted }
 }

@@ -133,7 +133,10 @@ pub struct LeaseTerm {
 
 /// The state of this node's lease, with the data of that state.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "one for each group, and never moved about")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "one for each group, and never moved about"
+)]
 enum Phase {
     Watching,
     Bidding(Bid),
@@ -214,10 +217,23 @@ impl Lease {
     /// A client that starts at `now` in the boot whose digest is `boot`; `seed` makes its back-off and nonces.
     #[must_use]
     pub fn new(config: LeaseConfig, now: Timestamp, boot: u64, seed: u64) -> Lease {
-        assert!(config.candidates.contains(&config.me), "only candidates run a lease client");
+        assert!(
+            config.candidates.contains(&config.me),
+            "only candidates run a lease client"
+        );
         let mut rng = Rng::new(seed);
-        let (nonce, incarnation) = (rng.bits(), Incarnation { boot, nonce: rng.bits() });
-        let voters = config.voters.iter().map(|voter| (*voter, VoterView::default())).collect();
+        let (nonce, incarnation) = (
+            rng.bits(),
+            Incarnation {
+                boot,
+                nonce: rng.bits(),
+            },
+        );
+        let voters = config
+            .voters
+            .iter()
+            .map(|voter| (*voter, VoterView::default()))
+            .collect();
         let counter = config.epoch_floor.0;
         Lease {
             config,
@@ -287,21 +303,30 @@ impl Lease {
     /// left a stop proof.
     #[must_use]
     pub fn readopt(mut self, lease_term: LeaseTerm, emptied: bool) -> Lease {
-        assert_eq!(lease_term.value.incarnation.boot, self.boot, "a lease belongs to one boot");
+        assert_eq!(
+            lease_term.value.incarnation.boot, self.boot,
+            "a lease belongs to one boot"
+        );
         self.seen_holder = true;
         let timetable = Timetable::new(lease_term.lease);
-        let late = self.now.any_past(lease_term.sent.plus(timetable.kill())) && !is_disabled(Fault::ReadoptTooLate);
+        let late = self.now.any_past(lease_term.sent.plus(timetable.kill()))
+            && !is_disabled(Fault::ReadoptTooLate);
         let in_time = !late;
         let emptied = emptied && !is_disabled(Fault::ReadoptAfterTeardown);
         if emptied || !in_time {
             // Invalidate the page first, or a new gate would trust it.
-            self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
+            self.out.push(Command::Publish(LeaseTerm {
+                held: false,
+                ..lease_term
+            }));
         }
         if emptied {
             self.release(lease_term.value);
         } else if lease_term.held && in_time {
             self.phase = Phase::Held(Held::readopted(lease_term));
-            self.journal(Event::Readopted { epoch: lease_term.value.epoch });
+            self.journal(Event::Readopted {
+                epoch: lease_term.value.epoch,
+            });
             self.out.push(Command::CheckFailedUnits); // failures may have been missed
         } else {
             self.phase = Phase::Lost(lease_term.value);
@@ -311,7 +336,10 @@ impl Lease {
 
     /// Advances time to `now`, processes `input` and returns the commands to execute in order.
     pub fn handle(&mut self, now: Timestamp, input: Input) -> Vec<Command> {
-        assert!(now.boot >= self.now.boot && now.raw >= self.now.raw, "a clock went backwards");
+        assert!(
+            now.boot >= self.now.boot && now.raw >= self.now.raw,
+            "a clock went backwards"
+        );
         self.now = now;
         self.expire(); // before anything else: a process that slept must not act on an old belief (H3)
         match input {
@@ -370,9 +398,13 @@ impl Lease {
             Phase::Lost(_) => {}
         }
         self.send_hello();
-        let (due, later) = self.retransmissions.drain(..).partition(|(at, _)| self.now.boot >= at.boot);
+        let (due, later) = self
+            .retransmissions
+            .drain(..)
+            .partition(|(at, _)| self.now.boot >= at.boot);
         self.retransmissions = later;
-        self.out.extend(Vec::into_iter(due).map(|(_, command)| command));
+        self.out
+            .extend(Vec::into_iter(due).map(|(_, command)| command));
     }
 
     fn on_voter(&mut self, from: NodeId, message: FromVoter) {
@@ -381,10 +413,24 @@ impl Lease {
         }
         match message {
             FromVoter::State { .. } => self.notice_succession(),
-            FromVoter::Promise { ballot, accepted, credit } => self.on_promise(from, ballot, accepted, credit),
+            FromVoter::Promise {
+                ballot,
+                accepted,
+                credit,
+            } => self.on_promise(from, ballot, accepted, credit),
             FromVoter::Refused { ballot, why, .. } => self.on_refused(from, ballot, why),
-            FromVoter::Accepted { ballot, lease, credit } => self.on_accepted(from, ballot, lease, credit),
-            FromVoter::Renewed { round, lease, granted, credit, .. } => {
+            FromVoter::Accepted {
+                ballot,
+                lease,
+                credit,
+            } => self.on_accepted(from, ballot, lease, credit),
+            FromVoter::Renewed {
+                round,
+                lease,
+                granted,
+                credit,
+                ..
+            } => {
                 self.on_renewed(from, round, credit, granted.then_some(lease));
             }
         }
@@ -395,7 +441,13 @@ impl Lease {
             return;
         }
         match message {
-            PeerMessage::Hello { ready, holding, yielding, pause, sent } => {
+            PeerMessage::Hello {
+                ready,
+                holding,
+                yielding,
+                pause,
+                sent,
+            } => {
                 if pause.version > self.pause.version {
                     self.set_pause(pause);
                 }
@@ -408,17 +460,25 @@ impl Lease {
             }
             PeerMessage::Ask { request, to } => self.on_ask(from, request, to),
             PeerMessage::Answer { request, verdict } => self.on_answer(request, verdict),
-            PeerMessage::Pin { pin, wish, effective } => self.on_pin(from, pin, wish, effective),
-            PeerMessage::Handed { epoch, incarnation } => {
-                self.on_named(LeaseRecord::lease_term(epoch, self.config.me, incarnation), Evidence::Chosen)
-            }
+            PeerMessage::Pin {
+                pin,
+                wish,
+                effective,
+            } => self.on_pin(from, pin, wish, effective),
+            PeerMessage::Handed { epoch, incarnation } => self.on_named(
+                LeaseRecord::lease_term(epoch, self.config.me, incarnation),
+                Evidence::Chosen,
+            ),
         }
     }
 
     fn on_pause(&mut self, paused: bool) {
         if paused != self.pause.on {
             let version = (self.pause.version + 1).max(self.first_pause_version(paused));
-            self.set_pause(Pause { version, on: paused });
+            self.set_pause(Pause {
+                version,
+                on: paused,
+            });
             self.next_hello = self.now;
         }
     }
@@ -430,7 +490,11 @@ impl Lease {
         if !changed {
             return;
         }
-        self.journal(if pause.on { Event::Paused } else { Event::Resumed });
+        self.journal(if pause.on {
+            Event::Paused
+        } else {
+            Event::Resumed
+        });
         if pause.on && !self.is_requested_here() {
             self.drop_bid();
         }
@@ -442,17 +506,27 @@ impl Lease {
 
     /// Whether this node could start the role: it stands by, or a gate already waits or is on its way.
     fn can_start(&self) -> bool {
-        let idle = matches!(self.phase, Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_));
-        idle && (self.standby || self.gate_waiting || self.awaits_gate() || is_disabled(Fault::IneligibleBids))
+        let idle = matches!(
+            self.phase,
+            Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_)
+        );
+        idle && (self.standby
+            || self.gate_waiting
+            || self.awaits_gate()
+            || is_disabled(Fault::IneligibleBids))
     }
 
     /// Returns whether an operator has requested this node as primary.
     fn is_requested_here(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.to == self.config.me && !pending.expected)
+        self.pending
+            .as_ref()
+            .is_some_and(|pending| pending.to == self.config.me && !pending.expected)
     }
 
     fn is_backing_off(&self) -> bool {
-        self.backoff_end().is_some_and(|end| !self.now.any_past(end)) && !is_disabled(Fault::NoBackoff)
+        self.backoff_end()
+            .is_some_and(|end| !self.now.any_past(end))
+            && !is_disabled(Fault::NoBackoff)
     }
 
     /// Returns whether this node may bid: it can start the role, is in sync (D5), and was requested or may take over
@@ -469,12 +543,16 @@ impl Lease {
     }
 
     fn majority(&self) -> usize {
-        crate::id::majority(self.config.voters.len()) - usize::from(is_disabled(Fault::HalfIsEnough))
+        crate::id::majority(self.config.voters.len())
+            - usize::from(is_disabled(Fault::HalfIsEnough))
     }
 
     fn send_to_voters(&mut self, message: ToVoter) {
         for voter in &self.config.voters {
-            self.out.push(Command::ToVoter { to: *voter, message });
+            self.out.push(Command::ToVoter {
+                to: *voter,
+                message,
+            });
         }
     }
 
@@ -485,13 +563,19 @@ impl Lease {
     /// Sends `command` again one and two steps from now.
     fn retransmit(&mut self, command: &Command) {
         for n in 1..=2 {
-            self.retransmissions.push((self.now.plus(self.config.timetable.step() * n), command.clone()));
+            self.retransmissions.push((
+                self.now.plus(self.config.timetable.step() * n),
+                command.clone(),
+            ));
         }
     }
 
     /// Releases the lease term at the voters. The caller must have the stop proof.
     fn release(&mut self, value: LeaseRecord) {
-        let message = ToVoter::Release { epoch: value.epoch, incarnation: value.incarnation };
+        let message = ToVoter::Release {
+            epoch: value.epoch,
+            incarnation: value.incarnation,
+        };
         self.send_to_voters(message);
         for voter in self.config.voters.clone() {
             self.retransmit(&Command::ToVoter { to: voter, message });
@@ -500,7 +584,10 @@ impl Lease {
     }
 
     fn clear_term(&mut self) {
-        self.incarnation = Incarnation { boot: self.boot, nonce: self.rng.bits() };
+        self.incarnation = Incarnation {
+            boot: self.boot,
+            nonce: self.rng.bits(),
+        };
         self.phase = Phase::Watching;
         self.free_since = None;
         self.next_read = self.now;
@@ -511,15 +598,29 @@ impl Lease {
         if !is_disabled(Fault::CounterNotRaised) || self.counter == 0 {
             self.counter = self.counter.checked_add(1).expect("ballots do not run out");
         }
-        Ballot { counter: self.counter, node: self.config.me, nonce: self.nonce }
+        Ballot {
+            counter: self.counter,
+            node: self.config.me,
+            nonce: self.nonce,
+        }
     }
 
     /// Boot-clock time at which [`Input::Tick`] is due, at the latest.
     #[must_use]
     pub fn wake_at(&self) -> u64 {
-        let mut wake = if self.reads() { self.next_read.boot.min(self.next_hello.boot) } else { self.next_hello.boot };
-        wake = self.peer_detection_deadline().map_or(wake, |at| wake.min(at.boot));
-        wake = self.retransmissions.iter().map(|(at, _)| at.boot).fold(wake, u64::min);
+        let mut wake = if self.reads() {
+            self.next_read.boot.min(self.next_hello.boot)
+        } else {
+            self.next_hello.boot
+        };
+        wake = self
+            .peer_detection_deadline()
+            .map_or(wake, |at| wake.min(at.boot));
+        wake = self
+            .retransmissions
+            .iter()
+            .map(|(at, _)| at.boot)
+            .fold(wake, u64::min);
         let phase = match &self.phase {
             Phase::Watching => self.bid_wake(),
             Phase::Bidding(bid) => bid.wake_at().min(self.expect_wake()),

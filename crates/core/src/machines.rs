@@ -59,8 +59,18 @@ impl Machine {
     /// Returns whether this machine ran at the same time as `other` and is preferred to it.
     fn displaces(&self, other: &Machine) -> bool {
         // A stalled receiver reads the last packets before a reboot late, but still before those of the next boot.
-        let since = if self.source.is_same_place(other.source) { other.first_seen } else { other.boot.started };
-        let rank = |it: &Machine| (it.copy_of.is_none(), it.source.is_link, Reverse((it.boot.started, it.first_seen)));
+        let since = if self.source.is_same_place(other.source) {
+            other.first_seen
+        } else {
+            other.boot.started
+        };
+        let rank = |it: &Machine| {
+            (
+                it.copy_of.is_none(),
+                it.source.is_link,
+                Reverse((it.boot.started, it.first_seen)),
+            )
+        };
         self.last_seen > since && rank(self) > rank(other)
     }
 }
@@ -88,14 +98,24 @@ pub enum Standing {
 impl Machines {
     /// Judges a packet that is authenticated and not a replay. Older releases name no `boot`. A running machine sends
     /// at least once in every `lease`.
-    pub fn admit(&mut self, now: Duration, boot: Option<Boot>, source: Source, lease: Duration) -> Standing {
+    pub fn admit(
+        &mut self,
+        now: Duration,
+        boot: Option<Boot>,
+        source: Source,
+        lease: Duration,
+    ) -> Standing {
         if is_disabled(Fault::AnyMachine) {
             return Standing::Sole;
         }
         let silence = lease.max(SILENCE_MIN);
         let is_running = |machine: &&Machine| now < machine.last_seen + silence;
         let Some(boot) = boot else {
-            let original = self.known.iter().filter(is_running).find(|machine| machine.source.is_link);
+            let original = self
+                .known
+                .iter()
+                .filter(is_running)
+                .find(|machine| machine.source.is_link);
             return match original.map(|machine| machine.source.address) {
                 _ if source.is_link => Standing::Sole,
                 Some(admitted) => self.refuse(admitted, source, now + silence),
@@ -103,22 +123,37 @@ impl Machines {
             };
         };
         let mut sender = self.take(now, boot, source);
-        let rival = self.known.iter().filter(is_running).find(|other| other.displaces(&sender));
-        if let Some(rival) = rival.filter(|rival| rival.last_seen > sender.first_seen + CERTAIN_OVERLAP) {
+        let rival = self
+            .known
+            .iter()
+            .filter(is_running)
+            .find(|other| other.displaces(&sender));
+        if let Some(rival) =
+            rival.filter(|rival| rival.last_seen > sender.first_seen + CERTAIN_OVERLAP)
+        {
             sender.copy_of = Some(rival.source.address);
         }
         // A known copy must not step in when the original fails or is cut off, unless it has the node's address.
-        let admitted = rival.map(|rival| rival.source.address).or(sender.copy_of.filter(|_| !sender.source.is_link));
+        let admitted = rival
+            .map(|rival| rival.source.address)
+            .or(sender.copy_of.filter(|_| !sender.source.is_link));
         // `lease` is that of the fastest group. A machine that is cut off can hold the lease of another one for longer.
         let may_hold = |machine: &&Machine| now < machine.last_seen + LEASE_MAX + SILENCE_MIN;
-        let is_alone = self.known.iter().filter(may_hold).all(|other| other.source.is_same_place(sender.source));
+        let is_alone = self
+            .known
+            .iter()
+            .filter(may_hold)
+            .all(|other| other.source.is_same_place(sender.source));
         let is_sole = is_alone
             && self.known.last().map_or(sender.source.is_link, |previous| {
-                previous.last_seen <= sender.boot.started && previous.source.is_same_place(sender.source)
+                previous.last_seen <= sender.boot.started
+                    && previous.source.is_same_place(sender.source)
             });
         self.known.push(sender);
         match admitted {
-            Some(admitted) if sender.copy_of.is_some() => self.refuse(admitted, sender.source, now + silence),
+            Some(admitted) if sender.copy_of.is_some() => {
+                self.refuse(admitted, sender.source, now + silence)
+            }
             Some(_) => Standing::Refused,
             None if is_sole => Standing::Sole,
             None => Standing::Unverified,
@@ -127,25 +162,51 @@ impl Machines {
 
     /// Removes and updates the entry of `boot`. The list is ordered by the time of the last packet.
     fn take(&mut self, now: Duration, boot: Boot, source: Source) -> Machine {
-        let Some(index) = self.known.iter().position(|machine| machine.boot.id == boot.id) else {
+        let Some(index) = self
+            .known
+            .iter()
+            .position(|machine| machine.boot.id == boot.id)
+        else {
             if self.known.len() == BOOTS_MAX {
                 self.known.remove(0);
             }
-            return Machine { boot, source, first_seen: now, last_seen: now, copy_of: None };
+            return Machine {
+                boot,
+                source,
+                first_seen: now,
+                last_seen: now,
+                copy_of: None,
+            };
         };
         let known = self.known.remove(index);
-        Machine { source: if known.source.is_link { known.source } else { source }, last_seen: now, ..known }
+        Machine {
+            source: if known.source.is_link {
+                known.source
+            } else {
+                source
+            },
+            last_seen: now,
+            ..known
+        }
     }
 
     fn refuse(&mut self, admitted: IpAddr, source: Source, until: Duration) -> Standing {
-        self.refusal = Some((Duplicate { admitted, refused: source.address }, until));
+        self.refusal = Some((
+            Duplicate {
+                admitted,
+                refused: source.address,
+            },
+            until,
+        ));
         Standing::Refused
     }
 
     /// Returns both addresses while a second machine is being refused.
     #[must_use]
     pub fn duplicate(&self, now: Duration) -> Option<Duplicate> {
-        self.refusal.filter(|(_, until)| now < *until).map(|(duplicate, _)| duplicate)
+        self.refusal
+            .filter(|(_, until)| now < *until)
+            .map(|(duplicate, _)| duplicate)
     }
 }
 
@@ -162,9 +223,20 @@ mod tests {
 
     /// Delivers a packet from the boot that began in the second `started`.
     fn packet(machines: &mut Machines, second: u64, started: Option<u64>, host: u8) -> Standing {
-        let boot = started.map(|id| Boot { id, started: Duration::from_secs(id) });
-        let source = Source { address: address(host), is_link: host == LINK };
-        machines.admit(Duration::from_secs(second), boot, source, Duration::from_secs(2))
+        let boot = started.map(|id| Boot {
+            id,
+            started: Duration::from_secs(id),
+        });
+        let source = Source {
+            address: address(host),
+            is_link: host == LINK,
+        };
+        machines.admit(
+            Duration::from_secs(second),
+            boot,
+            source,
+            Duration::from_secs(2),
+        )
     }
 
     #[test]
@@ -187,11 +259,22 @@ mod tests {
                 assert_ne!(packet(&mut machines, second, Some(0), original), Refused);
                 assert_eq!(packet(&mut machines, second, Some(8), copy), Refused);
             }
-            let both = Duplicate { admitted: address(original), refused: address(copy) };
+            let both = Duplicate {
+                admitted: address(original),
+                refused: address(copy),
+            };
             assert_eq!(machines.duplicate(Duration::from_secs(15)), Some(both));
             assert_eq!(machines.duplicate(Duration::from_secs(30)), None);
-            assert_eq!(packet(&mut machines, 60, Some(8), copy) == Refused, copy != LINK, "the original is off");
-            assert_eq!(packet(&mut machines, 61, Some(55), original), Unverified, "the original has rebooted");
+            assert_eq!(
+                packet(&mut machines, 60, Some(8), copy) == Refused,
+                copy != LINK,
+                "the original is off"
+            );
+            assert_eq!(
+                packet(&mut machines, 61, Some(55), original),
+                Unverified,
+                "the original has rebooted"
+            );
         }
     }
 
@@ -200,8 +283,16 @@ mod tests {
         let mut machines = Machines::default();
         packet(&mut machines, 10, Some(0), LINK);
         assert_eq!(packet(&mut machines, 13, Some(12), 9), Unverified);
-        assert_eq!(packet(&mut machines, 20, Some(18), 9), Unverified, "a lease of 30 s is still valid");
-        assert_eq!(packet(&mut machines, 80, Some(18), 9), Sole, "every lease has expired");
+        assert_eq!(
+            packet(&mut machines, 20, Some(18), 9),
+            Unverified,
+            "a lease of 30 s is still valid"
+        );
+        assert_eq!(
+            packet(&mut machines, 80, Some(18), 9),
+            Sole,
+            "every lease has expired"
+        );
     }
 
     #[test]

@@ -64,8 +64,16 @@ impl Membership {
     ///
     /// C6: it joins one list and learns only from voters that answer this list, so a lost seal is never undone.
     #[must_use]
-    pub fn new(me: NodeId, list: VoterList, longest: Timetable, now: Timestamp, nonce: u64) -> Membership {
-        let prepares = list.change().is_some_and(|change| change.stage == ChangeStage::Prepare);
+    pub fn new(
+        me: NodeId,
+        list: VoterList,
+        longest: Timetable,
+        now: Timestamp,
+        nonce: u64,
+    ) -> Membership {
+        let prepares = list
+            .change()
+            .is_some_and(|change| change.stage == ChangeStage::Prepare);
         Membership {
             me,
             list,
@@ -83,11 +91,16 @@ impl Membership {
     /// continue from, or `None` if the register belongs to other voters and must not vote (V5).
     pub fn restore(&mut self, stage: JoinStage, stored: Option<u64>) -> Option<JoinStage> {
         let Some(change) = self.list.change() else {
-            return (stage != JoinStage::Joined || self.list.is_compatible(stored)).then_some(stage);
+            return (stage != JoinStage::Joined || self.list.is_compatible(stored))
+                .then_some(stage);
         };
         if stage != JoinStage::Joined {
             // That nothing was promised under one list says nothing about another.
-            return Some(if stored == Some(self.digest()) { stage } else { JoinStage::Fresh });
+            return Some(if stored == Some(self.digest()) {
+                stage
+            } else {
+                JoinStage::Fresh
+            });
         }
         self.phase = match stage_of(change, stored) {
             Some(ChangeStage::Prepare) => Phase::Old,
@@ -121,12 +134,18 @@ impl Membership {
     #[must_use]
     pub fn recovery_list(&self) -> Option<&[NodeId]> {
         let change = self.list.change()?;
-        Some(if self.phase == Phase::Old { change.old_voters() } else { change.new_voters() })
+        Some(if self.phase == Phase::Old {
+            change.old_voters()
+        } else {
+            change.new_voters()
+        })
     }
 
     /// Returns whether to answer a lease client that uses the list `named`.
     pub fn admits_client(&mut self, now: Timestamp, named: Option<u64>) -> bool {
-        let Some(change) = self.list.change() else { return self.list.is_compatible(named) };
+        let Some(change) = self.list.change() else {
+            return self.list.is_compatible(named);
+        };
         match stage_of(change, named) {
             Some(ChangeStage::Prepare) if self.phase == Phase::Old => {
                 self.old_grants_end = now.plus(self.longest.quarantine());
@@ -134,7 +153,9 @@ impl Membership {
             }
             Some(ChangeStage::Prepare) => is_disabled(Fault::SealAnswersOldList),
             Some(ChangeStage::Joint) => true,
-            Some(ChangeStage::Done) => self.phase == Phase::New || is_disabled(Fault::NewListBeforeTransfer),
+            Some(ChangeStage::Done) => {
+                self.phase == Phase::New || is_disabled(Fault::NewListBeforeTransfer)
+            }
             None => false,
         }
     }
@@ -142,14 +163,20 @@ impl Membership {
     /// Returns whether to handle a message from a peer voter whose register records the list `named`.
     #[must_use]
     pub fn admits_peer(&self, named: Option<u64>, message: &VoterMessage) -> bool {
-        let Some(change) = self.list.change() else { return self.list.is_compatible(named) };
+        let Some(change) = self.list.change() else {
+            return self.list.is_compatible(named);
+        };
         match (self.phase, stage_of(change, named)) {
             (Phase::Old, Some(ChangeStage::Prepare))
             | (Phase::Sealed, Some(ChangeStage::Joint))
             | (Phase::New, Some(ChangeStage::Done)) => true,
             // A voter that has finished its transfer still helps the others with theirs.
-            (Phase::New, Some(ChangeStage::Joint)) => matches!(message, VoterMessage::Recall { .. }),
-            (Phase::Sealed, Some(ChangeStage::Done)) => matches!(message, VoterMessage::Recalled { .. }),
+            (Phase::New, Some(ChangeStage::Joint)) => {
+                matches!(message, VoterMessage::Recall { .. })
+            }
+            (Phase::Sealed, Some(ChangeStage::Done)) => {
+                matches!(message, VoterMessage::Recalled { .. })
+            }
             _ => false,
         }
     }
@@ -171,8 +198,15 @@ impl Membership {
 
     /// Seals the register or queries the old voters, when due. `boot` identifies this boot.
     pub fn tick(&mut self, now: Timestamp, voter: &Voter, boot: u64) -> Vec<MembershipCommand> {
-        let Some(change) = self.pending().filter(|_| now.any_past(self.next_tick)) else { return Vec::new() };
-        let peers: Vec<NodeId> = change.old_voters().iter().copied().filter(|peer| *peer != self.me).collect();
+        let Some(change) = self.pending().filter(|_| now.any_past(self.next_tick)) else {
+            return Vec::new();
+        };
+        let peers: Vec<NodeId> = change
+            .old_voters()
+            .iter()
+            .copied()
+            .filter(|peer| *peer != self.me)
+            .collect();
         self.next_tick = now.plus(QUERY_INTERVAL);
         if self.phase == Phase::Old {
             if !now.both_past(self.old_grants_end) && !is_disabled(Fault::SealWithoutWaiting) {
@@ -187,11 +221,18 @@ impl Membership {
         }
         if now.any_past(self.round_ends) {
             // C5: a peer may have lost its register, and with it its seal, since it replied.
-            (self.round, self.round_ends) = (self.round.wrapping_add(1), now.plus(self.longest.lease));
+            (self.round, self.round_ends) =
+                (self.round.wrapping_add(1), now.plus(self.longest.lease));
             self.sealed.clear();
         }
-        let message = VoterMessage::Recall { round: self.round, boot };
-        peers.into_iter().map(|to| MembershipCommand::Send { to, message }).collect()
+        let message = VoterMessage::Recall {
+            round: self.round,
+            boot,
+        };
+        peers
+            .into_iter()
+            .map(|to| MembershipCommand::Send { to, message })
+            .collect()
     }
 
     /// Handles an admitted reply from a peer, and completes the transfer once a majority of the old voters is sealed.
@@ -202,21 +243,34 @@ impl Membership {
         reply: &VoterMessage,
         voter: &mut Voter,
     ) -> Option<MembershipCommand> {
-        let VoterMessage::Recalled { round, stage: JoinStage::Joined, register, .. } = *reply else { return None };
+        let VoterMessage::Recalled {
+            round,
+            stage: JoinStage::Joined,
+            register,
+            ..
+        } = *reply
+        else {
+            return None;
+        };
         if self.phase != Phase::Sealed || round != self.round || now.any_past(self.round_ends) {
             return None;
         }
         let old = self.pending()?.old_voters().to_vec();
         let before = *voter.register();
         self.sealed.extend([(from, register), (self.me, before)]);
-        let reports: Vec<Register> = old.iter().filter_map(|node| self.sealed.get(node)).copied().collect();
+        let reports: Vec<Register> = old
+            .iter()
+            .filter_map(|node| self.sealed.get(node))
+            .copied()
+            .collect();
         if reports.len() < majority(old.len()) && !is_disabled(Fault::TransferFromMinority) {
             return None;
         }
         if voter.merge(now, &reports) {
             self.phase = Phase::New;
         }
-        (self.phase == Phase::New || *voter.register() != before).then(|| MembershipCommand::Persist(*voter.register()))
+        (self.phase == Phase::New || *voter.register() != before)
+            .then(|| MembershipCommand::Persist(*voter.register()))
     }
 }
 
@@ -224,7 +278,9 @@ impl Membership {
 fn stage_of(change: &VoterChange, named: Option<u64>) -> Option<ChangeStage> {
     match named {
         None => (change.generation() == 1).then_some(ChangeStage::Prepare),
-        Some(named) => ChangeStage::ALL.into_iter().find(|stage| change.digest_at(*stage) == named),
+        Some(named) => ChangeStage::ALL
+            .into_iter()
+            .find(|stage| change.digest_at(*stage) == named),
     }
 }
 

@@ -14,13 +14,24 @@ pub enum ToVoter {
     Read,
     /// Phase 1. With `park`, a request blocked by a live lease is answered when that lease ends. A fence proof for the
     /// holder ends it immediately.
-    Prepare { ballot: Ballot, park: bool, fenced: Option<FenceProof> },
+    Prepare {
+        ballot: Ballot,
+        park: bool,
+        fenced: Option<FenceProof>,
+    },
     /// Phase 2; also starts the lease of `value.holder`.
     Accept { ballot: Ballot, value: LeaseRecord },
     /// Prolongs the lease of the recorded holder. Never durable.
-    Renew { epoch: Epoch, incarnation: Incarnation, round: u64 },
+    Renew {
+        epoch: Epoch,
+        incarnation: Incarnation,
+        round: u64,
+    },
     /// Ends that lease term. Sent only after the stop proof.
-    Release { epoch: Epoch, incarnation: Incarnation },
+    Release {
+        epoch: Epoch,
+        incarnation: Incarnation,
+    },
 }
 
 /// Proof that one incarnation of a node was powered off or cut off from storage (F1). It was known to be the holder
@@ -35,7 +46,8 @@ impl FenceProof {
     /// Returns whether this proof ends the lease of that incarnation.
     #[must_use]
     pub fn ends(&self, holder: NodeId, incarnation: Incarnation) -> bool {
-        self.node == holder && (self.incarnation == incarnation || is_disabled(Fault::ProofForAnyIncarnation))
+        self.node == holder
+            && (self.incarnation == incarnation || is_disabled(Fault::ProofForAnyIncarnation))
     }
 }
 
@@ -50,14 +62,33 @@ pub enum FromVoter {
         peer_voter: Option<u64>,
     },
     /// Phase 1 granted.
-    Promise { ballot: Ballot, accepted: Option<(Ballot, LeaseRecord)>, credit: bool },
+    Promise {
+        ballot: Ballot,
+        accepted: Option<(Ballot, LeaseRecord)>,
+        credit: bool,
+    },
     /// Phase 1 or 2 refused.
-    Refused { ballot: Ballot, promised: Ballot, why: Refusal, live: Option<LiveLease> },
+    Refused {
+        ballot: Ballot,
+        promised: Ballot,
+        why: Refusal,
+        live: Option<LiveLease>,
+    },
     /// Phase 2 granted; `lease` is the length that this voter promises.
-    Accepted { ballot: Ballot, lease: Duration, credit: bool },
+    Accepted {
+        ballot: Ballot,
+        lease: Duration,
+        credit: bool,
+    },
     /// The answer to a renewal of `round`. Not granted: this voter has another value or was asked to promise another
     /// node; the holder must propose its value again (V4, H8).
-    Renewed { round: u64, lease: Duration, granted: bool, promised: Ballot, credit: bool },
+    Renewed {
+        round: u64,
+        lease: Duration,
+        granted: bool,
+        promised: Ballot,
+        credit: bool,
+    },
 }
 
 /// A lease that a voter is bound by at this moment.
@@ -94,7 +125,12 @@ pub enum VoterMessage {
     /// Queries a peer's register and announces that the sender is back in this boot.
     Recall { round: u64, boot: u64 },
     /// A voter's stage, and what it has promised and accepted.
-    Recalled { round: u64, stage: JoinStage, register: Register, boot: u64 },
+    Recalled {
+        round: u64,
+        stage: JoinStage,
+        register: Register,
+        boot: u64,
+    },
 }
 
 /// A message between candidates.
@@ -110,10 +146,7 @@ pub enum PeerMessage {
         sent: SendTime,
     },
     /// An operator's request for a switchover to `to`. The reply is [`PeerMessage::Answer`] with the same id.
-    Ask {
-        request: u64,
-        to: NodeId,
-    },
+    Ask { request: u64, to: NodeId },
     Answer {
         request: u64,
         verdict: SwitchoverReply,

@@ -26,12 +26,22 @@ impl ProbeCounter {
     #[must_use]
     pub fn new(rise: u32, fall: u32) -> ProbeCounter {
         assert!(rise > 0 && fall > 0, "a verdict needs an answer");
-        ProbeCounter { rise, fall, row: 0, good: false, up: false }
+        ProbeCounter {
+            rise,
+            fall,
+            row: 0,
+            good: false,
+            up: false,
+        }
     }
 
     /// Records a result and returns the new state if it changed.
     pub fn note(&mut self, good: bool) -> Option<Verdict> {
-        self.row = if good == self.good { self.row.saturating_add(1) } else { 1 };
+        self.row = if good == self.good {
+            self.row.saturating_add(1)
+        } else {
+            1
+        };
         self.good = good;
         match (self.up, good) {
             (false, true) if self.row >= self.rise => {
@@ -71,13 +81,20 @@ mod tests {
     fn rise_and_fall_count_answers_in_a_row() {
         assert_eq!(play(1, 3, "+--+---+"), "U.....DU");
         assert_eq!(play(2, 1, "+-++-"), "...UD");
-        assert_eq!(play(3, 2, "----++-+++--"), ".........U.D", "what was never good does not fall");
+        assert_eq!(
+            play(3, 2, "----++-+++--"),
+            ".........U.D",
+            "what was never good does not fall"
+        );
     }
 
     #[test]
     fn one_good_answer_ends_a_row_of_bad_ones() {
         let mut tally = ProbeCounter::new(1, 2);
-        let bad: Vec<u32> = "+-+--".chars().map(|c| (tally.note(c == '+'), tally.bad_in_a_row()).1).collect();
+        let bad: Vec<u32> = "+-+--"
+            .chars()
+            .map(|c| (tally.note(c == '+'), tally.bad_in_a_row()).1)
+            .collect();
         assert_eq!(bad, [0, 1, 0, 1, 2]);
     }
 }

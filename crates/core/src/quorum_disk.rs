@@ -76,8 +76,17 @@ pub struct SectorWrite {
 /// A message for the disk's voter. `list` is the digest of the sender's voter list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskRequest {
-    Client { from: NodeId, list: u64, resources: ResourceSet, message: ToVoter },
-    Peer { from: NodeId, list: u64, message: VoterMessage },
+    Client {
+        from: NodeId,
+        list: u64,
+        resources: ResourceSet,
+        message: ToVoter,
+    },
+    Peer {
+        from: NodeId,
+        list: u64,
+        message: VoterMessage,
+    },
 }
 
 /// A message from the disk's voter.
@@ -113,21 +122,40 @@ struct ObservedGrants(BTreeMap<GroupId, ObservedGrant>);
 
 impl ObservedGrants {
     fn update(&mut self, now: Timestamp, sector: &Sector) {
-        if self.0.get(&sector.group).is_none_or(|known| known.counter != sector.grants) {
+        if self
+            .0
+            .get(&sector.group)
+            .is_none_or(|known| known.counter != sector.grants)
+        {
             let until = now.plus(sector.quarantine());
-            let grant = ObservedGrant { counter: sector.grants, until, resources: sector.resources.clone() };
+            let grant = ObservedGrant {
+                counter: sector.grants,
+                until,
+                resources: sector.resources.clone(),
+            };
             self.0.insert(sector.group, grant);
         }
     }
 
     /// Returns one of `resources` on which another group than `group` may hold a lease (Q3).
-    fn conflict(&self, now: Timestamp, group: GroupId, resources: &ResourceSet) -> Option<ResourceId> {
+    fn conflict(
+        &self,
+        now: Timestamp,
+        group: GroupId,
+        resources: &ResourceSet,
+    ) -> Option<ResourceId> {
         let is_taken = |resource: &ResourceId| {
             self.0.iter().any(|(other, grant)| {
-                *other != group && !now.both_past(grant.until) && grant.resources.contains(&short_hash(*resource))
+                *other != group
+                    && !now.both_past(grant.until)
+                    && grant.resources.contains(&short_hash(*resource))
             })
         };
-        resources.iter().copied().find(is_taken).filter(|_| !is_disabled(Fault::DiskIgnoresResources))
+        resources
+            .iter()
+            .copied()
+            .find(is_taken)
+            .filter(|_| !is_disabled(Fault::DiskIgnoresResources))
     }
 }
 
@@ -145,8 +173,16 @@ impl DiskVoter {
     /// Creates an instance. `nonce` is random per start. The disk has no boots and no fence device, so those fields of
     /// each setup are ignored.
     pub fn new(setups: impl IntoIterator<Item = (GroupId, VoterSetup)>, nonce: u64) -> DiskVoter {
-        let groups = setups.into_iter().map(|(id, setup)| (id, DiskGroup::new(id, setup, nonce))).collect();
-        DiskVoter { groups, observed: ObservedGrants::default(), queued: Vec::new(), batch: Vec::new() }
+        let groups = setups
+            .into_iter()
+            .map(|(id, setup)| (id, DiskGroup::new(id, setup, nonce)))
+            .collect();
+        DiskVoter {
+            groups,
+            observed: ObservedGrants::default(),
+            queued: Vec::new(),
+            batch: Vec::new(),
+        }
     }
 
     /// Queues a request for the next cycle. It replaces a client's queued request of the same kind.
@@ -156,7 +192,8 @@ impl DiskVoter {
             DiskRequest::Peer { .. } => None,
         };
         if let Some(new) = kind(&request) {
-            self.queued.retain(|(other, old)| *other != group || kind(old) != Some(new));
+            self.queued
+                .retain(|(other, old)| *other != group || kind(old) != Some(new));
         }
         if self.groups.contains_key(&group) && self.queued.len() < QUEUE_MAX {
             self.queued.push((group, request));
@@ -171,23 +208,39 @@ impl DiskVoter {
     /// Handles the sectors of a read that ended at `now`, and returns the writes to perform. Each must be reported to
     /// [`DiskVoter::on_written`] before the next read.
     pub fn on_read(&mut self, now: Timestamp, sectors: &[Option<Sector>]) -> Vec<SectorWrite> {
-        sectors.iter().flatten().for_each(|sector| self.observed.update(now, sector));
+        sectors
+            .iter()
+            .flatten()
+            .for_each(|sector| self.observed.update(now, sector));
         let batch = take(&mut self.batch);
         // Only the first empty sector may be taken, so that two instances cannot give one group two sectors.
         let mut free = sectors.iter().position(Option::is_none);
         let mut writes = Vec::new();
         for (id, group) in &mut self.groups {
             group.confirm_grant(now, &self.observed);
-            let index = sectors.iter().position(|sector| sector.as_ref().is_some_and(|sector| sector.group == *id));
+            let index = sectors
+                .iter()
+                .position(|sector| sector.as_ref().is_some_and(|sector| sector.group == *id));
             match index.and_then(|index| Some((index, sectors[index].as_ref()?))) {
                 Some((index, sector)) => {
-                    let requests = batch.iter().filter(|(to, _)| to == id).map(|(_, request)| request);
+                    let requests = batch
+                        .iter()
+                        .filter(|(to, _)| to == id)
+                        .map(|(_, request)| request);
                     let new = group.run(now, sector, requests, &self.observed);
-                    writes.extend(new.map(|new| SectorWrite { index, expected: Some(sector.clone()), new }));
+                    writes.extend(new.map(|new| SectorWrite {
+                        index,
+                        expected: Some(sector.clone()),
+                        new,
+                    }));
                 }
                 None => {
                     group.stop();
-                    let allocate = |index| SectorWrite { index, expected: None, new: group.allocate() };
+                    let allocate = |index| SectorWrite {
+                        index,
+                        expected: None,
+                        new: group.allocate(),
+                    };
                     writes.extend(free.take().map(allocate));
                 }
             }
@@ -226,7 +279,11 @@ impl DiskVoter {
     /// Returns the boot-clock time of the next cycle, given that the last one ended at `now`.
     #[must_use]
     pub fn wake_at(&self, now: Timestamp) -> u64 {
-        self.groups.values().map(|group| group.wake_at(now)).min().unwrap_or(u64::MAX)
+        self.groups
+            .values()
+            .map(|group| group.wake_at(now))
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     /// Returns the state of a group's voter, or `None` if it has no sector or must read it again.

@@ -49,12 +49,23 @@ mod tests {
 
     #[test]
     fn only_nodes_without_a_vote_stay_lost() {
-        let names = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        let names = |text: &str| {
+            text.split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
         let first = QuorumOverride::next(None, &names("a b c"), "fire");
-        let former = QuorumOverride { back: names("a b"), votes: names("a"), ..first };
+        let former = QuorumOverride {
+            back: names("a b"),
+            votes: names("a"),
+            ..first
+        };
         for (named, lost, back) in [("", "b c", "b"), ("a b", "c a b", "")] {
             let next = QuorumOverride::next(Some(&former), &names(named), "flood");
-            assert_eq!((next.count, next.lost, next.back, next.votes), (2, names(lost), names(back), Vec::new()));
+            assert_eq!(
+                (next.count, next.lost, next.back, next.votes),
+                (2, names(lost), names(back), Vec::new())
+            );
         }
     }
 }

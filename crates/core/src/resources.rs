@@ -28,7 +28,12 @@ pub type ResourceSet = BTreeSet<ResourceId>;
 /// Returns the digest that stands for `resources` in a request.
 #[must_use]
 pub fn digest(resources: &ResourceSet) -> u64 {
-    fnv1a(&resources.iter().flat_map(|resource| resource.0.to_be_bytes()).collect::<Vec<_>>())
+    fnv1a(
+        &resources
+            .iter()
+            .flat_map(|resource| resource.0.to_be_bytes())
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// The durable part of a reservation.
@@ -57,18 +62,32 @@ pub struct Reservations(BTreeMap<ResourceId, (Owner, Timestamp)>);
 
 impl Reservations {
     /// Restores the stored owners. Each may have been granted a lease just before `now` (G2).
-    pub fn restore(now: Timestamp, owners: impl IntoIterator<Item = (ResourceId, Owner)>) -> Reservations {
-        Reservations(owners.into_iter().map(|(resource, owner)| (resource, (owner, now.plus(owner.lease)))).collect())
+    pub fn restore(
+        now: Timestamp,
+        owners: impl IntoIterator<Item = (ResourceId, Owner)>,
+    ) -> Reservations {
+        Reservations(
+            owners
+                .into_iter()
+                .map(|(resource, owner)| (resource, (owner, now.plus(owner.lease))))
+                .collect(),
+        )
     }
 
     /// Returns the state to store.
     pub fn owners(&self) -> impl Iterator<Item = (ResourceId, Owner)> {
-        self.0.iter().map(|(resource, (owner, _))| (*resource, *owner))
+        self.0
+            .iter()
+            .map(|(resource, (owner, _))| (*resource, *owner))
     }
 
     /// Replaces the expired reservations with the `configured` owners, without reserving anything. Once these are
     /// stored, a failover needs no further write.
-    pub fn anticipate(&mut self, now: Timestamp, configured: impl IntoIterator<Item = (ResourceId, Owner)>) {
+    pub fn anticipate(
+        &mut self,
+        now: Timestamp,
+        configured: impl IntoIterator<Item = (ResourceId, Owner)>,
+    ) {
         self.0.retain(|_, (_, until)| !now.both_past(*until));
         for (resource, owner) in configured {
             let (known, _) = self.0.entry(resource).or_insert((owner, now));
@@ -78,23 +97,49 @@ impl Reservations {
 
     /// Returns one of `resources` that is reserved for another group than `group`.
     #[must_use]
-    pub fn conflict(&self, now: Timestamp, group: GroupId, resources: &ResourceSet) -> Option<ResourceId> {
-        let is_taken = |(owner, until): &(Owner, Timestamp)| owner.group != group && !now.both_past(*until);
-        resources.iter().copied().find(|resource| self.0.get(resource).is_some_and(is_taken))
+    pub fn conflict(
+        &self,
+        now: Timestamp,
+        group: GroupId,
+        resources: &ResourceSet,
+    ) -> Option<ResourceId> {
+        let is_taken =
+            |(owner, until): &(Owner, Timestamp)| owner.group != group && !now.both_past(*until);
+        resources
+            .iter()
+            .copied()
+            .find(|resource| self.0.get(resource).is_some_and(is_taken))
     }
 
     /// Checks a request before the voter of `owner.group` sees it, and reserves `resources` if it can start or extend
     /// a lease (G1). A prepare reserves nothing, so two groups that each reach a minority do not block each other.
-    pub fn admit(&mut self, now: Timestamp, owner: Owner, resources: &ResourceSet, message: &ToVoter) -> Admission {
+    pub fn admit(
+        &mut self,
+        now: Timestamp,
+        owner: Owner,
+        resources: &ResourceSet,
+        message: &ToVoter,
+    ) -> Admission {
         let is_blocked = self.conflict(now, owner.group, resources).is_some();
         let promised = Ballot::default();
         match *message {
             ToVoter::Prepare { ballot, .. } | ToVoter::Accept { ballot, .. } if is_blocked => {
-                Admission::Refuse(FromVoter::Refused { ballot, promised, why: Refusal::Quarantine, live: None })
+                Admission::Refuse(FromVoter::Refused {
+                    ballot,
+                    promised,
+                    why: Refusal::Quarantine,
+                    live: None,
+                })
             }
             ToVoter::Renew { round, .. } if is_blocked => {
                 let lease = owner.lease;
-                Admission::Refuse(FromVoter::Renewed { round, lease, granted: false, promised, credit: false })
+                Admission::Refuse(FromVoter::Renewed {
+                    round,
+                    lease,
+                    granted: false,
+                    promised,
+                    credit: false,
+                })
             }
             ToVoter::Accept { .. } | ToVoter::Renew { .. } => self.reserve(now, owner, resources),
             ToVoter::Read | ToVoter::Prepare { .. } | ToVoter::Release { .. } => Admission::Proceed,
@@ -127,46 +172,106 @@ mod tests {
     use super::*;
     use crate::{Epoch, Incarnation};
 
-    const OLD: Owner = Owner { group: GroupId(1), lease: Duration::from_secs(10) };
-    const NEW: Owner = Owner { group: GroupId(2), lease: Duration::from_secs(2) };
+    const OLD: Owner = Owner {
+        group: GroupId(1),
+        lease: Duration::from_secs(10),
+    };
+    const NEW: Owner = Owner {
+        group: GroupId(2),
+        lease: Duration::from_secs(2),
+    };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::default().plus(Duration::from_secs(seconds))
     }
 
-    fn renew(reservations: &mut Reservations, seconds: u64, owner: Owner, resources: &[u64]) -> Admission {
-        let message = ToVoter::Renew { epoch: Epoch(1), incarnation: Incarnation { boot: 1, nonce: 1 }, round: 0 };
-        reservations.admit(at(seconds), owner, &resources.iter().copied().map(ResourceId).collect(), &message)
+    fn renew(
+        reservations: &mut Reservations,
+        seconds: u64,
+        owner: Owner,
+        resources: &[u64],
+    ) -> Admission {
+        let message = ToVoter::Renew {
+            epoch: Epoch(1),
+            incarnation: Incarnation { boot: 1, nonce: 1 },
+            round: 0,
+        };
+        reservations.admit(
+            at(seconds),
+            owner,
+            &resources.iter().copied().map(ResourceId).collect(),
+            &message,
+        )
     }
 
     #[test]
     fn a_resource_moves_one_lease_after_its_last_use() {
         let mut reservations = Reservations::default();
-        assert_eq!(renew(&mut reservations, 0, OLD, &[1, 2]), Admission::Persist);
-        assert_eq!(renew(&mut reservations, 5, OLD, &[1, 2]), Admission::Proceed);
+        assert_eq!(
+            renew(&mut reservations, 0, OLD, &[1, 2]),
+            Admission::Persist
+        );
+        assert_eq!(
+            renew(&mut reservations, 5, OLD, &[1, 2]),
+            Admission::Proceed
+        );
         assert_eq!(renew(&mut reservations, 9, OLD, &[1]), Admission::Proceed);
-        assert!(matches!(renew(&mut reservations, 14, NEW, &[2, 3]), Admission::Refuse(_)));
-        assert_eq!(renew(&mut reservations, 15, NEW, &[2, 3]), Admission::Persist);
-        assert!(matches!(renew(&mut reservations, 16, OLD, &[1, 2]), Admission::Refuse(_)), "an outdated node");
+        assert!(matches!(
+            renew(&mut reservations, 14, NEW, &[2, 3]),
+            Admission::Refuse(_)
+        ));
+        assert_eq!(
+            renew(&mut reservations, 15, NEW, &[2, 3]),
+            Admission::Persist
+        );
+        assert!(
+            matches!(
+                renew(&mut reservations, 16, OLD, &[1, 2]),
+                Admission::Refuse(_)
+            ),
+            "an outdated node"
+        );
     }
 
     #[test]
     fn a_restart_keeps_the_longest_outstanding_lease() {
         let mut before = Reservations::default();
         renew(&mut before, 0, OLD, &[1]);
-        renew(&mut before, 1, Owner { lease: NEW.lease, ..OLD }, &[1]);
+        renew(
+            &mut before,
+            1,
+            Owner {
+                lease: NEW.lease,
+                ..OLD
+            },
+            &[1],
+        );
         let mut after = Reservations::restore(at(2), before.owners());
         after.anticipate(at(2), [(ResourceId(1), NEW)]);
-        assert!(matches!(renew(&mut after, 11, NEW, &[1]), Admission::Refuse(_)));
-        assert_eq!(renew(&mut after, 11, OLD, &[1]), Admission::Proceed, "the owner does not wait");
+        assert!(matches!(
+            renew(&mut after, 11, NEW, &[1]),
+            Admission::Refuse(_)
+        ));
+        assert_eq!(
+            renew(&mut after, 11, OLD, &[1]),
+            Admission::Proceed,
+            "the owner does not wait"
+        );
     }
 
     #[test]
     fn neither_the_configuration_nor_a_bid_reserves_anything() {
         let mut reservations = Reservations::default();
         reservations.anticipate(at(0), [(ResourceId(1), NEW), (ResourceId(2), NEW)]);
-        let bid = ToVoter::Prepare { ballot: Ballot::default(), park: true, fenced: None };
-        assert_eq!(reservations.admit(at(0), NEW, &[ResourceId(1)].into(), &bid), Admission::Proceed);
+        let bid = ToVoter::Prepare {
+            ballot: Ballot::default(),
+            park: true,
+            fenced: None,
+        };
+        assert_eq!(
+            reservations.admit(at(0), NEW, &[ResourceId(1)].into(), &bid),
+            Admission::Proceed
+        );
         assert_eq!(renew(&mut reservations, 0, OLD, &[1]), Admission::Persist);
         assert_eq!(renew(&mut reservations, 0, NEW, &[2]), Admission::Proceed);
     }

@@ -86,16 +86,30 @@ pub struct Startup {
 impl VoterSetup {
     /// Starts the voter. `memory` is the volatile state of this boot and voter list, and `nonce` is random.
     #[must_use]
-    pub fn start(self, now: Timestamp, stored: StoredRegister, memory: Option<VolatileState>, nonce: u64) -> Started {
+    pub fn start(
+        self,
+        now: Timestamp,
+        stored: StoredRegister,
+        memory: Option<VolatileState>,
+        nonce: u64,
+    ) -> Started {
         let longest = Timetable::new(stored.lease.max(self.timetable.lease));
         let is_new_era = stored.era < self.era;
         // The earlier promises of a node that was declared lost are void.
         let is_void = is_new_era && self.declared_lost;
-        let stage = if is_void { JoinStage::Fresh } else { stored.stage };
+        let stage = if is_void {
+            JoinStage::Fresh
+        } else {
+            stored.stage
+        };
         let mut membership = Membership::new(self.me, self.list.clone(), longest, now, nonce);
         // A quorum override replaces the list that the register records. A planned change is no such override.
         let is_overridden = is_new_era && self.list.change().is_none();
-        let restored = if is_overridden { Some(stage) } else { membership.restore(stage, stored.voters) };
+        let restored = if is_overridden {
+            Some(stage)
+        } else {
+            membership.restore(stage, stored.voters)
+        };
         let may_rejoin = self.list_confirmed && !is_disabled(Fault::OutdatedRegisterRefuses);
         let stage = restored.or(may_rejoin.then_some(JoinStage::Fresh));
         let voters = membership.recovery_list().unwrap_or(&self.voters).to_vec();
@@ -113,39 +127,82 @@ impl VoterSetup {
             && voters.len() > 2
             && !self.list.is_compatible(stored.voters)
             && !is_disabled(Fault::SurvivorsNotMerged);
-        let join = |stage, wait| VoterJoin::new(self.me, &voters, stage, now, wait, self.boot, nonce);
+        let join =
+            |stage, wait| VoterJoin::new(self.me, &voters, stage, now, wait, self.boot, nonce);
         // After a reboot, all forgotten grants predate the boot.
-        let forgotten = if stored.boot == self.boot { now } else { self.booted }.plus(longest.quarantine());
+        let forgotten = if stored.boot == self.boot {
+            now
+        } else {
+            self.booted
+        }
+        .plus(longest.quarantine());
         let mut startup = Startup {
             setup: self.clone(),
             lease: longest.lease,
             forced: is_new_era.then(|| now.plus(longest.quarantine())),
             quarantine: memory.is_none().then_some(forgotten),
-            peer_voter: voters.iter().copied().find(|voter| self.fence_pair && is_member && *voter != self.me),
+            peer_voter: voters
+                .iter()
+                .copied()
+                .find(|voter| self.fence_pair && is_member && *voter != self.me),
         };
-        let resumed = StoredRegister { boot: self.boot, lease: longest.lease, voters: digest, ..stored };
+        let resumed = StoredRegister {
+            boot: self.boot,
+            lease: longest.lease,
+            voters: digest,
+            ..stored
+        };
         let joining = |join| VoterState::Joining(Box::new(join));
         let (state, write) = match stage {
             None => (VoterState::Refused, None),
-            Some(JoinStage::Joined) if is_behind => (joining(join(JoinStage::Fresh, Duration::ZERO)), None),
-            Some(JoinStage::Joined) if may_lack_set => {
-                (joining(join(JoinStage::Fresh, Duration::ZERO).after_override(stored.register)), None)
+            Some(JoinStage::Joined) if is_behind => {
+                (joining(join(JoinStage::Fresh, Duration::ZERO)), None)
             }
-            Some(JoinStage::Joined) if startup.peer_voter.is_some() && memory.is_none() => {
-                (joining(join(JoinStage::Fresh, Duration::ZERO).waits_for_all(Some(stored.register))), Some(resumed))
-            }
+            Some(JoinStage::Joined) if may_lack_set => (
+                joining(join(JoinStage::Fresh, Duration::ZERO).after_override(stored.register)),
+                None,
+            ),
+            Some(JoinStage::Joined) if startup.peer_voter.is_some() && memory.is_none() => (
+                joining(
+                    join(JoinStage::Fresh, Duration::ZERO).waits_for_all(Some(stored.register)),
+                ),
+                Some(resumed),
+            ),
             Some(JoinStage::Joined) => {
                 let voter = startup.voter(stored.register, memory.unwrap_or_default(), None);
-                (VoterState::Voting(Box::new(voter)), Some(StoredRegister { era: self.era.max(stored.era), ..resumed }))
+                (
+                    VoterState::Voting(Box::new(voter)),
+                    Some(StoredRegister {
+                        era: self.era.max(stored.era),
+                        ..resumed
+                    }),
+                )
             }
             Some(stage) => {
-                let outdated = if is_void { Register::default() } else { stored.register };
+                let outdated = if is_void {
+                    Register::default()
+                } else {
+                    stored.register
+                };
                 startup.quarantine = outdated.accepted.map(|_| forgotten);
-                let join = join(stage, Timetable::new(self.lease_max).quarantine()).founds_with(outdated);
-                (joining(if startup.peer_voter.is_some() { join.waits_for_all(None) } else { join }), None)
+                let join =
+                    join(stage, Timetable::new(self.lease_max).quarantine()).founds_with(outdated);
+                (
+                    joining(if startup.peer_voter.is_some() {
+                        join.waits_for_all(None)
+                    } else {
+                        join
+                    }),
+                    None,
+                )
             }
         };
-        Started { state, membership, write, startup }
+        Started {
+            state,
+            membership,
+            write,
+            startup,
+        }
     }
 }
 
@@ -153,19 +210,43 @@ impl Startup {
     /// Returns what to store when a joining voter of the list `digest` reaches `stage`.
     #[must_use]
     pub fn progress(&self, stage: JoinStage, register: Register, digest: u64) -> StoredRegister {
-        let lease = if self.quarantine.is_some() { self.lease } else { self.setup.timetable.lease };
-        StoredRegister { register, stage, boot: self.setup.boot, lease, era: self.setup.era, voters: Some(digest) }
+        let lease = if self.quarantine.is_some() {
+            self.lease
+        } else {
+            self.setup.timetable.lease
+        };
+        StoredRegister {
+            register,
+            stage,
+            boot: self.setup.boot,
+            lease,
+            era: self.setup.era,
+            voters: Some(digest),
+        }
     }
 
     /// Returns the voter that results from `join`.
     #[must_use]
     pub fn joined(&self, join: &VoterJoin, register: Register) -> Voter {
-        self.voter(register, VolatileState::default(), self.peer_voter.and_then(|peer| join.boot_of(peer)))
+        self.voter(
+            register,
+            VolatileState::default(),
+            self.peer_voter.and_then(|peer| join.boot_of(peer)),
+        )
     }
 
     fn voter(&self, register: Register, memory: VolatileState, peer_boot: Option<u64>) -> Voter {
-        let memory = VolatileState { forced: self.forced.or(memory.forced), ..memory };
-        let voter = Voter::new(self.setup.candidates.clone(), self.setup.timetable, register, memory, self.quarantine);
+        let memory = VolatileState {
+            forced: self.forced.or(memory.forced),
+            ..memory
+        };
+        let voter = Voter::new(
+            self.setup.candidates.clone(),
+            self.setup.timetable,
+            register,
+            memory,
+            self.quarantine,
+        );
         match self.peer_voter {
             Some(peer) => voter.with_fence_vote(peer, peer_boot),
             None => voter,
@@ -180,9 +261,12 @@ mod tests {
     #[test]
     fn v12_only_an_override_that_leaves_three_voters_of_replicated_data_makes_them_wait() {
         let nodes = |count: u64| (1..=count).map(NodeId).collect::<Vec<_>>();
-        for (before, after, has_data, waits) in
-            [(7, 3, true, true), (7, 3, false, false), (5, 2, true, false), (3, 3, true, false)]
-        {
+        for (before, after, has_data, waits) in [
+            (7, 3, true, true),
+            (7, 3, false, false),
+            (5, 2, true, false),
+            (3, 3, true, false),
+        ] {
             let lease = Duration::from_secs(2);
             let setup = VoterSetup {
                 me: NodeId(1),
@@ -200,10 +284,22 @@ mod tests {
                 booted: Timestamp::default(),
             };
             let voters = Some(VoterList::new(&nodes(before), &[]).digest());
-            let stored = StoredRegister { stage: JoinStage::Joined, voters, ..StoredRegister::default() };
+            let stored = StoredRegister {
+                stage: JoinStage::Joined,
+                voters,
+                ..StoredRegister::default()
+            };
             let started = setup.start(Timestamp::default(), stored, None, 7);
-            assert_eq!(matches!(started.state, VoterState::Joining(_)), waits, "{after} of {before}");
-            assert_eq!(started.write.is_none(), waits, "a restart must repeat the wait");
+            assert_eq!(
+                matches!(started.state, VoterState::Joining(_)),
+                waits,
+                "{after} of {before}"
+            );
+            assert_eq!(
+                started.write.is_none(),
+                waits,
+                "a restart must repeat the wait"
+            );
         }
     }
 }

@@ -60,7 +60,9 @@ impl VoteEvidence {
         if !voter.answering || voter.refuses {
             Self::Unreachable
         } else if voter.withholds_lease {
-            Self::NotRenewing { refuses: voter.refuses_bids }
+            Self::NotRenewing {
+                refuses: voter.refuses_bids,
+            }
         } else if voter.refuses_bids {
             Self::Refuses
         } else {
@@ -73,7 +75,11 @@ impl VoteEvidence {
     #[must_use]
     pub fn with_round_trip(self, round_trip: Duration, timetable: Timetable) -> VoteEvidence {
         let ms = round_trip.as_millis().try_into().unwrap_or(u32::MAX);
-        if round_trip >= timetable.step() { Self::Distant { ms } } else { self }
+        if round_trip >= timetable.step() {
+            Self::Distant { ms }
+        } else {
+            self
+        }
     }
 
     /// Returns whether the voter would record a new primary, given the longest acceptable write.
@@ -119,12 +125,22 @@ pub struct Evidence<Node: Ord = NodeId> {
 impl<Node: Ord> Evidence<Node> {
     /// Converts between node IDs and names.
     pub fn map_nodes<Other: Ord>(&self, convert: impl Fn(&Node) -> Other) -> Evidence<Other> {
-        Evidence { votes: self.votes.iter().map(|(node, vote)| (convert(node), *vote)).collect(), fence: self.fence }
+        Evidence {
+            votes: self
+                .votes
+                .iter()
+                .map(|(node, vote)| (convert(node), *vote))
+                .collect(),
+            fence: self.fence,
+        }
     }
 
     /// Returns the evidence for `voter`. A voter without any is unreachable.
     pub fn vote(&self, voter: &Node) -> VoteEvidence {
-        self.votes.get(voter).copied().unwrap_or(VoteEvidence::Unreachable)
+        self.votes
+            .get(voter)
+            .copied()
+            .unwrap_or(VoteEvidence::Unreachable)
     }
 }
 
@@ -173,14 +189,32 @@ impl Quorum<'_> {
     /// Checks that an eligible standby with this `evidence` would acquire the lease without the `lost` nodes. Returns
     /// the most fundamental obstacle.
     fn assess_takeover(&self, lost: &[NodeId], evidence: &Evidence) -> Result<(), Obstacle> {
-        let remaining: Vec<&NodeId> = self.voters.iter().filter(|voter| !lost.contains(voter)).collect();
+        let remaining: Vec<&NodeId> = self
+            .voters
+            .iter()
+            .filter(|voter| !lost.contains(voter))
+            .collect();
         let fences = self.fence_pair && remaining.len() == 1;
-        let needed = if fences || (self.manual_pair && remaining.len() == 1) { 1 } else { majority(self.voters.len()) };
-        let spare = remaining.len().checked_sub(needed).ok_or(Obstacle::TooFewVoters)?;
+        let needed = if fences || (self.manual_pair && remaining.len() == 1) {
+            1
+        } else {
+            majority(self.voters.len())
+        };
+        let spare = remaining
+            .len()
+            .checked_sub(needed)
+            .ok_or(Obstacle::TooFewVoters)?;
         let require = |limit: Duration| {
-            let failing = remaining.iter().copied().filter(|voter| !evidence.vote(voter).counts(limit));
+            let failing = remaining
+                .iter()
+                .copied()
+                .filter(|voter| !evidence.vote(voter).counts(limit));
             let failing: Vec<NodeId> = failing.copied().collect();
-            if failing.len() > spare { Err(failing) } else { Ok(()) }
+            if failing.len() > spare {
+                Err(failing)
+            } else {
+                Ok(())
+            }
         };
         // A bid is abandoned if its accept takes three quarters of a lease.
         require(self.outage_budget * 2 / 3 / self.writers).map_err(Obstacle::Voters)?;

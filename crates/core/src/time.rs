@@ -20,7 +20,10 @@ impl Timestamp {
     #[must_use]
     pub fn plus(self, span: Duration) -> Timestamp {
         let ns = nanos(span);
-        Timestamp { boot: self.boot.saturating_add(ns), raw: self.raw.saturating_add(ns) }
+        Timestamp {
+            boot: self.boot.saturating_add(ns),
+            raw: self.raw.saturating_add(ns),
+        }
     }
 
     /// Returns the next multiple of `every` on the boot clock. Groups with equal leases thereby share wakeups and
@@ -46,7 +49,10 @@ impl Timestamp {
     /// Returns the later reading of each clock.
     #[must_use]
     pub fn later(self, other: Timestamp) -> Timestamp {
-        Timestamp { boot: self.boot.max(other.boot), raw: self.raw.max(other.raw) }
+        Timestamp {
+            boot: self.boot.max(other.boot),
+            raw: self.raw.max(other.raw),
+        }
     }
 
     /// Time since `earlier`, by the clock that ran faster; zero if `earlier` lies ahead.
@@ -66,14 +72,18 @@ impl Timestamp {
     /// The boot-clock instant (nanoseconds) at which both clocks will have reached `deadline`, were they undisturbed.
     #[must_use]
     pub fn wake_for(self, deadline: Timestamp) -> u64 {
-        self.boot.saturating_add(nanos(self.longest_until(deadline)))
+        self.boot
+            .saturating_add(nanos(self.longest_until(deadline)))
     }
 
     /// Returns the boot-clock time at which the *first* clock will reach `deadline`. A holder wakes then, because a
     /// slewed boot clock alone could be late.
     #[must_use]
     pub fn wake_before(self, deadline: Timestamp) -> u64 {
-        let left = deadline.boot.saturating_sub(self.boot).min(deadline.raw.saturating_sub(self.raw));
+        let left = deadline
+            .boot
+            .saturating_sub(self.boot)
+            .min(deadline.raw.saturating_sub(self.raw));
         self.boot.saturating_add(left)
     }
 }
@@ -91,15 +101,29 @@ mod tests {
     #[test]
     fn equal_periods_are_aligned() {
         let ms = Duration::from_millis;
-        let next = |boot, every| Timestamp { boot, raw: 7 * boot }.next_turn(ms(every)).boot / 1_000_000;
-        assert_eq!([1, 199_999_999, 200_000_000].map(|boot| next(boot, 200)), [200, 200, 400]);
+        let next = |boot, every| {
+            Timestamp {
+                boot,
+                raw: 7 * boot,
+            }
+            .next_turn(ms(every))
+            .boot
+                / 1_000_000
+        };
+        assert_eq!(
+            [1, 199_999_999, 200_000_000].map(|boot| next(boot, 200)),
+            [200, 200, 400]
+        );
         assert_eq!(
             [next(250_000_000, 400), next(399_999_999, 200)],
             [400, 400],
             "and every other one of half the length"
         );
         let now = Timestamp { boot: 150, raw: 10 };
-        assert_eq!(now.next_turn(Duration::from_nanos(100)), Timestamp { boot: 200, raw: 60 });
+        assert_eq!(
+            now.next_turn(Duration::from_nanos(100)),
+            Timestamp { boot: 200, raw: 60 }
+        );
     }
 
     #[test]
@@ -107,8 +131,14 @@ mod tests {
         let granted = Timestamp { boot: 10, raw: 10 };
         let deadline = granted.plus(Duration::from_nanos(100));
         let after_suspend = Timestamp { boot: 500, raw: 20 };
-        assert!(after_suspend.any_past(deadline), "the holder must count the suspend");
+        assert!(
+            after_suspend.any_past(deadline),
+            "the holder must count the suspend"
+        );
         assert!(!after_suspend.both_past(deadline), "the voter must not");
-        assert_eq!(after_suspend.longest_until(deadline), Duration::from_nanos(90));
+        assert_eq!(
+            after_suspend.longest_until(deadline),
+            Duration::from_nanos(90)
+        );
     }
 }

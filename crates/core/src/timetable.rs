@@ -28,7 +28,10 @@ impl Timetable {
     /// The timetable for a lease of `lease`.
     #[must_use]
     pub fn new(lease: Duration) -> Timetable {
-        assert!((LEASE_MIN..=LEASE_MAX).contains(&lease), "lease {lease:?} outside {LEASE_MIN:?}..{LEASE_MAX:?}");
+        assert!(
+            (LEASE_MIN..=LEASE_MAX).contains(&lease),
+            "lease {lease:?} outside {LEASE_MIN:?}..{LEASE_MAX:?}"
+        );
         Timetable { lease }
     }
 
@@ -37,7 +40,9 @@ impl Timetable {
     #[must_use]
     pub fn for_budget(budget: Duration) -> Option<Timetable> {
         let lease = Duration::from_millis(u64::try_from(budget.as_millis()).ok()? * 10 / 11);
-        (LEASE_MIN..=LEASE_MAX).contains(&lease).then(|| Timetable::new(lease))
+        (LEASE_MIN..=LEASE_MAX)
+            .contains(&lease)
+            .then(|| Timetable::new(lease))
     }
 
     /// Returns an exact multiple of the step, so that periods stay aligned.
@@ -154,11 +159,21 @@ mod tests {
         let attempts: Vec<Option<Duration>> = (0..9).map(|n| t.attempt(n)).collect();
         let wanted = [400, 500, 600, 700, 800, 825, 850, 875].map(|at| Some(ms(at)));
         assert_eq!(attempts, [&wanted[..], &[None]].concat());
-        assert_eq!([t.step(), t.begin_stop(), t.kill(), t.self_fence()], [100, 800, 900, 1000].map(ms));
-        assert_eq!([t.quarantine(), t.read_every(), t.hello_every()], [1320, 200, 400].map(ms));
+        assert_eq!(
+            [t.step(), t.begin_stop(), t.kill(), t.self_fence()],
+            [100, 800, 900, 1000].map(ms)
+        );
+        assert_eq!(
+            [t.quarantine(), t.read_every(), t.hello_every()],
+            [1320, 200, 400].map(ms)
+        );
         assert_eq!(t.holder_validity().as_micros(), 1_085_714);
         let lifetime = |lease| Timetable::new(ms(lease)).address_lifetime().as_secs();
-        assert_eq!([500, 1000, 1818, 2000].map(lifetime), [2, 2, 3, 3], "whole seconds, and one to spare");
+        assert_eq!(
+            [500, 1000, 1818, 2000].map(lifetime),
+            [2, 2, 3, 3],
+            "whole seconds, and one to spare"
+        );
     }
 
     #[test]
@@ -170,9 +185,22 @@ mod tests {
     #[test]
     fn budgets() {
         assert_eq!(Timetable::for_budget(Duration::from_secs(67)), None);
-        assert_eq!(Timetable::for_budget(Duration::from_secs(66)).unwrap().lease, LEASE_MAX);
-        assert_eq!(Timetable::for_budget(BUDGET_DEFAULT).unwrap().lease, Duration::from_millis(1818));
-        assert_eq!(Timetable::for_budget(Duration::from_millis(550)).unwrap().lease, Duration::from_millis(500));
+        assert_eq!(
+            Timetable::for_budget(Duration::from_secs(66))
+                .unwrap()
+                .lease,
+            LEASE_MAX
+        );
+        assert_eq!(
+            Timetable::for_budget(BUDGET_DEFAULT).unwrap().lease,
+            Duration::from_millis(1818)
+        );
+        assert_eq!(
+            Timetable::for_budget(Duration::from_millis(550))
+                .unwrap()
+                .lease,
+            Duration::from_millis(500)
+        );
         assert_eq!(Timetable::for_budget(Duration::from_millis(540)), None);
     }
 }

@@ -2,7 +2,9 @@
 //! gates act without delay.
 
 use crate::NodeId;
-use crate::lease::{Command, Event, GateOutcome, Input, Lease, LeaseConfig, PhaseName, Status, Verdict};
+use crate::lease::{
+    Command, Event, GateOutcome, Input, Lease, LeaseConfig, PhaseName, Status, Verdict,
+};
 use crate::message::FromVoter;
 use crate::time::Timestamp;
 use crate::voter::{Voter, VoterCommand};
@@ -45,10 +47,17 @@ pub struct VirtualCluster {
 impl VirtualCluster {
     /// Creates a cluster whose candidates are not yet standbys.
     #[must_use]
-    pub fn with_voters(voters: BTreeMap<NodeId, Voter>, configs: Vec<LeaseConfig>) -> VirtualCluster {
+    pub fn with_voters(
+        voters: BTreeMap<NodeId, Voter>,
+        configs: Vec<LeaseConfig>,
+    ) -> VirtualCluster {
         let now = at(START);
-        let leases =
-            configs.into_iter().map(|config| (config.me, Lease::new(config.clone(), now, config.me.0, config.me.0)));
+        let leases = configs.into_iter().map(|config| {
+            (
+                config.me,
+                Lease::new(config.clone(), now, config.me.0, config.me.0),
+            )
+        });
         VirtualCluster {
             now,
             leases: leases.collect(),
@@ -74,17 +83,28 @@ impl VirtualCluster {
     pub fn input(&mut self, node: NodeId, input: Input) {
         let lease = self.leases.get_mut(&node).expect("is up");
         let commands = lease.handle(self.now, input);
-        assert!(lease.wake_at() > self.now.boot, "a timer that is due at once fires for ever");
-        self.queue.extend(commands.into_iter().map(|command| (node, command)));
+        assert!(
+            lease.wake_at() > self.now.boot,
+            "a timer that is due at once fires for ever"
+        );
+        self.queue
+            .extend(commands.into_iter().map(|command| (node, command)));
         while let Some((from, command)) = self.queue.pop_front() {
             self.carry_out(from, command);
         }
     }
 
     fn feed(&mut self, node: NodeId, input: Input) {
-        let Some(lease) = self.leases.get_mut(&node).filter(|_| !self.partitioned.contains(&node)) else { return };
+        let Some(lease) = self
+            .leases
+            .get_mut(&node)
+            .filter(|_| !self.partitioned.contains(&node))
+        else {
+            return;
+        };
         let commands = lease.handle(self.now, input);
-        self.queue.extend(commands.into_iter().map(|command| (node, command)));
+        self.queue
+            .extend(commands.into_iter().map(|command| (node, command)));
     }
 
     fn carry_out(&mut self, from: NodeId, command: Command) {
@@ -93,15 +113,29 @@ impl VirtualCluster {
             Command::ToVoter { to, message }
                 if !self.partitioned.contains(&from) && !self.partitioned.contains(&to) =>
             {
-                let commands = self.voters.get_mut(&to).expect("a voter").handle(self.now, from, message);
+                let commands = self
+                    .voters
+                    .get_mut(&to)
+                    .expect("a voter")
+                    .handle(self.now, from, message);
                 self.voted(to, commands);
             }
-            Command::ToPeer { to, message } if !self.partitioned.contains(&from) && !self.drop_peer_messages => {
+            Command::ToPeer { to, message }
+                if !self.partitioned.contains(&from) && !self.drop_peer_messages =>
+            {
                 self.feed(to, Input::Peer { from, message });
             }
             Command::ToVoter { to, message } if to == from && self.local_votes => {
-                for command in self.voters.get_mut(&to).expect("a voter").handle(self.now, from, message) {
-                    if let VoterCommand::Reply { to: client, message } = command
+                for command in self
+                    .voters
+                    .get_mut(&to)
+                    .expect("a voter")
+                    .handle(self.now, from, message)
+                {
+                    if let VoterCommand::Reply {
+                        to: client,
+                        message,
+                    } = command
                         && client == from
                     {
                         self.local_input(from, Input::Voter { from, message });
@@ -115,7 +149,11 @@ impl VirtualCluster {
             Command::Answer { verdict, .. } => self.answers.push((from, ms, verdict)),
             Command::StartPrimary if self.gates => {
                 let incarnation_id = self.status(from).lease_term.expect("held").incarnation;
-                for input in [Input::Standby(false), Input::Claimed(incarnation_id), Input::RoleUp(incarnation_id)] {
+                for input in [
+                    Input::Standby(false),
+                    Input::Claimed(incarnation_id),
+                    Input::RoleUp(incarnation_id),
+                ] {
                     self.local_input(from, input);
                 }
             }
@@ -127,15 +165,28 @@ impl VirtualCluster {
 
     /// Delivers a local input, even to a partitioned node.
     pub fn local_input(&mut self, node: NodeId, input: Input) {
-        let commands = self.leases.get_mut(&node).expect("is up").handle(self.now, input);
-        self.queue.extend(commands.into_iter().map(|command| (node, command)));
+        let commands = self
+            .leases
+            .get_mut(&node)
+            .expect("is up")
+            .handle(self.now, input);
+        self.queue
+            .extend(commands.into_iter().map(|command| (node, command)));
     }
 
     /// Stops the role on `node` and delivers the stop proof.
     pub fn stop(&mut self, node: NodeId, how: GateOutcome) {
-        let Some(lease_term) = self.status(node).lease_term else { return };
+        let Some(lease_term) = self.status(node).lease_term else {
+            return;
+        };
         self.local_input(node, Input::Standby(true));
-        self.input(node, Input::StopProof { incarnation: lease_term.incarnation, how });
+        self.input(
+            node,
+            Input::StopProof {
+                incarnation: lease_term.incarnation,
+                how,
+            },
+        );
     }
 
     fn voted(&mut self, voter: NodeId, commands: Vec<VoterCommand>) {
@@ -144,7 +195,13 @@ impl VirtualCluster {
                 if self.accepted_is_lost && matches!(message, FromVoter::Accepted { .. }) {
                     continue;
                 }
-                self.feed(to, Input::Voter { from: voter, message });
+                self.feed(
+                    to,
+                    Input::Voter {
+                        from: voter,
+                        message,
+                    },
+                );
             }
         }
     }
@@ -156,17 +213,34 @@ impl VirtualCluster {
         loop {
             timers += 1;
             assert!(timers < 100 + 2 * ms, "timers that fire without end");
-            let leases = self.leases.iter().map(|(node, lease)| (lease.wake_at(), *node, false));
-            let voters = self.voters.iter().filter_map(|(node, voter)| Some((voter.wake_at(self.now)?, *node, true)));
-            let next = leases.chain(voters).min().filter(|(due, ..)| *due <= end.boot);
-            let Some((due, node, votes)) = next else { break };
+            let leases = self
+                .leases
+                .iter()
+                .map(|(node, lease)| (lease.wake_at(), *node, false));
+            let voters = self
+                .voters
+                .iter()
+                .filter_map(|(node, voter)| Some((voter.wake_at(self.now)?, *node, true)));
+            let next = leases
+                .chain(voters)
+                .min()
+                .filter(|(due, ..)| *due <= end.boot);
+            let Some((due, node, votes)) = next else {
+                break;
+            };
             let due = due.max(self.now.boot);
-            self.now = Timestamp { boot: due, raw: due };
+            self.now = Timestamp {
+                boot: due,
+                raw: due,
+            };
             if votes {
                 let voter = self.voters.get_mut(&node).expect("it has a timer");
                 let commands = voter.tick(self.now);
                 if commands.is_empty() {
-                    self.now = Timestamp { boot: due + 1_000, raw: due + 1_000 };
+                    self.now = Timestamp {
+                        boot: due + 1_000,
+                        raw: due + 1_000,
+                    };
                 }
                 self.voted(node, commands);
                 while let Some((from, command)) = self.queue.pop_front() {
@@ -189,12 +263,16 @@ impl VirtualCluster {
 
     /// Returns the lease holder, if any.
     pub fn primary_node(&self) -> Option<NodeId> {
-        self.leases.keys().copied().find(|node| self.phase(*node) == PhaseName::Held)
+        self.leases
+            .keys()
+            .copied()
+            .find(|node| self.phase(*node) == PhaseName::Held)
     }
 
     /// Returns when `node` last acquired the lease.
     pub fn acquired(&self, node: NodeId) -> Option<u64> {
         let mut all = self.events.iter().rev();
-        all.find(|(who, _, event)| *who == node && matches!(event, Event::Acquired { .. })).map(|(_, ms, _)| *ms)
+        all.find(|(who, _, event)| *who == node && matches!(event, Event::Acquired { .. }))
+            .map(|(_, ms, _)| *ms)
     }
 }

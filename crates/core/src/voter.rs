@@ -93,8 +93,17 @@ impl Voter {
     ) -> Voter {
         memory.quarantine = quarantine.or(memory.quarantine);
         // A voter that never accepted a value never granted a lease: it owes nothing, whatever it forgot.
-        memory.quarantine.take_if(|_| register.accepted.is_none() || is_disabled(Fault::NoQuarantine));
-        Voter { candidates, timetable, register, memory, parked: None, peer_voter: None }
+        memory
+            .quarantine
+            .take_if(|_| register.accepted.is_none() || is_disabled(Fault::NoQuarantine));
+        Voter {
+            candidates,
+            timetable,
+            register,
+            memory,
+            parked: None,
+            peer_voter: None,
+        }
     }
 
     /// Enables fence pair mode (F3, F4). `boot` is the peer's boot id if it was just observed.
@@ -107,7 +116,10 @@ impl Voter {
 
     /// Requires the returning peer's own vote again, before its query is answered (F4).
     pub fn peer_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
-        if self.peer_voter.is_none() || boot == STILL_WAITING || is_disabled(Fault::CreditOutlivesReturn) {
+        if self.peer_voter.is_none()
+            || boot == STILL_WAITING
+            || is_disabled(Fault::CreditOutlivesReturn)
+        {
             return Vec::new();
         }
         (self.memory.credit, self.memory.peer_boot) = (false, boot);
@@ -122,7 +134,8 @@ impl Voter {
         if Some(from) == self.peer_voter && self.memory.peer_boot == UNSEEN_BOOT {
             self.memory.peer_boot = boot; // P10: this may be the boot that was confirmed off
         }
-        let has_resumed = self.memory.credit && Some(from) == self.peer_voter && boot == self.memory.peer_boot;
+        let has_resumed =
+            self.memory.credit && Some(from) == self.peer_voter && boot == self.memory.peer_boot;
         self.memory.credit &= !has_resumed;
         has_resumed
     }
@@ -134,8 +147,10 @@ impl Voter {
 
     /// Accepts a fence proof as the peer's vote, if it matches the boot in which the peer was last seen (F3).
     fn note_proof(&mut self, fenced: Option<FenceProof>) -> Option<VoterCommand> {
-        let proof = fenced.filter(|proof| Some(proof.node) == self.peer_voter && !self.memory.credit)?;
-        if proof.incarnation.boot != self.memory.peer_boot && !is_disabled(Fault::CreditForAnyBoot) {
+        let proof =
+            fenced.filter(|proof| Some(proof.node) == self.peer_voter && !self.memory.credit)?;
+        if proof.incarnation.boot != self.memory.peer_boot && !is_disabled(Fault::CreditForAnyBoot)
+        {
             return None;
         }
         self.memory.credit = true;
@@ -162,12 +177,25 @@ impl Voter {
     /// proposed its value again (H8).
     pub fn merge(&mut self, now: Timestamp, reports: &[Register]) -> bool {
         let own = self.register;
-        let refusal =
-            |ballot: Ballot| self.gate(now, ballot.node, None).filter(|_| !is_disabled(Fault::TransferIgnoresLease));
-        let highest = reports.iter().map(|report| report.promised).fold(own.promised, Ballot::max);
-        let promised = if highest > own.promised && refusal(highest).is_some() { outbid(highest) } else { highest };
-        let newest = reports.iter().filter_map(|report| report.accepted).max_by_key(|(ballot, _)| *ballot);
-        let missed = newest.filter(|(ballot, _)| own.accepted.is_none_or(|(known, _)| known < *ballot));
+        let refusal = |ballot: Ballot| {
+            self.gate(now, ballot.node, None)
+                .filter(|_| !is_disabled(Fault::TransferIgnoresLease))
+        };
+        let highest = reports
+            .iter()
+            .map(|report| report.promised)
+            .fold(own.promised, Ballot::max);
+        let promised = if highest > own.promised && refusal(highest).is_some() {
+            outbid(highest)
+        } else {
+            highest
+        };
+        let newest = reports
+            .iter()
+            .filter_map(|report| report.accepted)
+            .max_by_key(|(ballot, _)| *ballot);
+        let missed =
+            newest.filter(|(ballot, _)| own.accepted.is_none_or(|(known, _)| known < *ballot));
         let missed = missed.filter(|_| !is_disabled(Fault::TransferForgetsValue));
         if let Some((ballot, _)) = missed {
             match refusal(ballot) {
@@ -179,7 +207,10 @@ impl Voter {
                 }
             }
         }
-        self.register = Register { promised, accepted: missed.or(own.accepted) };
+        self.register = Register {
+            promised,
+            accepted: missed.or(own.accepted),
+        };
         true
     }
 
@@ -187,11 +218,21 @@ impl Voter {
     #[must_use]
     pub fn live(&self, now: Timestamp) -> Option<LiveLease> {
         let grant = self.active_grant(now)?;
-        Some(LiveLease { holder: grant.holder, epoch: grant.epoch, left: now.longest_until(grant.until) })
+        Some(LiveLease {
+            holder: grant.holder,
+            epoch: grant.epoch,
+            left: now.longest_until(grant.until),
+        })
     }
 
     fn active_grant(&self, now: Timestamp) -> Option<Grant> {
-        let over = |until| if is_disabled(Fault::VoterCountsFast) { now.any_past(until) } else { now.both_past(until) };
+        let over = |until| {
+            if is_disabled(Fault::VoterCountsFast) {
+                now.any_past(until)
+            } else {
+                now.both_past(until)
+            }
+        };
         self.memory.grant.filter(|grant| !over(grant.until))
     }
 
@@ -200,7 +241,11 @@ impl Voter {
     #[must_use]
     pub fn has_longer_grant(&self, now: Timestamp) -> bool {
         let granted = now.plus(self.timetable.lease);
-        self.in_quarantine(now) || self.memory.grant.is_some_and(|grant| !granted.both_past(grant.until))
+        self.in_quarantine(now)
+            || self
+                .memory
+                .grant
+                .is_some_and(|grant| !granted.both_past(grant.until))
     }
 
     /// True while the voter may owe a lease that it has forgotten, or stands in for a majority that may have granted one.
@@ -214,7 +259,8 @@ impl Voter {
     pub fn wake_at(&self, now: Timestamp) -> Option<u64> {
         self.parked?;
         let grant = self.memory.grant.map(|grant| now.wake_for(grant.until));
-        let [quarantine, forced] = [self.memory.quarantine, self.memory.forced].map(|end| Some(now.wake_for(end?)));
+        let [quarantine, forced] =
+            [self.memory.quarantine, self.memory.forced].map(|end| Some(now.wake_for(end?)));
         grant.max(quarantine).max(forced).or(Some(now.boot))
     }
 
@@ -222,7 +268,9 @@ impl Voter {
     pub fn tick(&mut self, now: Timestamp) -> Vec<VoterCommand> {
         self.memory.quarantine.take_if(|end| now.both_past(*end));
         self.memory.forced.take_if(|end| now.both_past(*end));
-        let Some(parked) = self.parked else { return Vec::new() };
+        let Some(parked) = self.parked else {
+            return Vec::new();
+        };
         if now.longest_since(parked.at) > self.timetable.lease / 2 {
             self.parked = None; // its sender stopped repeating it
             return Vec::new();
@@ -240,15 +288,31 @@ impl Voter {
             ToVoter::Read => {
                 let Register { promised, accepted } = self.register;
                 let peer_voter = self.peer_voter.map(|_| self.memory.peer_boot);
-                let state = reply(from, FromVoter::State { promised, accepted, live: self.live(now), peer_voter });
+                let state = reply(
+                    from,
+                    FromVoter::State {
+                        promised,
+                        accepted,
+                        live: self.live(now),
+                        peer_voter,
+                    },
+                );
                 // A standby must learn before a failover that it would not get this vote.
                 let refusal = (!self.candidates.contains(&from))
                     .then(|| self.refuse(now, from, Ballot::default(), Refusal::NotCandidate));
                 [state].into_iter().chain(refusal).collect()
             }
-            ToVoter::Prepare { ballot, park, fenced } => self.prepare(now, from, ballot, park, fenced),
+            ToVoter::Prepare {
+                ballot,
+                park,
+                fenced,
+            } => self.prepare(now, from, ballot, park, fenced),
             ToVoter::Accept { ballot, value } => self.accept(now, from, ballot, value),
-            ToVoter::Renew { epoch, incarnation, round } => self.renew(now, from, epoch, incarnation, round),
+            ToVoter::Renew {
+                epoch,
+                incarnation,
+                round,
+            } => self.renew(now, from, epoch, incarnation, round),
             ToVoter::Release { epoch, incarnation } => self.release(now, from, epoch, incarnation),
         }
     }
@@ -267,10 +331,15 @@ impl Voter {
             && standing != Standing::Sole
             && value.holder == from
         {
-            let is_other_boot = |holder, owed: Incarnation| holder == from && owed.boot != value.incarnation.boot;
+            let is_other_boot =
+                |holder, owed: Incarnation| holder == from && owed.boot != value.incarnation.boot;
             let forgotten = self.register.accepted.filter(|_| self.in_quarantine(now));
-            if self.active_grant(now).is_some_and(|grant| is_other_boot(grant.holder, grant.incarnation))
-                || forgotten.is_some_and(|(_, recorded)| is_other_boot(recorded.holder, recorded.incarnation))
+            if self
+                .active_grant(now)
+                .is_some_and(|grant| is_other_boot(grant.holder, grant.incarnation))
+                || forgotten.is_some_and(|(_, recorded)| {
+                    is_other_boot(recorded.holder, recorded.incarnation)
+                })
             {
                 return vec![self.refuse(now, from, ballot, Refusal::LeaseLive)];
             }
@@ -281,25 +350,37 @@ impl Voter {
     /// Returns why `from` cannot get a promise now (V1, V2). A fenced lease does not block, and a forgotten grant can
     /// only belong to the recorded incarnation.
     fn gate(&self, now: Timestamp, from: NodeId, fenced: Option<FenceProof>) -> Option<Refusal> {
-        let ended = |holder, incarnation| fenced.is_some_and(|proof| proof.ends(holder, incarnation));
-        let recorded = self
-            .register
-            .accepted
-            .is_some_and(|(_, value)| value.holder == from || ended(value.holder, value.incarnation));
+        let ended =
+            |holder, incarnation| fenced.is_some_and(|proof| proof.ends(holder, incarnation));
+        let recorded = self.register.accepted.is_some_and(|(_, value)| {
+            value.holder == from || ended(value.holder, value.incarnation)
+        });
         if is_ahead(self.memory.forced, now) || (self.in_quarantine(now) && !recorded) {
             return Some(Refusal::Quarantine);
         }
-        let active_grant =
-            self.active_grant(now).filter(|grant| grant.holder != from && !ended(grant.holder, grant.incarnation));
-        active_grant.filter(|_| !is_disabled(Fault::PrepareIgnoresLease)).map(|_| Refusal::LeaseLive)
+        let active_grant = self
+            .active_grant(now)
+            .filter(|grant| grant.holder != from && !ended(grant.holder, grant.incarnation));
+        active_grant
+            .filter(|_| !is_disabled(Fault::PrepareIgnoresLease))
+            .map(|_| Refusal::LeaseLive)
     }
 
     fn refuse(&self, now: Timestamp, to: NodeId, ballot: Ballot, why: Refusal) -> VoterCommand {
-        reply(to, FromVoter::Refused { ballot, promised: self.register.promised, why, live: self.live(now) })
+        reply(
+            to,
+            FromVoter::Refused {
+                ballot,
+                promised: self.register.promised,
+                why,
+                live: self.live(now),
+            },
+        )
     }
 
     fn speaks_for_itself(&self, from: NodeId, ballot: Ballot) -> bool {
-        (ballot.node == from || is_disabled(Fault::ForeignBallotAccepted)) && self.candidates.contains(&from)
+        (ballot.node == from || is_disabled(Fault::ForeignBallotAccepted))
+            && self.candidates.contains(&from)
     }
 
     fn prepare(
@@ -320,9 +401,19 @@ impl Voter {
             if !park {
                 return vec![self.refuse(now, from, ballot, why)];
             }
-            let evicted = self.parked.replace(Parked { from, ballot, fenced, at: now }).filter(|old| old.from != from);
+            let evicted = self
+                .parked
+                .replace(Parked {
+                    from,
+                    ballot,
+                    fenced,
+                    at: now,
+                })
+                .filter(|old| old.from != from);
             let mut commands = vec![self.refuse(now, from, ballot, Refusal::Parked)];
-            commands.extend(evicted.map(|old| self.refuse(now, old.from, old.ballot, Refusal::Evicted)));
+            commands.extend(
+                evicted.map(|old| self.refuse(now, old.from, old.ballot, Refusal::Evicted)),
+            );
             return commands;
         }
         let mut commands: Vec<_> = self.note_proof(fenced).into_iter().collect();
@@ -332,12 +423,22 @@ impl Voter {
         }
         commands.push(reply(
             from,
-            FromVoter::Promise { ballot, accepted: self.register.accepted, credit: self.credit(from) },
+            FromVoter::Promise {
+                ballot,
+                accepted: self.register.accepted,
+                credit: self.credit(from),
+            },
         ));
         commands
     }
 
-    fn accept(&mut self, now: Timestamp, from: NodeId, ballot: Ballot, value: LeaseRecord) -> Vec<VoterCommand> {
+    fn accept(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        ballot: Ballot,
+        value: LeaseRecord,
+    ) -> Vec<VoterCommand> {
         if !self.speaks_for_itself(from, ballot) || !self.candidates.contains(&value.holder) {
             return vec![self.refuse(now, from, ballot, Refusal::NotCandidate)];
         }
@@ -346,13 +447,17 @@ impl Voter {
         }
         // V1b: the proposer's promises do not prove that the lease has ended, because a voter that promised may have
         // renewed it since, under a higher ballot of the holder. A promise of this voter has already passed the check.
-        let is_promised = ballot == self.register.promised || is_disabled(Fault::AcceptIgnoresLease);
+        let is_promised =
+            ballot == self.register.promised || is_disabled(Fault::AcceptIgnoresLease);
         if let Some(why) = self.gate(now, from, None).filter(|_| !is_promised) {
             return vec![self.refuse(now, from, ballot, why)];
         }
         let mut commands = Vec::new();
         if self.register.accepted != Some((ballot, value)) {
-            self.register = Register { promised: ballot, accepted: Some((ballot, value)) };
+            self.register = Register {
+                promised: ballot,
+                accepted: Some((ballot, value)),
+            };
             commands.push(VoterCommand::Persist(self.register));
         }
         // A delayed Accept for a released term is acknowledged but grants nothing.
@@ -360,20 +465,40 @@ impl Voter {
         if !over && !is_disabled(Fault::AcceptGrantsNothing) {
             commands.push(self.start_lease(now, value));
         }
-        commands
-            .push(reply(from, FromVoter::Accepted { ballot, lease: self.timetable.lease, credit: self.credit(from) }));
+        commands.push(reply(
+            from,
+            FromVoter::Accepted {
+                ballot,
+                lease: self.timetable.lease,
+                credit: self.credit(from),
+            },
+        ));
         commands
     }
 
     /// Grants the lease. A grant is never shortened, even if the configured lease is, because a gate may sleep until
     /// the old deadline (V7).
     fn start_lease(&mut self, now: Timestamp, value: LeaseRecord) -> VoterCommand {
-        let LeaseRecord { holder, incarnation, epoch, .. } = value;
+        let LeaseRecord {
+            holder,
+            incarnation,
+            epoch,
+            ..
+        } = value;
         let same = |grant: &Grant| grant.holder == holder;
-        let before = self.memory.grant.filter(same).filter(|_| !is_disabled(Fault::PromiseShrinks));
+        let before = self
+            .memory
+            .grant
+            .filter(same)
+            .filter(|_| !is_disabled(Fault::PromiseShrinks));
         let fresh = now.plus(self.timetable.lease);
         let until = before.map_or(fresh, |grant| fresh.later(grant.until));
-        self.memory.grant = Some(Grant { holder, incarnation, epoch, until });
+        self.memory.grant = Some(Grant {
+            holder,
+            incarnation,
+            epoch,
+            until,
+        });
         VoterCommand::Remember(self.memory)
     }
 
@@ -392,32 +517,62 @@ impl Voter {
         }
         let promised = self.register.promised;
         let (lease, credit) = (self.timetable.lease, self.credit(from));
-        commands.push(reply(from, FromVoter::Renewed { round, lease, granted, promised, credit }));
+        commands.push(reply(
+            from,
+            FromVoter::Renewed {
+                round,
+                lease,
+                granted,
+                promised,
+                credit,
+            },
+        ));
         commands
     }
 
     /// V4, with the second case: a promise to the holder itself does not end its lease.
     fn may_renew(&self, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> bool {
-        let Some((ballot, value)) = self.register.accepted else { return false };
+        let Some((ballot, value)) = self.register.accepted else {
+            return false;
+        };
         let promised = self.register.promised;
-        (value.is_same_term(&LeaseRecord::lease_term(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
+        (value.is_same_term(&LeaseRecord::lease_term(epoch, from, incarnation))
+            || is_disabled(Fault::RenewAnyHolder))
             && (!self.is_released(&value) || is_disabled(Fault::ReleasedIsRenewed))
-            && (promised == ballot || promised.node == from || is_disabled(Fault::RenewDespitePromise))
+            && (promised == ballot
+                || promised.node == from
+                || is_disabled(Fault::RenewDespitePromise))
     }
 
     fn is_released(&self, value: &LeaseRecord) -> bool {
-        self.memory.released.is_some_and(|released| released.is_same_term(value))
+        self.memory
+            .released
+            .is_some_and(|released| released.is_same_term(value))
     }
 
-    fn release(&mut self, now: Timestamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
+    fn release(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        epoch: Epoch,
+        incarnation: Incarnation,
+    ) -> Vec<VoterCommand> {
         let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
-        if self.register.accepted.is_none_or(|(_, value)| !value.is_same_term(&lease_term))
+        if self
+            .register
+            .accepted
+            .is_none_or(|(_, value)| !value.is_same_term(&lease_term))
             && !is_disabled(Fault::ReleaseOfAnything)
         {
             return Vec::new();
         }
         // Any forgotten grant was this lease, which has now ended.
-        self.memory = VolatileState { grant: None, released: Some(lease_term), quarantine: None, ..self.memory };
+        self.memory = VolatileState {
+            grant: None,
+            released: Some(lease_term),
+            quarantine: None,
+            ..self.memory
+        };
         let mut commands = vec![VoterCommand::Remember(self.memory)];
         commands.extend(self.tick(now));
         commands
@@ -429,7 +584,11 @@ fn outbid(ballot: Ballot) -> Ballot {
     if ballot.node == NodeId::default() {
         return ballot;
     }
-    Ballot { counter: ballot.counter.saturating_add(1), ..Ballot::default() }.max(ballot)
+    Ballot {
+        counter: ballot.counter.saturating_add(1),
+        ..Ballot::default()
+    }
+    .max(ballot)
 }
 
 fn is_ahead(end: Option<Timestamp>, now: Timestamp) -> bool {

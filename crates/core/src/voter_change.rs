@@ -55,14 +55,34 @@ impl VoterChange {
     /// Returns `None` unless the change replaces one voter, adds two, removes two or adds one to a pair, and the
     /// new list has at least three.
     #[must_use]
-    pub fn new(old: &[NodeId], new: &[NodeId], generation: u32, stage: ChangeStage) -> Option<VoterChange> {
-        let sorted = |list: &[NodeId]| Vec::from_iter(std::collections::BTreeSet::from_iter(list.iter().copied()));
+    pub fn new(
+        old: &[NodeId],
+        new: &[NodeId],
+        generation: u32,
+        stage: ChangeStage,
+    ) -> Option<VoterChange> {
+        let sorted = |list: &[NodeId]| {
+            Vec::from_iter(std::collections::BTreeSet::from_iter(list.iter().copied()))
+        };
         let (old, new) = (sorted(old), sorted(new));
         let is_odd = |list: &[NodeId]| !list.len().is_multiple_of(2);
-        let differences = old.iter().chain(&new).filter(|node| old.contains(node) != new.contains(node)).count();
-        let is_one_step = if old.len() == 2 { differences == 1 } else { is_odd(&old) && differences == 2 };
+        let differences = old
+            .iter()
+            .chain(&new)
+            .filter(|node| old.contains(node) != new.contains(node))
+            .count();
+        let is_one_step = if old.len() == 2 {
+            differences == 1
+        } else {
+            is_odd(&old) && differences == 2
+        };
         let is_valid = generation > 0 && new.len() >= 3 && is_odd(&new) && is_one_step;
-        is_valid.then_some(VoterChange { old, new, generation, stage })
+        is_valid.then_some(VoterChange {
+            old,
+            new,
+            generation,
+            stage,
+        })
     }
 
     #[must_use]
@@ -88,9 +108,16 @@ impl VoterChange {
             ChangeStage::Prepare => self.old.clone(),
             ChangeStage::Joint if self.old.len() == 2 => self.old.clone(),
             ChangeStage::Joint if !is_disabled(Fault::NoJointList) => {
-                let (smaller, other) =
-                    if self.old.len() <= self.new.len() { (&self.old, &self.new) } else { (&self.new, &self.old) };
-                smaller.iter().chain(other.iter().find(|node| !smaller.contains(node))).copied().collect()
+                let (smaller, other) = if self.old.len() <= self.new.len() {
+                    (&self.old, &self.new)
+                } else {
+                    (&self.new, &self.old)
+                };
+                smaller
+                    .iter()
+                    .chain(other.iter().find(|node| !smaller.contains(node)))
+                    .copied()
+                    .collect()
             }
             ChangeStage::Joint | ChangeStage::Done => self.new.clone(),
         }
@@ -99,10 +126,15 @@ impl VoterChange {
     /// Identifies the list of `stage` on disk and on the wire. The joint list's digest covers the whole change.
     #[must_use]
     pub fn digest_at(&self, stage: ChangeStage) -> u64 {
-        let (old, new) = (digest(self.generation - 1, &self.old), digest(self.generation, &self.new));
+        let (old, new) = (
+            digest(self.generation - 1, &self.old),
+            digest(self.generation, &self.new),
+        );
         match stage {
             ChangeStage::Prepare => old,
-            ChangeStage::Joint => fnv1a(&[&b"joint"[..], &old.to_be_bytes(), &new.to_be_bytes()].concat()).max(1),
+            ChangeStage::Joint => {
+                fnv1a(&[&b"joint"[..], &old.to_be_bytes(), &new.to_be_bytes()].concat()).max(1)
+            }
             ChangeStage::Done => new,
         }
     }
@@ -120,18 +152,33 @@ mod tests {
     use crate::id::majority;
 
     fn list(bits: u32) -> Vec<NodeId> {
-        (0..7).filter(|bit| bits >> bit & 1 == 1).map(NodeId).collect()
+        (0..7)
+            .filter(|bit| bits >> bit & 1 == 1)
+            .map(NodeId)
+            .collect()
     }
 
     #[test]
     fn a_joint_majority_is_a_majority_of_both_lists() {
         let pairs = (0..128).flat_map(|old| (0..128).map(move |new| (list(old), list(new))));
-        let changes: Vec<_> =
-            pairs.filter_map(|(old, new)| VoterChange::new(&old, &new, 1, ChangeStage::Joint)).collect();
-        let sizes = changes.iter().map(|change| (change.old.len(), change.new.len()));
+        let changes: Vec<_> = pairs
+            .filter_map(|(old, new)| VoterChange::new(&old, &new, 1, ChangeStage::Joint))
+            .collect();
+        let sizes = changes
+            .iter()
+            .map(|change| (change.old.len(), change.new.len()));
         assert_eq!(
             Vec::from_iter(std::collections::BTreeSet::from_iter(sizes)),
-            [(1, 3), (2, 3), (3, 3), (3, 5), (5, 3), (5, 5), (5, 7), (7, 5)]
+            [
+                (1, 3),
+                (2, 3),
+                (3, 3),
+                (3, 5),
+                (5, 3),
+                (5, 5),
+                (5, 7),
+                (7, 5)
+            ]
         );
         let subsets: Vec<_> = (0..128).map(list).collect();
         for change in changes {
@@ -140,7 +187,10 @@ mod tests {
             };
             let joint = change.voters_at(ChangeStage::Joint);
             for nodes in subsets.iter().filter(|nodes| is_majority(nodes, &joint)) {
-                assert!(is_majority(nodes, &change.old) && is_majority(nodes, &change.new), "{change:?}: {nodes:?}");
+                assert!(
+                    is_majority(nodes, &change.old) && is_majority(nodes, &change.new),
+                    "{change:?}: {nodes:?}"
+                );
             }
         }
     }
@@ -150,10 +200,18 @@ mod tests {
         let (old, new) = (list(0b0111), list(0b1011));
         let there = VoterChange::new(&old, &new, 1, ChangeStage::Done).unwrap();
         let back = VoterChange::new(&new, &old, 2, ChangeStage::Done).unwrap();
-        let [there, back] = [there, back].map(|change| ChangeStage::ALL.map(|stage| change.digest_at(stage)));
-        assert_eq!(there[0], crate::VoterList::new(&old, &[]).digest(), "as the releases store it");
+        let [there, back] =
+            [there, back].map(|change| ChangeStage::ALL.map(|stage| change.digest_at(stage)));
+        assert_eq!(
+            there[0],
+            crate::VoterList::new(&old, &[]).digest(),
+            "as the releases store it"
+        );
         assert_eq!(there[2], back[0]);
-        assert_eq!(std::collections::BTreeSet::from_iter(there.into_iter().chain(back)).len(), 5);
+        assert_eq!(
+            std::collections::BTreeSet::from_iter(there.into_iter().chain(back)).len(),
+            5
+        );
         // Stored in registers.
         assert_eq!(there[1..], [0x5bc8_047b_9b9a_90d9, 0x7b39_82ad_7016_c0fc]);
     }

@@ -31,18 +31,36 @@ impl VoterList {
     #[must_use]
     pub fn of_generation(generation: u32, voters: &[NodeId], again: &[NodeId]) -> VoterList {
         let without = |left_out: &NodeId| {
-            let others: Vec<NodeId> = voters.iter().copied().filter(|voter| voter != left_out).collect();
+            let others: Vec<NodeId> = voters
+                .iter()
+                .copied()
+                .filter(|voter| voter != left_out)
+                .collect();
             digest(generation, &others)
         };
-        let before = again.iter().filter(|voter| voters.contains(voter)).map(without).collect();
-        VoterList { digest: digest(generation, voters), before, generation, change: None }
+        let before = again
+            .iter()
+            .filter(|voter| voters.contains(voter))
+            .map(without)
+            .collect();
+        VoterList {
+            digest: digest(generation, voters),
+            before,
+            generation,
+            change: None,
+        }
     }
 
     /// Creates the list that lease clients use at the configured stage of `change`.
     #[must_use]
     pub fn changing(change: VoterChange) -> VoterList {
         let (digest, generation) = (change.digest_at(change.stage), change.generation());
-        VoterList { digest, before: Vec::new(), generation, change: Some(change) }
+        VoterList {
+            digest,
+            before: Vec::new(),
+            generation,
+            change: Some(change),
+        }
     }
 
     #[must_use]
@@ -59,8 +77,9 @@ impl VoterList {
     /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
     #[must_use]
     pub fn is_compatible(&self, other: Option<u64>) -> bool {
-        other.map_or(self.generation == 0, |other| other == self.digest || self.before.contains(&other))
-            || is_disabled(Fault::AnyVoters)
+        other.map_or(self.generation == 0, |other| {
+            other == self.digest || self.before.contains(&other)
+        }) || is_disabled(Fault::AnyVoters)
     }
 }
 
@@ -68,7 +87,10 @@ impl VoterList {
 pub(crate) fn digest(generation: u32, voters: &[NodeId]) -> u64 {
     let mut voters = voters.to_vec();
     voters.sort_unstable();
-    let mut bytes: Vec<u8> = voters.iter().flat_map(|voter| voter.0.to_be_bytes()).collect();
+    let mut bytes: Vec<u8> = voters
+        .iter()
+        .flat_map(|voter| voter.0.to_be_bytes())
+        .collect();
     if generation > 0 {
         bytes.extend(generation.to_be_bytes());
     }
@@ -98,7 +120,8 @@ mod tests {
         for other in [vec![A], vec![A, B], vec![A, B, C], vec![A, B, C, W], vec![]] {
             let other = VoterList::new(&other, &[]);
             assert!(
-                !list.is_compatible(Some(other.digest())) && !other.is_compatible(Some(list.digest())),
+                !list.is_compatible(Some(other.digest()))
+                    && !other.is_compatible(Some(list.digest())),
                 "{other:?}"
             );
         }
@@ -111,7 +134,13 @@ mod tests {
         assert!(both.is_compatible(names(&[A])) && both.is_compatible(names(&[A, B])));
         assert!(!both.is_compatible(names(&[B])), "A was never lost");
         let three = VoterList::new(&[A, B, W], &[B, W]);
-        assert!(three.is_compatible(names(&[A, B])) && !three.is_compatible(names(&[A])), "two at once");
-        assert!(!VoterList::new(&[A], &[]).is_compatible(names(&[A, B])), "an older file");
+        assert!(
+            three.is_compatible(names(&[A, B])) && !three.is_compatible(names(&[A])),
+            "two at once"
+        );
+        assert!(
+            !VoterList::new(&[A], &[]).is_compatible(names(&[A, B])),
+            "an older file"
+        );
     }
 }

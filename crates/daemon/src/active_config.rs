@@ -30,7 +30,11 @@ pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
     }
     if file.file_name() == Path::new(hotspare_config::PATH).file_name() {
         places.push(file.with_file_name("last-good"));
-    } else if file.parent().and_then(Path::file_name).is_some_and(|directory| directory == "clusters.d") {
+    } else if file
+        .parent()
+        .and_then(Path::file_name)
+        .is_some_and(|directory| directory == "clusters.d")
+    {
         places.push(file.with_extension("last-good"));
     }
     places
@@ -45,12 +49,26 @@ pub fn find<E: std::fmt::Display>(
     mut read: impl FnMut(&Path) -> Result<Config, E>,
 ) -> Result<ActiveConfig, E> {
     let error = match read(file) {
-        Ok(config) => return Ok(ActiveConfig { config, file: file.into(), refused: None }),
+        Ok(config) => {
+            return Ok(ActiveConfig {
+                config,
+                file: file.into(),
+                refused: None,
+            });
+        }
         Err(error) => error,
     };
-    let good = last_good_paths(file).into_iter().find_map(|kept| Some((read(&kept).ok()?, kept)));
-    let Some((config, good)) = good else { return Err(error) };
-    Ok(ActiveConfig { config, file: good, refused: Some(truncate_error(&error)) })
+    let good = last_good_paths(file)
+        .into_iter()
+        .find_map(|kept| Some((read(&kept).ok()?, kept)));
+    let Some((config, good)) = good else {
+        return Err(error);
+    };
+    Ok(ActiveConfig {
+        config,
+        file: good,
+        refused: Some(truncate_error(&error)),
+    })
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.
@@ -81,7 +99,11 @@ pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     if now.as_ref().is_ok_and(has) {
         return now;
     }
-    last_good_paths(file).iter().filter_map(|kept| hotspare_config::read(kept).ok()).find(has).map_or(now, Ok)
+    last_good_paths(file)
+        .iter()
+        .filter_map(|kept| hotspare_config::read(kept).ok())
+        .find(has)
+        .map_or(now, Ok)
 }
 
 /// Returns the digest of `text` in the lease client's format.
@@ -93,7 +115,9 @@ pub fn digest_of(text: &[u8]) -> String {
 /// Returns the digest of the settings in `text`, if it is valid.
 #[must_use]
 pub fn settings_of(text: &str) -> Option<u64> {
-    Config::parse(hotspare_config::PATH, text).ok().map(|config| config.settings)
+    Config::parse(hotspare_config::PATH, text)
+        .ok()
+        .map(|config| config.settings)
 }
 
 /// Returns whether two texts differ at most in comments and layout.
@@ -105,7 +129,11 @@ pub fn is_equivalent(one: &str, other: &str) -> bool {
 /// Returns the log message for a fallback.
 #[must_use]
 pub fn fallback_message(file: &Path, good: &Path, why: &str) -> String {
-    format!("{} is not active; using {} instead: {why}", file.display(), good.display())
+    format!(
+        "{} is not active; using {} instead: {why}",
+        file.display(),
+        good.display()
+    )
 }
 
 /// Formats `error`, truncated for logging.
@@ -128,8 +156,14 @@ mod tests {
     #[test]
     fn an_unusable_file_falls_back_to_the_last_good_copy() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, good) = (directory.path().join("cluster.kdl"), directory.path().join("last-good"));
-        assert!(find(&file, hotspare_config::load).is_err(), "neither file exists");
+        let (file, good) = (
+            directory.path().join("cluster.kdl"),
+            directory.path().join("last-good"),
+        );
+        assert!(
+            find(&file, hotspare_config::load).is_err(),
+            "neither file exists"
+        );
         std::fs::write(&file, GOOD).unwrap();
         assert_eq!(find(&file, hotspare_config::load).unwrap().refused, None);
         std::fs::write(&good, GOOD).unwrap();
@@ -139,7 +173,10 @@ mod tests {
                 None => std::fs::remove_file(&file).unwrap(),
             }
             let found = find(&file, hotspare_config::load).unwrap();
-            assert_eq!((found.file.as_path(), found.config.cluster.as_str()), (good.as_path(), "shop"));
+            assert_eq!(
+                (found.file.as_path(), found.config.cluster.as_str()),
+                (good.as_path(), "shop")
+            );
             assert!(found.refused.is_some_and(|why| why.contains("cluster.kdl")));
         }
         assert!(
@@ -151,23 +188,36 @@ mod tests {
     #[test]
     fn the_active_text_is_found_by_digest() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, good) = (directory.path().join("cluster.kdl"), directory.path().join("last-good"));
+        let (file, good) = (
+            directory.path().join("cluster.kdl"),
+            directory.path().join("last-good"),
+        );
         std::fs::write(&good, GOOD).unwrap();
         let digest = digest_of(GOOD.as_bytes());
         std::fs::write(&file, "a log").unwrap();
         assert_eq!(text(&file, Some(&digest)).unwrap(), GOOD.as_bytes());
         assert_eq!(text(&file, None).unwrap(), b"a log");
-        std::fs::File::create(&file).unwrap().set_len(1 << 30).unwrap();
+        std::fs::File::create(&file)
+            .unwrap()
+            .set_len(1 << 30)
+            .unwrap();
         assert_eq!(text(&file, Some(&digest)).unwrap(), GOOD.as_bytes());
         assert!(text(&file, None).is_err());
         std::fs::remove_file(&file).unwrap();
         nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert_eq!(text(&file, Some(&digest)).unwrap(), GOOD.as_bytes(), "a FIFO must not block");
+        assert_eq!(
+            text(&file, Some(&digest)).unwrap(),
+            GOOD.as_bytes(),
+            "a FIFO must not block"
+        );
     }
 
     #[test]
     fn long_errors_are_truncated_at_a_character_boundary() {
         let text = truncate_error(&"ä".repeat(ERROR_MAX));
-        assert!(text.len() <= ERROR_MAX + 3 && text.ends_with("ä..."), "{text}");
+        assert!(
+            text.len() <= ERROR_MAX + 3 && text.ends_with("ä..."),
+            "{text}"
+        );
     }
 }

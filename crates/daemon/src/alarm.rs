@@ -39,7 +39,10 @@ impl Timer {
     pub fn set(&self, boot: u64) -> io::Result<()> {
         // A time of zero would disarm it.
         let at = TimeSpec::nanoseconds(i64::try_from(boot.max(1)).unwrap_or(i64::MAX));
-        Ok(self.0.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME)?)
+        Ok(self.0.set(
+            Expiration::OneShot(at),
+            TimerSetTimeFlags::TFD_TIMER_ABSTIME,
+        )?)
     }
 }
 
@@ -63,7 +66,11 @@ impl AsyncTimer {
     pub fn new() -> io::Result<AsyncTimer> {
         let timer = Timer::new()?;
         let expired = register_readable(timer.as_fd().try_clone_to_owned()?)?;
-        Ok(AsyncTimer { timer, expired, set: 0 })
+        Ok(AsyncTimer {
+            timer,
+            expired,
+            set: 0,
+        })
     }
 
     /// Waits until `boot`, in nanoseconds of the boot clock. Safe to cancel.
@@ -98,14 +105,25 @@ mod tests {
     fn the_timer_is_absolute_and_uses_the_boot_clock() {
         let timer = Timer::new().unwrap();
         timer.set(clock::now().boot + 3_600_000_000_000).unwrap();
-        let fdinfo = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", timer.as_fd().as_raw_fd())).unwrap();
-        assert!(fdinfo.contains("clockid: 7\n"), "not CLOCK_BOOTTIME: {fdinfo}");
-        assert!(fdinfo.contains("settime flags: 01\n"), "not TFD_TIMER_ABSTIME: {fdinfo}");
+        let fdinfo =
+            std::fs::read_to_string(format!("/proc/self/fdinfo/{}", timer.as_fd().as_raw_fd()))
+                .unwrap();
+        assert!(
+            fdinfo.contains("clockid: 7\n"),
+            "not CLOCK_BOOTTIME: {fdinfo}"
+        );
+        assert!(
+            fdinfo.contains("settime flags: 01\n"),
+            "not TFD_TIMER_ABSTIME: {fdinfo}"
+        );
     }
 
     #[test]
     fn the_alarm_never_fires_early_and_can_be_reset() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let mut alarm = AsyncTimer::new().unwrap();
             for wait in [30_000_000, 0, 1_000_000] {

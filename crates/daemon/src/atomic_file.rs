@@ -11,30 +11,45 @@ use std::path::Path;
 /// # Errors
 /// Fails on an I/O error, leaving the old file in place.
 pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    write_as(path, bytes, |file| file.set_permissions(Permissions::from_mode(mode)))
+    write_as(path, bytes, |file| {
+        file.set_permissions(Permissions::from_mode(mode))
+    })
 }
 
 /// Like [`write()`], but `prepare` sets up the new file while it is still empty and private.
 ///
 /// # Errors
 /// As [`write()`].
-pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result<()>) -> Result<()> {
-    if std::fs::metadata(path)
-        .is_ok_and(|found| found.file_type().is_char_device() || found.file_type().is_block_device())
-    {
-        return Err(Error::new(ErrorKind::InvalidInput, "refusing to replace a device with a regular file"));
+pub fn write_as(
+    path: &Path,
+    bytes: &[u8],
+    prepare: impl FnOnce(&File) -> Result<()>,
+) -> Result<()> {
+    if std::fs::metadata(path).is_ok_and(|found| {
+        found.file_type().is_char_device() || found.file_type().is_block_device()
+    }) {
+        return Err(Error::new(
+            ErrorKind::InvalidInput,
+            "refusing to replace a device with a regular file",
+        ));
     }
     let fresh = path.with_added_extension("new");
     let _ = std::fs::remove_file(&fresh);
     let put = || {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&fresh)?;
         prepare(&file)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&fresh, path)
     };
     put().inspect_err(|_| drop(std::fs::remove_file(&fresh)))?;
-    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    let directory = path
+        .parent()
+        .filter(|directory| !directory.as_os_str().is_empty());
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -65,12 +80,18 @@ mod tests {
         write(&path, b"old", 0o640).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().mode() & 0o7777, 0o640);
         let full = |_: &File| Err(ErrorKind::StorageFull.into());
-        assert_eq!(write_as(&path, b"new", full).unwrap_err().kind(), ErrorKind::StorageFull);
+        assert_eq!(
+            write_as(&path, b"new", full).unwrap_err().kind(),
+            ErrorKind::StorageFull
+        );
         assert_eq!(std::fs::read(&path).unwrap(), b"old");
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
         let device = directory.path().join("null");
         std::os::unix::fs::symlink("/dev/null", &device).unwrap();
-        assert!(write(&device, b"new", 0o644).is_err() && device.is_symlink(), "a device must not be replaced");
+        assert!(
+            write(&device, b"new", 0o644).is_err() && device.is_symlink(),
+            "a device must not be replaced"
+        );
     }
 
     #[test]

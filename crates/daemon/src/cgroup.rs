@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 #[must_use]
 pub fn root() -> &'static Path {
     let unified = Path::new("/sys/fs/cgroup/unified");
-    if unified.join("cgroup.controllers").exists() { unified } else { Path::new("/sys/fs/cgroup") }
+    if unified.join("cgroup.controllers").exists() {
+        unified
+    } else {
+        Path::new("/sys/fs/cgroup")
+    }
 }
 
 /// Returns the directory of `slice`. systemd nests `a-b.slice` in `a.slice`.
@@ -30,7 +34,8 @@ pub fn unit_directory(group: &str) -> Option<PathBuf> {
 /// Whether the cgroup or a descendant contains a process. A missing cgroup is empty.
 #[must_use]
 pub fn populated(directory: &Path) -> bool {
-    std::fs::read_to_string(directory.join("cgroup.events")).is_ok_and(|events| events.contains("populated 1"))
+    std::fs::read_to_string(directory.join("cgroup.events"))
+        .is_ok_and(|events| events.contains("populated 1"))
 }
 
 /// Whether the gate unit has a running process. A file lock would not do, because any user who can read the file could
@@ -46,14 +51,23 @@ mod tests {
 
     #[test]
     fn dashes_nest_slices() {
-        assert!(slice_directory("cluster-default.slice").ends_with("cluster.slice/cluster-default.slice"));
-        assert_eq!(slice_directory("cluster.slice"), root().join("cluster.slice"));
+        assert!(
+            slice_directory("cluster-default.slice")
+                .ends_with("cluster.slice/cluster-default.slice")
+        );
+        assert_eq!(
+            slice_directory("cluster.slice"),
+            root().join("cluster.slice")
+        );
     }
 
     #[test]
     fn a_unit_without_processes_has_no_directory() {
         assert_eq!(unit_directory(""), None);
         assert_eq!(unit_directory("/"), None, "the root cgroup is not a unit");
-        assert_eq!(unit_directory("/system.slice/x.service"), Some(root().join("system.slice/x.service")));
+        assert_eq!(
+            unit_directory("/system.slice/x.service"),
+            Some(root().join("system.slice/x.service"))
+        );
     }
 }

@@ -65,11 +65,18 @@ pub fn wait_or_kill(child: &mut Child, limit: Duration) -> io::Result<Option<Exi
 ///
 /// # Errors
 /// Fails if waiting fails.
-pub fn wait_or_abandon(program: &Path, mut child: Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
+pub fn wait_or_abandon(
+    program: &Path,
+    mut child: Child,
+    limit: Duration,
+) -> io::Result<Option<ExitStatus>> {
     let ended = wait_timeout(&mut child, limit);
     if !matches!(ended, Ok(Some(_))) {
         let _ = killpg(process_group(&child), Signal::SIGKILL);
-        ABANDONED.lock().unwrap_or_else(PoisonError::into_inner).push((program.to_owned(), child));
+        ABANDONED
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push((program.to_owned(), child));
     }
     ended
 }
@@ -80,7 +87,9 @@ pub fn is_still_blocked(program: &Path, limit: Duration) -> bool {
     let began = Instant::now();
     loop {
         let mut abandoned = ABANDONED.lock().unwrap_or_else(PoisonError::into_inner);
-        abandoned.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)) || has_members(process_group(child)));
+        abandoned.retain_mut(|(_, child)| {
+            matches!(child.try_wait(), Ok(None)) || has_members(process_group(child))
+        });
         let is_blocked = abandoned.iter().any(|(path, _)| path.as_path() == program);
         drop(abandoned);
         if !is_blocked || began.elapsed() >= limit {
@@ -99,11 +108,17 @@ fn has_members(group: Pid) -> bool {
     let group = group.to_string();
     let is_member = |stat: String| {
         // The state, the parent and the process group follow the name.
-        let mut fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        let mut fields = stat
+            .rsplit(')')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
         fields.next() != Some("Z") && fields.nth(1) == Some(group.as_str())
     };
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| std::fs::read_to_string(entry.path().join("stat")).ok()).any(is_member)
+    entries
+        .filter_map(|entry| std::fs::read_to_string(entry.path().join("stat")).ok())
+        .any(is_member)
 }
 
 /// Waits for a child, or returns `None` after `limit` and leaves it running. A process blocked on a hung disk cannot be
@@ -117,7 +132,8 @@ pub fn wait_timeout(child: &mut Child, limit: Duration) -> io::Result<Option<Exi
     loop {
         let left = limit.saturating_sub(began.elapsed());
         // Round up to avoid spinning during the last millisecond.
-        let most = PollTimeout::try_from(left.as_millis() + u128::from(!left.is_zero())).unwrap_or(PollTimeout::MAX);
+        let most = PollTimeout::try_from(left.as_millis() + u128::from(!left.is_zero()))
+            .unwrap_or(PollTimeout::MAX);
         match poll(&mut [PollFd::new(end.as_fd(), PollFlags::POLLIN)], most) {
             Ok(0) if began.elapsed() >= limit => return Ok(None),
             Ok(0) | Err(Errno::EINTR) => {}
@@ -135,15 +151,29 @@ mod tests {
     use std::process::Stdio;
 
     fn shell(script: &str) -> Child {
-        Command::new("/bin/sh").args(["-c", script]).process_group(0).stdout(Stdio::piped()).spawn().unwrap()
+        Command::new("/bin/sh")
+            .args(["-c", script])
+            .process_group(0)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap()
     }
 
     #[test]
     fn the_status_is_returned_and_a_timeout_kills_the_process_group() {
         let long = Duration::from_secs(60);
-        assert_eq!(wait_or_kill(&mut shell("exit 3"), long).unwrap().unwrap().code(), Some(3));
+        assert_eq!(
+            wait_or_kill(&mut shell("exit 3"), long)
+                .unwrap()
+                .unwrap()
+                .code(),
+            Some(3)
+        );
         let mut hangs = shell("tail -f /dev/null & tail -f /dev/null");
-        assert_eq!(wait_or_kill(&mut hangs, Duration::from_millis(50)).unwrap(), None);
+        assert_eq!(
+            wait_or_kill(&mut hangs, Duration::from_millis(50)).unwrap(),
+            None
+        );
         // All processes inherited the pipe, so end-of-file proves that all have exited.
         hangs.stdout.unwrap().read_to_end(&mut Vec::new()).unwrap();
     }
@@ -152,9 +182,16 @@ mod tests {
     fn a_check_that_survives_the_kill_times_out_and_blocks_its_next_run() {
         let program = Path::new("/bin/cat");
         // It leads no process group, so the signal has no effect, as in uninterruptible sleep.
-        let mut child = Command::new("/bin/sh").args(["-c", "read line"]).stdin(Stdio::piped()).spawn().unwrap();
+        let mut child = Command::new("/bin/sh")
+            .args(["-c", "read line"])
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap();
         let input = child.stdin.take();
-        assert_eq!(wait_or_abandon(program, child, Duration::from_millis(50)).unwrap(), None);
+        assert_eq!(
+            wait_or_abandon(program, child, Duration::from_millis(50)).unwrap(),
+            None
+        );
         assert!(is_still_blocked(program, Duration::from_millis(50)));
         assert!(!is_still_blocked(Path::new("/bin/true"), Duration::ZERO));
         drop(input);

@@ -13,19 +13,26 @@ pub fn now() -> Timestamp {
         let time = clock_gettime(clock).expect("the kernel has this clock");
         hotspare_core::time::nanos(Duration::from(time))
     };
-    Timestamp { boot: read(ClockId::CLOCK_BOOTTIME), raw: read(ClockId::CLOCK_MONOTONIC_RAW) }
+    Timestamp {
+        boot: read(ClockId::CLOCK_BOOTTIME),
+        raw: read(ClockId::CLOCK_MONOTONIC_RAW),
+    }
 }
 
 /// Returns the CPU time used by this thread.
 #[must_use]
 pub fn thread_cpu_time() -> Duration {
-    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("the kernel has this clock").into()
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)
+        .expect("the kernel has this clock")
+        .into()
 }
 
 /// Returns the wall-clock time at which the boot clock was zero.
 #[must_use]
 pub fn epoch() -> Duration {
-    let day = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let day = std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap_or_default();
     day.saturating_sub(Duration::from_nanos(now().boot))
 }
 
@@ -45,7 +52,11 @@ pub fn is_synchronized() -> Option<bool> {
 pub fn sleep_until(boot: u64) {
     let at = TimeSpec::nanoseconds(i64::try_from(boot).unwrap_or(i64::MAX));
     // A signal interrupts the sleep. Callers check the time again.
-    let _ = clock_nanosleep(ClockId::CLOCK_BOOTTIME, ClockNanosleepFlags::TIMER_ABSTIME, &at);
+    let _ = clock_nanosleep(
+        ClockId::CLOCK_BOOTTIME,
+        ClockNanosleepFlags::TIMER_ABSTIME,
+        &at,
+    );
 }
 
 /// Returns a digest of the boot ID. A container has its own boot ID.

@@ -26,8 +26,12 @@ pub fn files() -> impl Iterator<Item = PathBuf> {
 #[must_use]
 pub fn installed() -> Vec<InstalledCluster> {
     let load = |file: PathBuf| {
-        let config = active_config::find(&file, hotspare_config::load).ok()?.config;
-        let me = identity::this_node(&config, None).ok().map(|node| node.name.clone());
+        let config = active_config::find(&file, hotspare_config::load)
+            .ok()?
+            .config;
+        let me = identity::this_node(&config, None)
+            .ok()
+            .map(|node| node.name.clone());
         Some(InstalledCluster { file, config, me })
     };
     files().filter_map(load).collect()
@@ -37,15 +41,23 @@ pub fn installed() -> Vec<InstalledCluster> {
 #[must_use]
 pub fn texts() -> Vec<String> {
     let valid = files().filter_map(|file| active_config::find(&file, hotspare_config::load).ok());
-    valid.filter_map(|found| hotspare_config::read_as_standard_kdl(&found.file).ok()).collect()
+    valid
+        .filter_map(|found| hotspare_config::read_as_standard_kdl(&found.file).ok())
+        .collect()
 }
 
 /// Returns whether `state` has registers that do not belong to the cluster of another file than `file`.
 #[must_use]
 pub fn has_registers(file: &Path, state: &Path) -> bool {
-    let others: Vec<_> = installed().into_iter().filter(|it| it.file != file).map(|it| it.config.cluster).collect();
+    let others: Vec<_> = installed()
+        .into_iter()
+        .filter(|it| it.file != file)
+        .map(|it| it.config.cluster)
+        .collect();
     let mut entries = std::fs::read_dir(state).into_iter().flatten().flatten();
-    entries.any(|entry| entry.path().is_dir() && others.iter().all(|name| entry.file_name() != name.as_str()))
+    entries.any(|entry| {
+        entry.path().is_dir() && others.iter().all(|name| entry.file_name() != name.as_str())
+    })
 }
 
 /// Refuses an `operation` that would affect all clusters of this machine, if there are several.
@@ -53,11 +65,20 @@ pub fn has_registers(file: &Path, state: &Path) -> bool {
 /// # Errors
 /// Fails with the names of the clusters, and `help`.
 pub fn ensure_single(operation: &str, help: &str) -> Result<(), Failure> {
-    let names: Vec<String> = installed().into_iter().map(|it| it.config.cluster).collect();
+    let names: Vec<String> = installed()
+        .into_iter()
+        .map(|it| it.config.cluster)
+        .collect();
     if names.len() < 2 {
         return Ok(());
     }
-    Err(Failure::new(Exit::No, format!("cannot {operation}: it votes in the clusters {}\n{help}", names.join(", "))))
+    Err(Failure::new(
+        Exit::No,
+        format!(
+            "cannot {operation}: it votes in the clusters {}\n{help}",
+            names.join(", ")
+        ),
+    ))
 }
 
 /// Refuses to replace the machine's key while several clusters know it.
@@ -65,7 +86,10 @@ pub fn ensure_single(operation: &str, help: &str) -> Result<(), Failure> {
 /// # Errors
 /// Fails if the machine has several clusters.
 pub fn ensure_key_is_unshared() -> Result<(), Failure> {
-    ensure_single("replace its key", "First move the votes of the other clusters away with `hotspare voters`.")
+    ensure_single(
+        "replace its key",
+        "First move the votes of the other clusters away with `hotspare voters`.",
+    )
 }
 
 /// Refuses a change from a release up to 0.3.0, which does not say what cluster it means.
@@ -73,7 +97,10 @@ pub fn ensure_key_is_unshared() -> Result<(), Failure> {
 /// # Errors
 /// Fails if the machine has several clusters.
 pub fn ensure_unambiguous() -> Result<(), Failure> {
-    ensure_single("tell which cluster to change", "Upgrade hotspare on the node that runs this command.")
+    ensure_single(
+        "tell which cluster to change",
+        "Upgrade hotspare on the node that runs this command.",
+    )
 }
 
 /// The cluster that a request names. Without names and keys, it means the one in [`PATH`].
@@ -95,15 +122,20 @@ impl ClusterSelector<'_> {
     #[must_use]
     pub fn matches(&self, config: &Config, me: Option<&str>) -> bool {
         let is_candidate = |name: &str| config.groups_of(name).next().is_some();
-        let mut peers = config.nodes.iter().filter(|node| Some(node.name.as_str()) != me);
-        let is_related =
-            peers.any(|node| self.has_key(node) && (is_candidate(&node.name) || me.is_some_and(is_candidate)));
+        let mut peers = config
+            .nodes
+            .iter()
+            .filter(|node| Some(node.name.as_str()) != me);
+        let is_related = peers.any(|node| {
+            self.has_key(node) && (is_candidate(&node.name) || me.is_some_and(is_candidate))
+        });
 
         if self.names.contains(&config.cluster) {
             is_related || self.keys.is_empty()
         } else {
             // The machine may have missed a change of the name.
-            is_related && (self.names.is_empty() || config.nodes.iter().all(|node| self.has_key(node)))
+            is_related
+                && (self.names.is_empty() || config.nodes.iter().all(|node| self.has_key(node)))
         }
     }
 
@@ -123,8 +155,16 @@ impl ClusterSelector<'_> {
 
         let is_main = |it: &InstalledCluster| it.file == Path::new(PATH);
         let has_name = |it: &InstalledCluster| self.names.contains(&it.config.cluster);
-        let known_keys = |it: &InstalledCluster| it.config.nodes.iter().filter(|node| self.has_key(node)).count();
-        let matching = installed.iter().filter(|it| self.matches(&it.config, it.me.as_deref()));
+        let known_keys = |it: &InstalledCluster| {
+            it.config
+                .nodes
+                .iter()
+                .filter(|node| self.has_key(node))
+                .count()
+        };
+        let matching = installed
+            .iter()
+            .filter(|it| self.matches(&it.config, it.me.as_deref()));
         let own = matching.max_by_key(|it| (has_name(it), known_keys(it), is_main(it)));
         let file = match own {
             Some(own) => own.file.clone(),
@@ -135,27 +175,41 @@ impl ClusterSelector<'_> {
         match installed.iter().find(|it| has_name(it) && it.file != file) {
             None => Ok(file),
             Some(InstalledCluster { file, config, .. }) => {
-                let cause =
-                    format!("it belongs to another cluster with the name {} ({})", config.cluster, file.display());
-                Err(Failure::new(Exit::No, format!("{cause}\nClusters that share a machine need different names.")))
+                let cause = format!(
+                    "it belongs to another cluster with the name {} ({})",
+                    config.cluster,
+                    file.display()
+                );
+                Err(Failure::new(
+                    Exit::No,
+                    format!("{cause}\nClusters that share a machine need different names."),
+                ))
             }
         }
     }
 
     fn unused_file(&self, installed: &[InstalledCluster]) -> Result<PathBuf, Failure> {
-        let message =
-            "it belongs to another cluster\nTo share it, upgrade hotspare on the node that runs this command.";
-        let name = self.names.first().ok_or_else(|| Failure::new(Exit::No, message))?.replace('/', "-");
+        let message = "it belongs to another cluster\nTo share it, upgrade hotspare on the node that runs this command.";
+        let name = self
+            .names
+            .first()
+            .ok_or_else(|| Failure::new(Exit::No, message))?
+            .replace('/', "-");
 
         let path = |stem: &str| Path::new(CLUSTERS_DIRECTORY).join(format!("{stem}.kdl"));
-        Ok(path(&unused_name(&name, |stem| installed.iter().any(|it| it.file == path(stem)))))
+        Ok(path(&unused_name(&name, |stem| {
+            installed.iter().any(|it| it.file == path(stem))
+        })))
     }
 }
 
 /// Returns `name`, with a number appended if it is taken.
 pub fn unused_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let numbered = (2..u32::MAX).map(|number| format!("{name}-{number}"));
-    std::iter::once(name.to_owned()).chain(numbered).find(|it| !is_taken(it)).expect("few names are taken")
+    std::iter::once(name.to_owned())
+        .chain(numbered)
+        .find(|it| !is_taken(it))
+        .expect("few names are taken")
 }
 
 #[cfg(test)]
@@ -163,15 +217,27 @@ mod tests {
     use super::*;
 
     fn cluster(file: &str, name: &str, keys: &str) -> InstalledCluster {
-        let mut config = Config::parse(PATH, include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        let mut config =
+            Config::parse(PATH, include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
         config.cluster = name.into();
-        config.nodes.iter_mut().zip(keys.bytes()).for_each(|(node, key)| node.key = [key; 32]);
-        InstalledCluster { file: file.into(), config, me: Some("witness".into()) }
+        config
+            .nodes
+            .iter_mut()
+            .zip(keys.bytes())
+            .for_each(|(node, key)| node.key = [key; 32]);
+        InstalledCluster {
+            file: file.into(),
+            config,
+            me: Some("witness".into()),
+        }
     }
 
     #[test]
     fn a_request_never_reaches_another_cluster() {
-        let installed = [cluster(PATH, "one", "abw"), cluster("/etc/hotspare/clusters.d/old.kdl", "two", "cdw")];
+        let installed = [
+            cluster(PATH, "one", "abw"),
+            cluster("/etc/hotspare/clusters.d/old.kdl", "two", "cdw"),
+        ];
         for (case, names, keys, expected) in [
             ("a local command", "", "", Some("cluster")),
             ("the first", "one", "abw", Some("cluster")),
@@ -181,15 +247,32 @@ mod tests {
             ("a replaced candidate", "two", "cxw", Some("old")),
             ("a missed new name", "new", "cdw", Some("old")),
             ("a new cluster", "new", "efw", Some("new")),
-            ("a candidate that is its witness", "new", "efwa", Some("new")),
+            (
+                "a candidate that is its witness",
+                "new",
+                "efwa",
+                Some("new"),
+            ),
             ("a file name that is taken", "old", "", Some("old-2")),
             ("a namesake", "one", "efw", None),
             ("a new name that is taken", "two one", "cdw", None),
         ] {
             let names = names.split_whitespace().map(String::from).collect();
-            let keys = keys.bytes().map(|key| identity::format_public_key(&[key; 32])).collect();
-            let file = ClusterSelector { names: &names, keys: &keys }.select(&installed, || false).ok();
-            assert_eq!(file.as_deref().and_then(|file| file.file_stem()?.to_str()), expected, "{case}");
+            let keys = keys
+                .bytes()
+                .map(|key| identity::format_public_key(&[key; 32]))
+                .collect();
+            let file = ClusterSelector {
+                names: &names,
+                keys: &keys,
+            }
+            .select(&installed, || false)
+            .ok();
+            assert_eq!(
+                file.as_deref().and_then(|file| file.file_stem()?.to_str()),
+                expected,
+                "{case}"
+            );
         }
     }
 }

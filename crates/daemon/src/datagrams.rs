@@ -42,12 +42,28 @@ impl UdpSockets {
     /// Fails if the port is in use.
     pub fn bind(port: u16, config: &Config) -> io::Result<UdpSockets> {
         let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
-        let wants_v6 = config.nodes.iter().flat_map(Node::link_addresses).any(|ip| ip.is_ipv6());
+        let wants_v6 = config
+            .nodes
+            .iter()
+            .flat_map(Node::link_addresses)
+            .any(|ip| ip.is_ipv6());
         // Names and the reachability checks of IPv6 service addresses also use this socket, but can work without it.
-        let has_names = config.nodes.iter().flat_map(|node| &node.links).any(|link| link.address().is_none());
-        let serves_v6 = config.groups.iter().flat_map(|group| &group.addresses).any(|address| address.net.is_ipv6());
+        let has_names = config
+            .nodes
+            .iter()
+            .flat_map(|node| &node.links)
+            .any(|link| link.address().is_none());
+        let serves_v6 = config
+            .groups
+            .iter()
+            .flat_map(|group| &group.addresses)
+            .any(|address| address.net.is_ipv6());
         let open_v6 = || bind_v6(port).and_then(register_readable);
-        let v6 = if wants_v6 { Some(open_v6()?) } else { (serves_v6 || has_names).then(open_v6).and_then(Result::ok) };
+        let v6 = if wants_v6 {
+            Some(open_v6()?)
+        } else {
+            (serves_v6 || has_names).then(open_v6).and_then(Result::ok)
+        };
         Ok(UdpSockets { v4, v6, unsent: 0 })
     }
 
@@ -95,7 +111,10 @@ fn bind_v6(port: u16) -> io::Result<UdpSocket> {
     let fd = socket::socket(AddressFamily::Inet6, SockType::Datagram, flags, None)?;
     socket::setsockopt(&fd, sockopt::Ipv6V6Only, &true)?;
     let address = std::net::SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, port, 0, 0);
-    socket::bind(std::os::fd::AsRawFd::as_raw_fd(&fd), &SockaddrIn6::from(address))?;
+    socket::bind(
+        std::os::fd::AsRawFd::as_raw_fd(&fd),
+        &SockaddrIn6::from(address),
+    )?;
     Ok(UdpSocket::from(fd))
 }
 
@@ -107,13 +126,21 @@ fn register_readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     crate::alarm::register_readable(socket)
 }
 
-async fn next(socket: &AsyncFd<UdpSocket>, buffer: &mut [u8; 2048]) -> io::Result<(usize, SocketAddr)> {
-    socket.async_io(Interest::READABLE, |socket| socket.recv_from(buffer)).await
+async fn next(
+    socket: &AsyncFd<UdpSocket>,
+    buffer: &mut [u8; 2048],
+) -> io::Result<(usize, SocketAddr)> {
+    socket
+        .async_io(Interest::READABLE, |socket| socket.recv_from(buffer))
+        .await
 }
 
 fn is_icmp(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
-    matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
+    matches!(
+        error.kind(),
+        ConnectionRefused | HostUnreachable | NetworkUnreachable
+    )
 }
 
 #[cfg(test)]
@@ -130,7 +157,11 @@ mod tests {
         (0..BURST).for_each(|_| assert_eq!(sender.send_to(&[0; 100], address).unwrap(), 100));
         let mut buffer = [0; 2048];
         for _ in 0..BURST {
-            let received = tokio::time::timeout(std::time::Duration::from_secs(5), next(&receiver, &mut buffer)).await;
+            let received = tokio::time::timeout(
+                std::time::Duration::from_secs(5),
+                next(&receiver, &mut buffer),
+            )
+            .await;
             assert_eq!(received.expect("a datagram was dropped").unwrap().0, 100);
         }
     }

@@ -71,8 +71,17 @@ mod tests {
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(1, &[7; BLOCK]).unwrap();
         let again = SharedDisk::open(file.path()).unwrap();
-        assert_eq!((again.read(0).unwrap(), again.read(1).unwrap()), ([0; BLOCK], [7; BLOCK]));
-        assert_eq!(again.read(2).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        assert!(SharedDisk::passed("disk").is_none(), "no descriptor was passed");
+        assert_eq!(
+            (again.read(0).unwrap(), again.read(1).unwrap()),
+            ([0; BLOCK], [7; BLOCK])
+        );
+        assert_eq!(
+            again.read(2).unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
+        assert!(
+            SharedDisk::passed("disk").is_none(),
+            "no descriptor was passed"
+        );
     }
 }

@@ -46,7 +46,11 @@ impl DiskDatagram {
         let (disk, rest) = bytes.split_first_chunk::<8>()?;
         let (node, rest) = rest.split_first_chunk::<8>()?;
         let [disk, node] = [disk, node].map(|id| NodeId(u64::from_be_bytes(*id)));
-        Some(DiskDatagram { disk, node, frames: decode(rest).ok()? })
+        Some(DiskDatagram {
+            disk,
+            node,
+            frames: decode(rest).ok()?,
+        })
     }
 }
 
@@ -67,7 +71,10 @@ impl DiskSocket {
         let socket = UnixDatagram::bind(path)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
         socket.set_nonblocking(true)?;
-        Ok(DiskSocket { socket: crate::alarm::register_readable(socket)?, senders: BTreeMap::new() })
+        Ok(DiskSocket {
+            socket: crate::alarm::register_readable(socket)?,
+            senders: BTreeMap::new(),
+        })
     }
 
     /// Receives the next valid datagram. Safe to cancel.

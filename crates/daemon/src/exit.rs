@@ -38,13 +38,19 @@ pub struct Failure {
 impl Failure {
     #[must_use]
     pub fn new(exit: Exit, message: impl std::fmt::Display) -> Failure {
-        Failure { exit, message: message.to_string() }
+        Failure {
+            exit,
+            message: message.to_string(),
+        }
     }
 }
 
 impl Exit {
     /// Returns a closure that adds context and this status to an error: `.map_err(Exit::IoErr.why("cannot write"))`.
-    pub fn context<E: std::fmt::Display>(self, what: impl std::fmt::Display) -> impl FnOnce(E) -> Failure {
+    pub fn context<E: std::fmt::Display>(
+        self,
+        what: impl std::fmt::Display,
+    ) -> impl FnOnce(E) -> Failure {
         move |error| Failure::new(self, format!("{what}: {error}"))
     }
 }
@@ -64,8 +70,13 @@ pub fn set_version(version: &'static str) {
 
 /// Parses the arguments, runs `main`, prints any error to standard error, and returns the exit status.
 pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> ExitCode {
-    let command = VERSION.get().map_or_else(A::command, |version| A::command().version(*version));
-    let args = match command.try_get_matches().and_then(|matches| A::from_arg_matches(&matches)) {
+    let command = VERSION
+        .get()
+        .map_or_else(A::command, |version| A::command().version(*version));
+    let args = match command
+        .try_get_matches()
+        .and_then(|matches| A::from_arg_matches(&matches))
+    {
         Ok(args) => args,
         Err(error) => {
             if error.use_stderr() {
@@ -74,7 +85,11 @@ pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> Ex
             }
             let colours = std::io::IsTerminal::is_terminal(&std::io::stdout());
             let help = error.render();
-            crate::print(if colours { help.ansi().to_string() } else { help.to_string() });
+            crate::print(if colours {
+                help.ansi().to_string()
+            } else {
+                help.to_string()
+            });
             return end(Ok(Exit::Done));
         }
     };
@@ -135,6 +150,8 @@ mod tests {
             (Exit::NoPerm, 77),
             (Exit::Config, 78),
         ];
-        codes.into_iter().for_each(|(exit, number)| assert_eq!(exit as i32, number, "{exit:?}"));
+        codes
+            .into_iter()
+            .for_each(|(exit, number)| assert_eq!(exit as i32, number, "{exit:?}"));
     }
 }

@@ -25,9 +25,14 @@ const NO_KEY: &[u8] = b"none";
 /// # Errors
 /// Fails if the host name is unavailable or not UTF-8.
 pub fn host_name() -> Result<String, Failure> {
-    let name = nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
-    name.into_string()
-        .map_err(|name| Failure::new(Exit::OsErr, format!("the host name {} is not valid UTF-8", name.display())))
+    let name =
+        nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
+    name.into_string().map_err(|name| {
+        Failure::new(
+            Exit::OsErr,
+            format!("the host name {} is not valid UTF-8", name.display()),
+        )
+    })
 }
 
 /// Finds the local node by `name`, by host name or, failing that, by its key. The host name may be wrong or not yet
@@ -70,7 +75,9 @@ fn node_of_key(config: &Config) -> Option<&Node> {
 
 fn credential(name: &str, fallback: &str) -> PathBuf {
     match std::env::var_os("CREDENTIALS_DIRECTORY") {
-        Some(directory) if Path::new(&directory).join(name).exists() => Path::new(&directory).join(name),
+        Some(directory) if Path::new(&directory).join(name).exists() => {
+            Path::new(&directory).join(name)
+        }
         _ => PathBuf::from(fallback),
     }
 }
@@ -83,19 +90,26 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
     let path = credential("node.key", KEY);
     let shown = path.display();
     let key = read_key(&path).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => {
-            Failure::new(Exit::NoPerm, format!("cannot read the private key {shown}: only root can read it"))
-        }
-        _ => Exit::Config.context(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(
-            error,
+        ErrorKind::PermissionDenied => Failure::new(
+            Exit::NoPerm,
+            format!("cannot read the private key {shown}: only root can read it"),
         ),
+        _ => Exit::Config.context(format!(
+            "cannot read the private key {shown} (create one with `hotspare keygen`)"
+        ))(error),
     })?;
     let key = key.ok_or_else(|| match hotspare_config::read(&path) {
         Ok(text) if text.trim_ascii() == NO_KEY => {
             let help = "Run `hotspare keygen`, then restart this daemon.";
-            Failure::new(Exit::Config, format!("this machine has no private key in {KEY}\n{help}"))
+            Failure::new(
+                Exit::Config,
+                format!("this machine has no private key in {KEY}\n{help}"),
+            )
         }
-        _ => Failure::new(Exit::DataErr, format!("{shown} does not contain a valid private key")),
+        _ => Failure::new(
+            Exit::DataErr,
+            format!("{shown} does not contain a valid private key"),
+        ),
     })?;
     secret()?;
     if key.public() != node.key {
@@ -113,7 +127,10 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
                 )
             }
         };
-        return Err(Failure::new(Exit::Config, format!("{shown} is not the key of \"{name}\": {help}")));
+        return Err(Failure::new(
+            Exit::Config,
+            format!("{shown} is not the key of \"{name}\": {help}"),
+        ));
     }
     Ok(key)
 }
@@ -123,7 +140,9 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
 /// # Errors
 /// Fails if the file cannot be read.
 pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
-    Ok(hotspare_config::decode(&hotspare_config::read(path)?).ok().and_then(|file| parse_key(&file.text)))
+    Ok(hotspare_config::decode(&hotspare_config::read(path)?)
+        .ok()
+        .and_then(|file| parse_key(&file.text)))
 }
 
 /// Formats a public key as it is written in the configuration.
@@ -135,7 +154,10 @@ pub fn format_public_key(key: &[u8; 32]) -> String {
 /// Parses the first line that is not a comment as a private key.
 #[must_use]
 pub fn parse_key(text: &str) -> Option<Key> {
-    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
+    let lines = text
+        .trim_start_matches('\u{feff}')
+        .split(['\n', '\r'])
+        .map(str::trim);
     lines
         .into_iter()
         .find(|line| !line.is_empty() && !line.starts_with('#'))
@@ -147,7 +169,13 @@ pub fn parse_key(text: &str) -> Option<Key> {
 #[must_use]
 pub fn format_key(key: &Key) -> (String, String) {
     let public = STANDARD.encode(key.public());
-    (format!("# private key of a hotspare node, public key {public}\n{}\n", STANDARD.encode(key.0)), public)
+    (
+        format!(
+            "# private key of a hotspare node, public key {public}\n{}\n",
+            STANDARD.encode(key.0)
+        ),
+        public,
+    )
 }
 
 /// Creates the session endpoint of `service` for all active nodes. A new handshake starts after `reply_timeout` without a
@@ -155,28 +183,50 @@ pub fn format_key(key: &Key) -> (String, String) {
 #[must_use]
 pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Duration) -> Endpoint {
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
-    let mut endpoint = Endpoint::new(key.clone(), handshake_parameters(config), service, reply_timeout, seed);
+    let mut endpoint = Endpoint::new(
+        key.clone(),
+        handshake_parameters(config),
+        service,
+        reply_timeout,
+        seed,
+    );
     endpoint.set_epoch(crate::clock::epoch());
     // The lease client and the arbiter refuse to start without a boot ID.
     if let Ok(id) = crate::clock::boot_digest() {
-        let started = crate::clock::started().unwrap_or_else(|| Duration::from_nanos(crate::clock::now().boot));
+        let started = crate::clock::started()
+            .unwrap_or_else(|| Duration::from_nanos(crate::clock::now().boot));
         endpoint.set_boot(Boot { id, started });
     }
-    config.active_nodes().for_each(|node| endpoint.add_peer(node.id, node.key));
+    config
+        .active_nodes()
+        .for_each(|node| endpoint.add_peer(node.id, node.key));
     endpoint
 }
 
 /// Returns the versions of `me` and of the nodes that have recently sent a packet to one of `endpoints`. A node whose
 /// daemons differ has the oldest of their versions.
 #[must_use]
-pub fn versions(config: &Config, me: &Node, endpoints: [&Endpoint; 2]) -> BTreeMap<String, Option<String>> {
+pub fn versions(
+    config: &Config,
+    me: &Node,
+    endpoints: [&Endpoint; 2],
+) -> BTreeMap<String, Option<String>> {
     let now = Duration::from_nanos(crate::clock::now().boot);
     let mut oldest = BTreeMap::from([(me.id, Some(Release::CURRENT))]);
-    for (node, release) in endpoints.into_iter().flat_map(|endpoint| endpoint.releases(now)) {
-        oldest.entry(node).and_modify(|known| *known = release.min(*known)).or_insert(release);
+    for (node, release) in endpoints
+        .into_iter()
+        .flat_map(|endpoint| endpoint.releases(now))
+    {
+        oldest
+            .entry(node)
+            .and_modify(|known| *known = release.min(*known))
+            .or_insert(release);
     }
     let named = |(node, release): (NodeId, Option<Release>)| {
-        (config.node_name(node).to_owned(), release.as_ref().map(Release::to_string))
+        (
+            config.node_name(node).to_owned(),
+            release.as_ref().map(Release::to_string),
+        )
     };
     oldest.into_iter().map(named).collect()
 }
@@ -187,8 +237,16 @@ pub fn voter_list(config: &Config) -> VoterList {
     if let Some(change) = &config.voter_change {
         return VoterList::changing(change.clone());
     }
-    let again = config.forced.iter().flat_map(|forced| &forced.votes).map(|name| NodeId::from_name(name));
-    VoterList::of_generation(config.voters_generation, &config.voter_ids(), &again.collect::<Vec<_>>())
+    let again = config
+        .forced
+        .iter()
+        .flat_map(|forced| &forced.votes)
+        .map(|name| NodeId::from_name(name));
+    VoterList::of_generation(
+        config.voters_generation,
+        &config.voter_ids(),
+        &again.collect::<Vec<_>>(),
+    )
 }
 
 /// Reads the cluster secret, which is empty if there is none. An unreadable secret is an error, because no handshake
@@ -198,8 +256,13 @@ fn secret() -> Result<Vec<u8>, Failure> {
     let path = credential("cluster.secret", SECRET);
     match hotspare_config::read(&path) {
         Err(error) if std::fs::metadata(&path).is_ok() => {
-            let help = format!("Add LoadCredential=cluster.secret:{SECRET} to the daemon's unit in a drop-in.");
-            Err(Failure::new(Exit::Config, format!("cannot read the secret {}: {error}\n{help}", path.display())))
+            let help = format!(
+                "Add LoadCredential=cluster.secret:{SECRET} to the daemon's unit in a drop-in."
+            );
+            Err(Failure::new(
+                Exit::Config,
+                format!("cannot read the secret {}: {error}\n{help}", path.display()),
+            ))
         }
         read => Ok(read.unwrap_or_default()),
     }

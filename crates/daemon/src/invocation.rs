@@ -45,7 +45,10 @@ impl LastInvocation {
             exited: number("ExecMainExitTimestampMonotonic"),
             last_state_change: number("InactiveEnterTimestampMonotonic"),
             changed: number("StateChangeTimestampMonotonic"),
-            longest: get("RuntimeMaxUSec").split_whitespace().map(hotspare_config::parse_duration).sum(),
+            longest: get("RuntimeMaxUSec")
+                .split_whitespace()
+                .map(hotspare_config::parse_duration)
+                .sum(),
         }
     }
 
@@ -55,20 +58,29 @@ impl LastInvocation {
     pub fn was_stopped(&self) -> bool {
         let was_up = self.left >= self.entered && self.entered >= self.began && self.left > 0;
         let ran = Duration::from_micros(self.left.saturating_sub(self.entered));
-        let too_long = self.longest.is_some_and(|longest| !longest.is_zero() && ran >= longest);
+        let too_long = self
+            .longest
+            .is_some_and(|longest| !longest.is_zero() && ran >= longest);
         let by_signal = match self.result.as_str() {
             "exit-code" => !self.notifies || self.status > 128, // Shells and Java exit with 128 + signal.
             "signal" | "core-dump" | "timeout" => true,
             _ => false, // Watchdog, OOM kill or resource limit.
         };
-        was_up && self.changed <= self.last_state_change && self.exited > self.left && by_signal && !too_long
+        was_up
+            && self.changed <= self.last_state_change
+            && self.exited > self.left
+            && by_signal
+            && !too_long
     }
 }
 
 /// Returns the value of `key` in the output of `systemctl show`.
 #[must_use]
 pub fn value<'a>(shown: &'a str, key: &str) -> &'a str {
-    shown.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap_or_default()
+    shown
+        .lines()
+        .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -81,7 +93,10 @@ mod tests {
                          InactiveEnterTimestampMonotonic=9200100\nStateChangeTimestampMonotonic=9200100\nRuntimeMaxUSec=infinity\n"
             .to_owned();
         for (key, now) in changes {
-            shown = shown.replace(&format!("{key}={}\n", value(&shown, key)), &format!("{key}={now}\n"));
+            shown = shown.replace(
+                &format!("{key}={}\n", value(&shown, key)),
+                &format!("{key}={now}\n"),
+            );
         }
         LastInvocation::read(&shown).was_stopped()
     }
@@ -89,8 +104,14 @@ mod tests {
     #[test]
     fn an_unclean_stop_is_not_a_failure() {
         assert!(was_stopped_with(&[]), "143");
-        assert!(was_stopped_with(&[("ExecMainStatus", "1")]), "any exit status");
-        assert!(was_stopped_with(&[("Result", "timeout"), ("ExecMainStatus", "9")]), "it had to be killed");
+        assert!(
+            was_stopped_with(&[("ExecMainStatus", "1")]),
+            "any exit status"
+        );
+        assert!(
+            was_stopped_with(&[("Result", "timeout"), ("ExecMainStatus", "9")]),
+            "it had to be killed"
+        );
         assert!(was_stopped_with(&[("NotifyAccess", "main")]));
     }
 
@@ -100,15 +121,30 @@ mod tests {
             !was_stopped_with(&[("ExecMainExitTimestampMonotonic", "8999990")]),
             "it exited before leaving the active state"
         );
-        assert!(!was_stopped_with(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
-        assert!(!was_stopped_with(&[("StateChangeTimestampMonotonic", "9200105")]), "the start rate limit was hit");
-        assert!(!was_stopped_with(&[("Result", "watchdog")]) && !was_stopped_with(&[("Result", "oom-kill")]));
-        assert!(!was_stopped_with(&[("RuntimeMaxUSec", "5s 500ms")]), "it exceeded RuntimeMaxSec=");
+        assert!(
+            !was_stopped_with(&[("InactiveExitTimestampMonotonic", "9100000")]),
+            "a restart never became active"
+        );
+        assert!(
+            !was_stopped_with(&[("StateChangeTimestampMonotonic", "9200105")]),
+            "the start rate limit was hit"
+        );
+        assert!(
+            !was_stopped_with(&[("Result", "watchdog")])
+                && !was_stopped_with(&[("Result", "oom-kill")])
+        );
+        assert!(
+            !was_stopped_with(&[("RuntimeMaxUSec", "5s 500ms")]),
+            "it exceeded RuntimeMaxSec="
+        );
         assert!(was_stopped_with(&[("RuntimeMaxUSec", "1min")]));
         assert!(
             !was_stopped_with(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]),
             "it sent STOPPING=1 and exited with an error"
         );
-        assert!(!was_stopped_with(&[("ActiveExitTimestampMonotonic", "0")]), "it was never active");
+        assert!(
+            !was_stopped_with(&[("ActiveExitTimestampMonotonic", "0")]),
+            "it was never active"
+        );
     }
 }

@@ -41,7 +41,13 @@ pub fn init() {
     match tracing_journald::layer().ok().filter(|_| under_systemd()) {
         // The default prefix "F_" would hide MESSAGE_ID from journalctl.
         Some(layer) => registry.with(layer.with_field_prefix(None)).init(),
-        None => registry.with(tracing_subscriber::fmt::layer().with_writer(std::io::stderr).without_time()).init(),
+        None => registry
+            .with(
+                tracing_subscriber::fmt::layer()
+                    .with_writer(std::io::stderr)
+                    .without_time(),
+            )
+            .init(),
     }
 }
 
@@ -66,16 +72,27 @@ fn queue() -> &'static SyncSender<WriterRequest> {
                 }
             }
         };
-        std::thread::Builder::new().name("journal".into()).spawn(write).expect("a thread can be started");
+        std::thread::Builder::new()
+            .name("journal".into())
+            .spawn(write)
+            .expect("a thread can be started");
         sender
     })
 }
 
 fn write_out(record: &Record) {
     if under_systemd() {
-        let origin = ORIGIN.get_or_init(origin).iter().map(|(key, value)| (*key, value.as_str()));
-        let fields = record.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        if libsystemd::logging::journal_send(record.priority, &record.message, origin.chain(fields)).is_err() {
+        let origin = ORIGIN
+            .get_or_init(origin)
+            .iter()
+            .map(|(key, value)| (*key, value.as_str()));
+        let fields = record
+            .fields
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()));
+        if libsystemd::logging::journal_send(record.priority, &record.message, origin.chain(fields))
+            .is_err()
+        {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
     } else {
@@ -87,10 +104,20 @@ fn write_out(record: &Record) {
 /// process has exited, so `journalctl -u UNIT` would miss the last record. It also matches `OBJECT_SYSTEMD_UNIT=` from
 /// root.
 fn origin() -> Vec<(&'static str, String)> {
-    let program = std::env::args().next().and_then(|path| path.rsplit('/').next().map(str::to_owned));
-    let unit = std::fs::read_to_string("/proc/self/cgroup").ok().and_then(|text| unit_of(&text).map(str::to_owned));
-    let fields = [("SYSLOG_IDENTIFIER", program), ("OBJECT_SYSTEMD_UNIT", unit)];
-    fields.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    let program = std::env::args()
+        .next()
+        .and_then(|path| path.rsplit('/').next().map(str::to_owned));
+    let unit = std::fs::read_to_string("/proc/self/cgroup")
+        .ok()
+        .and_then(|text| unit_of(&text).map(str::to_owned));
+    let fields = [
+        ("SYSLOG_IDENTIFIER", program),
+        ("OBJECT_SYSTEMD_UNIT", unit),
+    ];
+    fields
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect()
 }
 
 /// Extracts the service name from the contents of `/proc/PID/cgroup` (cgroups(7)).
@@ -110,20 +137,41 @@ pub fn record_operator_action(
     fields: &[(&str, String)],
 ) -> Result<(), libsystemd::errors::SdError> {
     let record = build_record(id, priority, message, fields);
-    let fields = record.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    let fields = record
+        .fields
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
     libsystemd::logging::journal_send(record.priority, &record.message, fields)
 }
 
-fn build_record(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) -> Record {
+fn build_record(
+    id: &str,
+    priority: Priority,
+    message: String,
+    fields: &[(&str, String)],
+) -> Record {
     assert_eq!(id.len(), 32, "a message id has 32 digits");
     let mut all = vec![("MESSAGE_ID".to_owned(), id.to_owned())];
-    all.extend(fields.iter().map(|(key, value)| (format!("HOTSPARE_{key}"), value.clone())));
-    Record { priority, message, fields: all }
+    all.extend(
+        fields
+            .iter()
+            .map(|(key, value)| (format!("HOTSPARE_{key}"), value.clone())),
+    );
+    Record {
+        priority,
+        message,
+        fields: all,
+    }
 }
 
 /// Writes one record without waiting. `fields` get the prefix `HOTSPARE_`.
 pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
-    if queue().try_send(WriterRequest::Write(build_record(id, priority, message, fields))).is_err() {
+    if queue()
+        .try_send(WriterRequest::Write(build_record(
+            id, priority, message, fields,
+        )))
+        .is_err()
+    {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -157,27 +205,45 @@ mod tests {
         for directives in ["", "zbus=loud"] {
             let filter = super::log_filter(directives);
             assert!(
-                filter.would_enable("zbus", &Level::INFO) && !filter.would_enable("zbus", &Level::DEBUG),
+                filter.would_enable("zbus", &Level::INFO)
+                    && !filter.would_enable("zbus", &Level::DEBUG),
                 "{directives}"
             );
         }
         let filter = super::log_filter("debug,zbus=warn");
-        assert!(filter.would_enable("hotspare_leased", &Level::DEBUG) && !filter.would_enable("zbus", &Level::INFO));
+        assert!(
+            filter.would_enable("hotspare_leased", &Level::DEBUG)
+                && !filter.would_enable("zbus", &Level::INFO)
+        );
     }
 
     #[test]
     fn field_names_are_stable() {
         let id = crate::message_id::ARBITER_READY;
-        let record = super::build_record(id, super::Priority::Info, "a".into(), &[("GROUP", "default".into())]);
+        let record = super::build_record(
+            id,
+            super::Priority::Info,
+            "a".into(),
+            &[("GROUP", "default".into())],
+        );
         let fields = [("MESSAGE_ID", id), ("HOTSPARE_GROUP", "default")];
-        assert_eq!(record.fields, fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(
+            record.fields,
+            fields.map(|(name, value)| (name.to_owned(), value.to_owned()))
+        );
     }
 
     #[test]
     fn the_service_name_is_extracted_from_the_cgroup() {
         let of = super::unit_of;
-        assert_eq!(of("0::/system.slice/cluster-lease.service\n"), Some("cluster-lease.service"));
-        assert_eq!(of("1:name=x:/a\n0::/system.slice/system-x.slice/x@a.service/sub\n"), Some("x@a.service"));
+        assert_eq!(
+            of("0::/system.slice/cluster-lease.service\n"),
+            Some("cluster-lease.service")
+        );
+        assert_eq!(
+            of("1:name=x:/a\n0::/system.slice/system-x.slice/x@a.service/sub\n"),
+            Some("x@a.service")
+        );
         assert_eq!(of("0::/user.slice/user-0.slice/session-1.scope\n"), None);
         assert_eq!(of(""), None);
     }

@@ -33,19 +33,33 @@ struct Fingerprint {
 impl Fingerprint {
     /// Parses a record of `node`. Links that are not `configured` any more do not count.
     fn parse(text: &str, node: &str, configured: &Values) -> Fingerprint {
-        let values =
-            |key| text.lines().filter_map(|line| line.strip_prefix(key)).map(str::to_owned).collect::<Values>();
+        let values = |key| {
+            text.lines()
+                .filter_map(|line| line.strip_prefix(key))
+                .map(str::to_owned)
+                .collect::<Values>()
+        };
         if !values("node ").contains(node) {
             return Fingerprint::default();
         }
         let boot = values("boot ").pop_first().unwrap_or_default();
-        Fingerprint { node: node.into(), boot, links: &values("link ") & configured, macs: values("mac ") }
+        Fingerprint {
+            node: node.into(),
+            boot,
+            links: &values("link ") & configured,
+            macs: values("mac "),
+        }
     }
 
     fn render(&self) -> String {
         let links = self.links.iter().map(|link| format!("link {link}\n"));
         let macs = self.macs.iter().map(|mac| format!("mac {mac}\n"));
-        format!("node {}\nboot {}\n{}", self.node, self.boot, links.chain(macs).collect::<String>())
+        format!(
+            "node {}\nboot {}\n{}",
+            self.node,
+            self.boot,
+            links.chain(macs).collect::<String>()
+        )
     }
 
     /// Returns a recorded address if `current` is another boot that has none of its kind.
@@ -53,43 +67,66 @@ impl Fingerprint {
     /// Software that sets a MAC address hides the permanent one. Without such an address, an empty list means that the
     /// kernel has not found the interfaces yet.
     fn missing_from(&self, current: &Fingerprint, has_software_mac: bool) -> Option<&String> {
-        let macs = if current.macs.is_empty() && has_software_mac { &self.macs } else { &current.macs };
+        let macs = if current.macs.is_empty() && has_software_mac {
+            &self.macs
+        } else {
+            &current.macs
+        };
         let kinds = [(&self.links, &current.links), (&self.macs, macs)];
-        let mut lost = kinds.into_iter().filter(|(recorded, present)| recorded.is_disjoint(present));
-        lost.find_map(|(recorded, _)| recorded.first()).filter(|_| self.boot != current.boot)
+        let mut lost = kinds
+            .into_iter()
+            .filter(|(recorded, present)| recorded.is_disjoint(present));
+        lost.find_map(|(recorded, _)| recorded.first())
+            .filter(|_| self.boot != current.boot)
     }
 }
 
 fn local_addresses() -> Values {
-    let addresses = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
-    });
+    let addresses = nix::ifaddrs::getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(|interface| {
+            let address = interface.address?;
+            let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+            v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+        });
     addresses.map(|address| address.to_string()).collect()
 }
 
 /// Lists the interfaces that belong to a physical or emulated device.
 fn hardware_interfaces(interfaces: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(interfaces).into_iter().flatten().flatten().map(|entry| entry.path());
+    let paths = std::fs::read_dir(interfaces)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     paths.filter(|path| path.join("device").exists()).collect()
 }
 
 /// Returns whether a device has a MAC address that is not its permanent one.
 fn has_software_mac(interfaces: &Path) -> bool {
-    let is_set =
-        |path: &PathBuf| std::fs::read_to_string(path.join("addr_assign_type")).is_ok_and(|kind| kind.trim() != "0");
+    let is_set = |path: &PathBuf| {
+        std::fs::read_to_string(path.join("addr_assign_type")).is_ok_and(|kind| kind.trim() != "0")
+    };
     hardware_interfaces(interfaces).iter().any(is_set)
 }
 
 /// Returns the MAC addresses that the hardware or hypervisor provides. Those set by software can change with each boot.
 fn permanent_macs(interfaces: &Path) -> Values {
     let permanent = |path: PathBuf| {
-        let read = |name| std::fs::read_to_string(path.join(name)).ok().map(|text| text.trim().to_owned());
+        let read = |name| {
+            std::fs::read_to_string(path.join(name))
+                .ok()
+                .map(|text| text.trim().to_owned())
+        };
         let is_permanent = read("addr_assign_type")? == "0";
         read("bonding_slave/perm_hwaddr").or_else(|| read("address").filter(|_| is_permanent))
     };
-    hardware_interfaces(interfaces).into_iter().filter_map(permanent).filter(|mac| !mac.is_empty()).collect()
+    hardware_interfaces(interfaces)
+        .into_iter()
+        .filter_map(permanent)
+        .filter(|mac| !mac.is_empty())
+        .collect()
 }
 
 /// The record in one state directory.
@@ -111,7 +148,10 @@ impl MachineFile {
     fn observe(&self) -> Fingerprint {
         Fingerprint {
             node: self.node.clone(),
-            boot: format!("{:016x}", clock::boot_digest().unwrap_or_else(|_| clock::seed())),
+            boot: format!(
+                "{:016x}",
+                clock::boot_digest().unwrap_or_else(|_| clock::seed())
+            ),
             links: &local_addresses() & &self.configured,
             macs: permanent_macs(Path::new(INTERFACES)),
         }
@@ -122,7 +162,10 @@ impl MachineFile {
             Ok(recorded) => {
                 // This comes first, so that an interface that appears in between is compared.
                 let is_hidden = has_software_mac(Path::new(INTERFACES));
-                format!("it no longer has the address {}", recorded.missing_from(&self.observe(), is_hidden)?)
+                format!(
+                    "it no longer has the address {}",
+                    recorded.missing_from(&self.observe(), is_hidden)?
+                )
             }
             Err(error) => format!("{} is unreadable: {error}", self.path.display()),
         };
@@ -138,7 +181,11 @@ impl MachineFile {
         let mut current = self.observe();
         current.links.extend(recorded.links.iter().cloned());
         current.macs.extend(recorded.macs.iter().cloned());
-        if current == recorded { Ok(()) } else { atomic_file::write(&self.path, current.render().as_bytes(), 0o644) }
+        if current == recorded {
+            Ok(())
+        } else {
+            atomic_file::write(&self.path, current.render().as_bytes(), 0o644)
+        }
     }
 }
 
@@ -153,16 +200,32 @@ impl MachineCheck {
     /// Compares this machine with the record in `directory`.
     #[must_use]
     pub fn open(directory: &Path, me: &Node) -> MachineCheck {
-        let literal = |link: &Link| if let Link::Address(address) = link { Some(address.to_string()) } else { None };
+        let literal = |link: &Link| {
+            if let Link::Address(address) = link {
+                Some(address.to_string())
+            } else {
+                None
+            }
+        };
         let configured = me.links.iter().filter_map(literal).collect();
-        let file = MachineFile { path: directory.join("machine"), node: me.name.clone(), configured };
-        MachineCheck { difference: Arc::new(Mutex::new(file.difference())), file }
+        let file = MachineFile {
+            path: directory.join("machine"),
+            node: me.name.clone(),
+            configured,
+        };
+        MachineCheck {
+            difference: Arc::new(Mutex::new(file.difference())),
+            file,
+        }
     }
 
     /// Explains why this machine must not act as the node. This does no I/O.
     #[must_use]
     pub fn difference(&self) -> Option<String> {
-        self.difference.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.difference
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Starts a thread that waits until the machine matches or the record is deleted, and then records this boot.
@@ -171,8 +234,12 @@ impl MachineCheck {
     /// Fails if the thread cannot be started.
     pub fn start(&self) -> Result<(), crate::Failure> {
         let check = self.clone();
-        let thread = std::thread::Builder::new().name("machine".into()).spawn(move || check.follow());
-        thread.map(drop).map_err(crate::Exit::OsErr.context("cannot start a thread"))
+        let thread = std::thread::Builder::new()
+            .name("machine".into())
+            .spawn(move || check.follow());
+        thread
+            .map(drop)
+            .map_err(crate::Exit::OsErr.context("cannot start a thread"))
     }
 
     fn follow(&self) {
@@ -181,9 +248,16 @@ impl MachineCheck {
             if polls == FAST_POLLS {
                 tracing::error!("{text}");
             }
-            std::thread::sleep(if polls < FAST_POLLS { POLL_INTERVAL } else { POLL_INTERVAL * 10 });
+            std::thread::sleep(if polls < FAST_POLLS {
+                POLL_INTERVAL
+            } else {
+                POLL_INTERVAL * 10
+            });
             let difference = self.file.difference();
-            *self.difference.lock().unwrap_or_else(PoisonError::into_inner) = difference;
+            *self
+                .difference
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = difference;
         }
         for delay in RECORD_DELAYS {
             std::thread::sleep(Duration::from_secs(delay));
@@ -203,7 +277,12 @@ mod tests {
     }
 
     fn machine(boot: &str, links: &str, macs: &str) -> Fingerprint {
-        Fingerprint { node: "alpha".into(), boot: boot.into(), links: values(links), macs: values(macs) }
+        Fingerprint {
+            node: "alpha".into(),
+            boot: boot.into(),
+            links: values(links),
+            macs: values(macs),
+        }
     }
 
     #[test]
@@ -211,29 +290,55 @@ mod tests {
         let text = machine("1", "a b", "m n").render();
         let missing = |node, configured, current| {
             let recorded = Fingerprint::parse(&text, node, &values(configured));
-            recorded.missing_from(&current, true).cloned().unwrap_or_default()
+            recorded
+                .missing_from(&current, true)
+                .cloned()
+                .unwrap_or_default()
         };
         assert_eq!(missing("alpha", "a b", machine("2", "b", "n x")), "");
         assert_eq!(missing("alpha", "a b", machine("2", "", "m n")), "a");
         assert_eq!(missing("alpha", "a b", machine("2", "a b", "x")), "m");
-        assert_eq!(missing("alpha", "a b", machine("2", "a", "")), "", "the MAC addresses were pinned");
-        assert_eq!(missing("alpha", "a b", machine("1", "", "")), "", "a daemon restarts without a network");
-        assert_eq!(missing("alpha", "c", machine("2", "", "m")), "", "the links were changed");
-        assert_eq!(missing("gamma", "c", machine("2", "c", "x")), "", "the image was a template for a new node");
+        assert_eq!(
+            missing("alpha", "a b", machine("2", "a", "")),
+            "",
+            "the MAC addresses were pinned"
+        );
+        assert_eq!(
+            missing("alpha", "a b", machine("1", "", "")),
+            "",
+            "a daemon restarts without a network"
+        );
+        assert_eq!(
+            missing("alpha", "c", machine("2", "", "m")),
+            "",
+            "the links were changed"
+        );
+        assert_eq!(
+            missing("gamma", "c", machine("2", "c", "x")),
+            "",
+            "the image was a template for a new node"
+        );
     }
 
     #[test]
     fn a_machine_does_not_match_before_its_interfaces_appear() {
         let directory = tempfile::tempdir().unwrap();
         let recorded = machine("1", "", "m"); // Its link is a DNS name, or the address of a NAT gateway.
-        let matches = || recorded.missing_from(&machine("2", "", ""), has_software_mac(directory.path())).is_none();
+        let matches = || {
+            recorded
+                .missing_from(&machine("2", "", ""), has_software_mac(directory.path()))
+                .is_none()
+        };
         let tunnel = directory.path().join("wg0");
         std::fs::create_dir(&tunnel).unwrap();
         std::fs::write(tunnel.join("addr_assign_type"), "1\n").unwrap();
         assert!(!matches(), "no driver is loaded");
         let interface_directory = directory.path().join("eth0");
         std::fs::create_dir_all(interface_directory.join("device")).unwrap();
-        assert!(!matches(), "udev has renamed the interface while it was read");
+        assert!(
+            !matches(),
+            "udev has renamed the interface while it was read"
+        );
         std::fs::write(interface_directory.join("addr_assign_type"), "3\n").unwrap();
         assert!(matches(), "the MAC address was pinned");
     }
@@ -241,14 +346,23 @@ mod tests {
     #[test]
     fn only_permanent_macs_identify_a_machine() {
         let directory = tempfile::tempdir().unwrap();
-        for (name, kind, has) in [("eth", 0, "device"), ("random", 1, "device"), ("lo", 0, ""), ("port", 3, "device")] {
+        for (name, kind, has) in [
+            ("eth", 0, "device"),
+            ("random", 1, "device"),
+            ("lo", 0, ""),
+            ("port", 3, "device"),
+        ] {
             let path = directory.path().join(name);
             std::fs::create_dir_all(path.join(has)).unwrap();
             std::fs::write(path.join("address"), format!("{name}\n")).unwrap();
             std::fs::write(path.join("addr_assign_type"), format!("{kind}\n")).unwrap();
         }
         std::fs::create_dir(directory.path().join("port/bonding_slave")).unwrap();
-        std::fs::write(directory.path().join("port/bonding_slave/perm_hwaddr"), "bonded\n").unwrap();
+        std::fs::write(
+            directory.path().join("port/bonding_slave/perm_hwaddr"),
+            "bonded\n",
+        )
+        .unwrap();
         assert_eq!(permanent_macs(directory.path()), values("eth bonded"));
     }
 }

@@ -1,7 +1,9 @@
 //! sd_notify(3) messages. Errors are ignored, because there is no notification socket outside systemd.
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr, sendmsg, socket};
+use nix::sys::socket::{
+    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr, sendmsg, socket,
+};
 use sd_notify::NotifyState;
 use std::io::IoSlice;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
@@ -33,12 +35,18 @@ pub fn status(status: &str) {
 
 /// Asks systemd to wait at least `span` longer for the start or stop in progress.
 pub fn extend_timeout(span: std::time::Duration) {
-    let _ = sd_notify::notify(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={}", span.as_micros()))]);
+    let _ = sd_notify::notify(&[NotifyState::Custom(&format!(
+        "EXTEND_TIMEOUT_USEC={}",
+        span.as_micros()
+    ))]);
 }
 
 /// Has systemd kill the service if it does not call [`ping_watchdog`] for this long.
 pub fn arm_watchdog(timeout: std::time::Duration) {
-    let _ = sd_notify::notify(&[NotifyState::Custom(&format!("WATCHDOG_USEC={}", timeout.as_micros()))]);
+    let _ = sd_notify::notify(&[NotifyState::Custom(&format!(
+        "WATCHDOG_USEC={}",
+        timeout.as_micros()
+    ))]);
 }
 
 /// The minimum interval between watchdog pings, each of which wakes systemd. The timeout is at least five times as
@@ -55,7 +63,11 @@ pub fn ping_watchdog() {
     if now >= LAST_PING.load(Ordering::Relaxed) + PING_INTERVAL {
         LAST_PING.store(now, Ordering::Relaxed);
         match PENDING_STATUS.lock().ok().and_then(|mut soon| soon.take()) {
-            Some(line) => ping(&format!("{}\n{}\n", NotifyState::Watchdog, NotifyState::Status(&truncate(&line)))),
+            Some(line) => ping(&format!(
+                "{}\n{}\n",
+                NotifyState::Watchdog,
+                NotifyState::Status(&truncate(&line))
+            )),
             None => ping("WATCHDOG=1\n"),
         }
     }
@@ -74,14 +86,21 @@ fn ping(message: &str) {
 fn send(cached: &mut Option<UnixDatagram>, path: &Path, message: &str) {
     let connect = || {
         let socket = UnixDatagram::unbound().ok()?;
-        socket.set_nonblocking(true).and_then(|()| socket.connect(path)).ok()?;
+        socket
+            .set_nonblocking(true)
+            .and_then(|()| socket.connect(path))
+            .ok()?;
         Some(socket)
     };
     // Drop a disconnected socket, so that the next message reconnects.
-    *cached = cached.take().or_else(connect).filter(|socket| match socket.send(message.as_bytes()) {
-        Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
-        Ok(_) => true,
-    });
+    *cached =
+        cached
+            .take()
+            .or_else(connect)
+            .filter(|socket| match socket.send(message.as_bytes()) {
+                Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
+                Ok(_) => true,
+            });
 }
 
 /// Sets the status line with the next watchdog ping, to avoid waking systemd during a failover.
@@ -93,7 +112,10 @@ pub fn status_soon(status: String) {
 
 /// Reports that the daemon is stopping.
 pub fn stopping(status: &str) {
-    let _ = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(&truncate(status))]);
+    let _ = sd_notify::notify(&[
+        NotifyState::Stopping,
+        NotifyState::Status(&truncate(status)),
+    ]);
 }
 
 /// Puts a socket into systemd's descriptor store (`FileDescriptorStoreMax=`) until the unit stops. The final close of a
@@ -117,7 +139,10 @@ pub fn store_descriptor(name: &str, socket: BorrowedFd<'_>) {
         }
     });
     let unwatched = NotifyState::Custom("FDPOLL=0");
-    let _ = sd_notify::notify_with_fds(&[NotifyState::FdStore, NotifyState::FdName(name), unwatched], &[socket]);
+    let _ = sd_notify::notify_with_fds(
+        &[NotifyState::FdStore, NotifyState::FdName(name), unwatched],
+        &[socket],
+    );
 }
 
 /// Removes `name` from systemd's descriptor store.
@@ -133,17 +158,33 @@ pub fn barrier(timeout_ms: u16) -> bool {
 }
 
 fn ask_barrier(timeout_ms: u16) -> nix::Result<bool> {
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(false) };
+    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
+        return Ok(false);
+    };
     let path = path.as_encoded_bytes();
     let address = match path.strip_prefix(b"@") {
         Some(name) => UnixAddr::new_abstract(name)?,
         None => UnixAddr::new(path)?,
     };
     let (ours, theirs) = nix::unistd::pipe()?;
-    let sender = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
+    let sender = socket(
+        AddressFamily::Unix,
+        SockType::Datagram,
+        SockFlag::SOCK_CLOEXEC,
+        None,
+    )?;
     let rights = [theirs.as_raw_fd()];
-    let (text, control) = ([IoSlice::new(b"BARRIER=1")], [ControlMessage::ScmRights(&rights)]);
-    sendmsg(sender.as_raw_fd(), &text, &control, MsgFlags::empty(), Some(&address))?;
+    let (text, control) = (
+        [IoSlice::new(b"BARRIER=1")],
+        [ControlMessage::ScmRights(&rights)],
+    );
+    sendmsg(
+        sender.as_raw_fd(),
+        &text,
+        &control,
+        MsgFlags::empty(),
+        Some(&address),
+    )?;
     drop(theirs);
     // systemd closes its copy when it processes the message.
     let mut closed = [PollFd::new(ours.as_fd(), PollFlags::POLLHUP)];
@@ -158,7 +199,10 @@ mod tests {
     #[test]
     fn a_long_status_is_truncated_at_a_character_boundary() {
         assert_eq!(truncate("three groups"), "three groups");
-        assert_eq!(truncate(&"ä".repeat(3000)), format!("{} ...", "ä".repeat(STATUS_MAX / 2)));
+        assert_eq!(
+            truncate(&"ä".repeat(3000)),
+            format!("{} ...", "ä".repeat(STATUS_MAX / 2))
+        );
         assert!(truncate(&format!("a{}", "ä".repeat(3000))).len() < STATUS_MAX + 5);
     }
 

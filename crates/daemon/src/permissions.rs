@@ -13,18 +13,31 @@ pub(crate) const CLUSTERS_DIRECTORY: &str = "/etc/hotspare/clusters.d";
 /// Returns `path` and its ancestors, both as given and with symbolic links resolved.
 fn ancestors_of(path: &Path) -> Vec<(PathBuf, Metadata)> {
     let real = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let mut all: Vec<PathBuf> = path.ancestors().chain(real.ancestors()).map(Path::to_owned).collect();
+    let mut all: Vec<PathBuf> = path
+        .ancestors()
+        .chain(real.ancestors())
+        .map(Path::to_owned)
+        .collect();
     all.retain(|part| !part.as_os_str().is_empty());
     all.sort();
     all.dedup();
-    all.into_iter().filter_map(|part| Some((part.clone(), std::fs::metadata(&part).ok()?))).collect()
+    all.into_iter()
+        .filter_map(|part| Some((part.clone(), std::fs::metadata(&part).ok()?)))
+        .collect()
 }
 
 /// Looks up the daemons' ID in `/etc/passwd` or `/etc/group`. NSS could deadlock, because it may query systemd while
 /// systemd waits for the generator.
 fn daemon_id(file: &str) -> Option<u32> {
     let text = std::fs::read_to_string(file).ok()?;
-    text.lines().find_map(|line| line.strip_prefix(DAEMON_USER)?.strip_prefix(':')?.split(':').nth(1)?.parse().ok())
+    text.lines().find_map(|line| {
+        line.strip_prefix(DAEMON_USER)?
+            .strip_prefix(':')?
+            .split(':')
+            .nth(1)?
+            .parse()
+            .ok()
+    })
 }
 
 /// Explains why the daemons could not read `path`, with the fix. Directories are only checked for an installed
@@ -35,7 +48,10 @@ pub fn unreadable(path: &Path) -> Option<String> {
     let all = if is_installed(path) {
         ancestors_of(path)
     } else {
-        ancestors_of(path).into_iter().filter(|(_, found)| !found.is_dir()).collect()
+        ancestors_of(path)
+            .into_iter()
+            .filter(|(_, found)| !found.is_dir())
+            .collect()
     };
     all.into_iter().find_map(|(part, found)| {
         let (bit, fix) = if found.is_dir() { (1, "a+x") } else { (4, "a+r") };
@@ -63,7 +79,12 @@ pub fn group() -> Option<u32> {
 /// Removes access for other users from a lock file, since any reader could hold the lock and block a takeover. A file
 /// with another owner is left unchanged.
 pub fn close_to_others(file: &File) {
-    if let Some(mode) = file.metadata().ok().map(|found| found.mode()).filter(|mode| mode & 0o007 != 0) {
+    if let Some(mode) = file
+        .metadata()
+        .ok()
+        .map(|found| found.mode())
+        .filter(|mode| mode & 0o007 != 0)
+    {
         let _ = file.set_permissions(Permissions::from_mode(mode & 0o7770));
     }
 }
@@ -72,18 +93,27 @@ pub fn close_to_others(file: &File) {
 #[must_use]
 pub fn is_installed(file: &Path) -> bool {
     let same = |one: &Path, other: &str| {
-        std::fs::canonicalize(one).ok().is_some_and(|one| std::fs::canonicalize(other).ok() == Some(one))
+        std::fs::canonicalize(one)
+            .ok()
+            .is_some_and(|one| std::fs::canonicalize(other).ok() == Some(one))
     };
     same(file, PATH)
         || (file.extension().is_some_and(|kdl| kdl == "kdl")
-            && file.parent().is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
+            && file
+                .parent()
+                .is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
 }
 
 /// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn other_cluster_files() -> Vec<PathBuf> {
-    let all = std::fs::read_dir(CLUSTERS_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
-    all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect()
+    let all = std::fs::read_dir(CLUSTERS_DIRECTORY)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
+        .collect()
 }
 
 /// Explains how a user other than root could modify `path`, if that is possible.

@@ -15,7 +15,10 @@ static FAILED: OnceLock<String> = OnceLock::new();
 /// Fails on other write errors, such as a full disk.
 pub fn try_print(text: impl Display) -> Result<bool, Failure> {
     let out = std::io::stdout();
-    write(&mut out.lock(), escape_controls(&text.to_string(), out.is_terminal()))
+    write(
+        &mut out.lock(),
+        escape_controls(&text.to_string(), out.is_terminal()),
+    )
 }
 
 /// Prints `text`. A write error is reported by [`crate::run`] on exit.
@@ -28,7 +31,9 @@ pub fn print(text: impl Display) {
 /// Prints `text` to standard error, ignoring write errors.
 pub fn print_error(text: impl Display) {
     let out = std::io::stderr();
-    let _ = out.lock().write_all(escape_controls(&text.to_string(), out.is_terminal()).as_bytes());
+    let _ = out
+        .lock()
+        .write_all(escape_controls(&text.to_string(), out.is_terminal()).as_bytes());
 }
 
 /// Like `println!`, but uses [`print()`].
@@ -57,7 +62,9 @@ macro_rules! eprint {
 
 /// Returns the first error that [`print()`] encountered.
 pub(crate) fn output_result() -> Result<(), Failure> {
-    FAILED.get().map_or(Ok(()), |why| Err(Failure::new(Exit::IoErr, why)))
+    FAILED
+        .get()
+        .map_or(Ok(()), |why| Err(Failure::new(Exit::IoErr, why)))
 }
 
 /// Escapes terminal control characters in JSON notation, so JSON output keeps its meaning. With `colours`, colour
@@ -85,8 +92,14 @@ pub fn escape_controls(text: &str, colours: bool) -> String {
 pub fn shell_quote(word: impl Display) -> String {
     let word = word.to_string();
     let bare = !word.is_empty()
-        && word.chars().all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
-    if bare { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+        && word
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
+    if bare {
+        word
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 /// Whether the character can move the cursor or change the text direction.
@@ -99,8 +112,10 @@ fn is_terminal_control(character: char) -> bool {
 fn colour(text: &str) -> Option<usize> {
     let codes = text.strip_prefix("\x1b[")?;
     let end = codes.find(|character: char| !(character.is_ascii_digit() || character == ';'))?;
-    let shows =
-        |code: &str| code.parse().is_ok_and(|code: u8| matches!(code, 0..=4 | 22..=24 | 31..=37 | 39 | 91..=97));
+    let shows = |code: &str| {
+        code.parse()
+            .is_ok_and(|code: u8| matches!(code, 0..=4 | 22..=24 | 31..=37 | 39 | 91..=97))
+    };
     (codes[end..].starts_with('m') && codes[..end].split(';').all(shows)).then_some(end + 3)
 }
 
@@ -133,9 +148,16 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
-        let mut full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+        let mut full = std::fs::File::options()
+            .write(true)
+            .open("/dev/full")
+            .unwrap();
         let failure = write(&mut full, "a").unwrap_err();
-        assert!(failure.exit == Exit::IoErr && failure.message.contains("No space left"), "{}", failure.message);
+        assert!(
+            failure.exit == Exit::IoErr && failure.message.contains("No space left"),
+            "{}",
+            failure.message
+        );
         let (reader, mut pipe) = std::io::pipe().unwrap();
         assert!(write(&mut pipe, "a").unwrap());
         drop(reader);
@@ -146,12 +168,24 @@ mod tests {
     fn only_visible_colours_pass_through() {
         let text = "\x1b[1;31mfire\x1b[0m\t\x1b[8mhidden\x1b[2J\x07\u{9b}H\u{202e}\r\n";
         let escaped = "\t\\u001b[8mhidden\\u001b[2J\\u0007\\u009bH\\u202e\\u000d\n";
-        assert_eq!(escape_controls(text, true), format!("\x1b[1;31mfire\x1b[0m{escaped}"));
-        assert_eq!(escape_controls(text, false), format!("\\u001b[1;31mfire\\u001b[0m{escaped}"));
+        assert_eq!(
+            escape_controls(text, true),
+            format!("\x1b[1;31mfire\x1b[0m{escaped}")
+        );
+        assert_eq!(
+            escape_controls(text, false),
+            format!("\\u001b[1;31mfire\\u001b[0m{escaped}")
+        );
     }
     #[test]
     fn escape_sequences_are_stripped_from_user_input() {
-        assert_eq!(strip_controls("\u{1b}[1;31mfire\u{1b}[0m in \u{7}room 2"), "fire in room 2");
-        assert_eq!(strip_controls("\"$(id)\" [sic] 100 % ö\nyes"), "\"$(id)\" [sic] 100 % ö\nyes");
+        assert_eq!(
+            strip_controls("\u{1b}[1;31mfire\u{1b}[0m in \u{7}room 2"),
+            "fire in room 2"
+        );
+        assert_eq!(
+            strip_controls("\"$(id)\" [sic] 100 % ö\nyes"),
+            "\"$(id)\" [sic] 100 % ö\nyes"
+        );
     }
 }

@@ -21,5 +21,7 @@ pub fn reexec() -> Failure {
     journal::flush();
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
-    Exit::OsErr.context("cannot re-execute the daemon")(std::process::Command::new(program).args(words).exec())
+    Exit::OsErr.context("cannot re-execute the daemon")(
+        std::process::Command::new(program).args(words).exec(),
+    )
 }

@@ -10,7 +10,9 @@ const FIRST_NAMESPACE: u64 = 0xEFFF_FFFC;
 /// # Errors
 /// Fails if /proc/sysrq-trigger cannot be written.
 pub fn sysrq_reboot() -> io::Result<()> {
-    if nix::sys::stat::stat("/proc/self/ns/pid").is_ok_and(|namespace| namespace.st_ino == FIRST_NAMESPACE) {
+    if nix::sys::stat::stat("/proc/self/ns/pid")
+        .is_ok_and(|namespace| namespace.st_ino == FIRST_NAMESPACE)
+    {
         std::fs::write("/proc/sysrq-trigger", "b")?;
     }
     Ok(())

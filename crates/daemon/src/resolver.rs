@@ -35,16 +35,25 @@ pub fn generation() -> u64 {
 /// result and starts to follow the name.
 #[must_use]
 pub fn cached(link: &Link) -> Vec<IpAddr> {
-    let Link::Name(name) = link else { return link.address().into_iter().collect() };
+    let Link::Name(name) = link else {
+        return link.address().into_iter().collect();
+    };
     if let Some(known) = cache().get(name) {
         return known.clone();
     }
-    let file = std::env::var_os("STATE_DIRECTORY").map(|directory| Path::new(&directory).join(format!("{name}.link")));
-    let text = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    let file = std::env::var_os("STATE_DIRECTORY")
+        .map(|directory| Path::new(&directory).join(format!("{name}.link")));
+    let text = file
+        .as_ref()
+        .and_then(|file| std::fs::read_to_string(file).ok())
+        .unwrap_or_default();
     let saved: Vec<IpAddr> = text.lines().filter_map(|line| line.parse().ok()).collect();
     if cache().insert(name.clone(), saved.clone()).is_none() {
         let (name, known) = (name.clone(), saved.clone());
-        if let Err(error) = std::thread::Builder::new().name("resolver".into()).spawn(|| follow(name, known, file)) {
+        if let Err(error) = std::thread::Builder::new()
+            .name("resolver".into())
+            .spawn(|| follow(name, known, file))
+        {
             tracing::error!("cannot start a thread to resolve {link}: {error}");
         }
     }
@@ -56,10 +65,19 @@ pub fn cached(link: &Link) -> Vec<IpAddr> {
 /// # Errors
 /// Fails if the name does not resolve to such an address.
 pub fn lookup(link: &Link) -> io::Result<Vec<IpAddr>> {
-    let Link::Name(name) = link else { return Ok(link.address().into_iter().collect()) };
-    let found = usable((name.as_str(), 0).to_socket_addrs()?.map(|address| address.ip()).collect());
+    let Link::Name(name) = link else {
+        return Ok(link.address().into_iter().collect());
+    };
+    let found = usable(
+        (name.as_str(), 0)
+            .to_socket_addrs()?
+            .map(|address| address.ip())
+            .collect(),
+    );
     if found.is_empty() {
-        return Err(io::Error::other("it has no routable address; check /etc/hosts"));
+        return Err(io::Error::other(
+            "it has no routable address; check /etc/hosts",
+        ));
     }
     Ok(found)
 }
@@ -70,10 +88,17 @@ fn usable(mut all: Vec<IpAddr>) -> Vec<IpAddr> {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
-    all.retain(|ip| !ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast() && !is_link_local(ip));
+    all.retain(|ip| {
+        !ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast() && !is_link_local(ip)
+    });
     all.sort();
     all.dedup();
-    let family = |ipv4| all.iter().copied().filter(move |ip| ip.is_ipv4() == ipv4).take(ADDRESSES_PER_FAMILY);
+    let family = |ipv4| {
+        all.iter()
+            .copied()
+            .filter(move |ip| ip.is_ipv4() == ipv4)
+            .take(ADDRESSES_PER_FAMILY)
+    };
     family(true).chain(family(false)).collect()
 }
 
@@ -89,19 +114,28 @@ fn follow(name: String, mut known: Vec<IpAddr>, file: Option<PathBuf>) {
                 let words: Vec<String> = found.iter().map(ToString::to_string).collect();
                 tracing::info!("link {name} resolves to {}", words.join(", "));
                 if let Some(file) = file.as_ref().filter(|_| found != known)
-                    && let Err(error) = atomic_file::write(file, (words.join("\n") + "\n").as_bytes(), 0o600)
+                    && let Err(error) =
+                        atomic_file::write(file, (words.join("\n") + "\n").as_bytes(), 0o600)
                 {
                     tracing::warn!("cannot write {}: {error}", file.display());
                 }
                 known = found;
             }
             Err(error) if !was_failing => {
-                let fallback = if known.is_empty() { "" } else { "; using its last known address" };
+                let fallback = if known.is_empty() {
+                    ""
+                } else {
+                    "; using its last known address"
+                };
                 tracing::warn!("cannot resolve link {name}: {error}{fallback}");
             }
             _ => {}
         }
-        std::thread::sleep(if known.is_empty() { RETRY_INTERVAL } else { REFRESH_INTERVAL });
+        std::thread::sleep(if known.is_empty() {
+            RETRY_INTERVAL
+        } else {
+            REFRESH_INTERVAL
+        });
     }
 }
 
@@ -111,8 +145,13 @@ mod tests {
 
     #[test]
     fn answers_are_filtered_ordered_and_limited() {
-        let parse = |text: &str| text.split(' ').map(|ip| ip.parse().unwrap()).collect::<Vec<IpAddr>>();
-        let answer = parse("2001:db8::1 192.0.2.3 127.0.1.1 192.0.2.1 fe80::1 0.0.0.0 192.0.2.1 192.0.2.2");
+        let parse = |text: &str| {
+            text.split(' ')
+                .map(|ip| ip.parse().unwrap())
+                .collect::<Vec<IpAddr>>()
+        };
+        let answer =
+            parse("2001:db8::1 192.0.2.3 127.0.1.1 192.0.2.1 fe80::1 0.0.0.0 192.0.2.1 192.0.2.2");
         assert_eq!(usable(answer), parse("192.0.2.1 192.0.2.2 2001:db8::1"));
     }
 }

@@ -30,7 +30,16 @@ impl Routes {
     #[must_use]
     pub fn new(config: &Config, me: &Node, port: Port) -> Routes {
         let loopback = || vec![Link::Address(Ipv4Addr::LOCALHOST.into())];
-        let links = |node: &Node| (node.id, if node.id == me.id { loopback() } else { node.links.clone() });
+        let links = |node: &Node| {
+            (
+                node.id,
+                if node.id == me.id {
+                    loopback()
+                } else {
+                    node.links.clone()
+                },
+            )
+        };
         let mut routes = Routes {
             addresses: BTreeMap::new(),
             learned: BTreeMap::new(),
@@ -49,7 +58,10 @@ impl Routes {
             return;
         }
         for (node, links) in &self.links {
-            let configured = links.iter().flat_map(resolver::cached).map(|ip| SocketAddr::new(ip, self.port));
+            let configured = links
+                .iter()
+                .flat_map(resolver::cached)
+                .map(|ip| SocketAddr::new(ip, self.port));
             let mut all: Vec<SocketAddr> = configured.collect();
             match self.learned(*node).filter(|learned| !all.contains(learned)) {
                 Some(learned) => all.push(learned),
@@ -61,7 +73,9 @@ impl Routes {
 
     /// Notes that a message from `node` came from `source`. The message must be authenticated and not a replay.
     pub fn learn(&mut self, now: Duration, node: NodeId, source: SocketAddr) {
-        let Some(addresses) = self.addresses.get_mut(&node) else { return };
+        let Some(addresses) = self.addresses.get_mut(&node) else {
+            return;
+        };
         let confirmed = self.learned.get(&node).copied();
         let configured = addresses.len() - usize::from(confirmed.is_some());
         if !addresses[..configured].contains(&source) {
@@ -79,13 +93,18 @@ impl Routes {
     pub fn classify(&self, node: NodeId, source: SocketAddr) -> Source {
         let all = self.addresses.get(&node).map_or(&[][..], Vec::as_slice);
         let links = &all[..all.len() - usize::from(self.learned.contains_key(&node))];
-        Source { address: source.ip(), is_link: links.iter().any(|link| link.ip() == source.ip()) }
+        Source {
+            address: source.ip(),
+            is_link: links.iter().any(|link| link.ip() == source.ip()),
+        }
     }
 
     /// Returns the address that was learned for `node`.
     #[must_use]
     pub fn learned(&self, node: NodeId) -> Option<SocketAddr> {
-        self.learned.get(&node).and(self.addresses.get(&node)?.last().copied())
+        self.learned
+            .get(&node)
+            .and(self.addresses.get(&node)?.last().copied())
     }
 
     /// Returns the destinations of a handshake reply to `node`. They include the `source` of the request, which is not
@@ -114,12 +133,20 @@ mod tests {
 
     #[test]
     fn a_peer_behind_nat_is_followed_without_losing_its_links() {
-        let config = Config::parse("vip-only.kdl", include_str!("../../../kdl-examples/vip-only.kdl")).unwrap();
+        let config = Config::parse(
+            "vip-only.kdl",
+            include_str!("../../../kdl-examples/vip-only.kdl"),
+        )
+        .unwrap();
         let (peer, seconds) = (config.nodes[1].id, Duration::from_secs);
         let mut routes = Routes::new(&config, &config.nodes[0], Port::Lease);
         let links = routes[&peer].clone();
-        let [first, second] = ["203.0.113.1:40000", "203.0.113.2:40001"].map(|text| text.parse().unwrap());
-        assert_eq!(routes.for_reply(peer, first), [&links[..], &[first]].concat());
+        let [first, second] =
+            ["203.0.113.1:40000", "203.0.113.2:40001"].map(|text| text.parse().unwrap());
+        assert_eq!(
+            routes.for_reply(peer, first),
+            [&links[..], &[first]].concat()
+        );
         assert_eq!(routes.learned(peer), None, "a handshake teaches nothing");
         routes.learn(seconds(0), peer, first);
         routes.learn(seconds(1), peer, second);

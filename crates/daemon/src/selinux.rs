@@ -15,7 +15,9 @@ const ENFORCE: &str = "/sys/fs/selinux/enforce";
 pub fn restore_labels(path: &Path) {
     if let Err(error) = relabel(Path::new(ENFORCE), Command::new("restorecon"), path) {
         let path = path.display();
-        eprintln!("warning: cannot restore the SELinux labels of {path}: {error}\nRun: restorecon -R {path}");
+        eprintln!(
+            "warning: cannot restore the SELinux labels of {path}: {error}\nRun: restorecon -R {path}"
+        );
     }
 }
 
@@ -23,11 +25,19 @@ fn relabel(enforce: &Path, mut restorecon: Command, path: &Path) -> Result<()> {
     if !enforce.try_exists()? {
         return Ok(());
     }
-    let output = restorecon.args(["-R", "--"]).arg(path).stdin(Stdio::null()).output()?;
+    let output = restorecon
+        .args(["-R", "--"])
+        .arg(path)
+        .stdin(Stdio::null())
+        .output()?;
     if output.status.success() {
         return Ok(());
     }
-    Err(Error::other(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim())))
+    Err(Error::other(format!(
+        "{}: {}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr).trim()
+    )))
 }
 
 #[cfg(test)]
@@ -59,7 +69,12 @@ mod tests {
         let path = Path::new("data");
         let error = relabel(enforce.path(), shell("echo denied >&2; exit 1"), path).unwrap_err();
         assert!(error.to_string().ends_with("denied"), "{error}");
-        let error = relabel(enforce.path(), Command::new("/nonexistent/restorecon"), path).unwrap_err();
+        let error = relabel(
+            enforce.path(),
+            Command::new("/nonexistent/restorecon"),
+            path,
+        )
+        .unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::NotFound);
     }
 }

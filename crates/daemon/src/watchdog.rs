@@ -23,8 +23,9 @@ impl Watchdog {
     /// Returns the devices in `directory`, sorted by name. Unreadable devices are skipped.
     #[must_use]
     pub fn all(directory: &Path) -> Vec<Watchdog> {
-        let read =
-            |path: &Path, what: &str| std::fs::read_to_string(path.join(what)).map(|text| text.trim().to_owned());
+        let read = |path: &Path, what: &str| {
+            std::fs::read_to_string(path.join(what)).map(|text| text.trim().to_owned())
+        };
         let one = |path: &Path| {
             Some(Watchdog {
                 name: path.file_name()?.to_str()?.to_owned(),
@@ -46,7 +47,10 @@ impl Watchdog {
         match self.armed {
             true => format!("{} ({identity}) is armed: {timeout} s", self.name),
             false => {
-                format!("{} ({identity}) is not armed; set RuntimeWatchdogSec= in systemd-system.conf(5)", self.name)
+                format!(
+                    "{} ({identity}) is not armed; set RuntimeWatchdogSec= in systemd-system.conf(5)",
+                    self.name
+                )
             }
         }
     }
@@ -57,7 +61,10 @@ impl Watchdog {
 pub fn summary(all: &[Watchdog]) -> (bool, String) {
     match all.iter().find(|dog| dog.armed).or(all.first()) {
         Some(dog) => (dog.armed, dog.describe()),
-        None => (false, "no hardware watchdog: a kernel hang will require a manual reset".into()),
+        None => (
+            false,
+            "no hardware watchdog: a kernel hang will require a manual reset".into(),
+        ),
     }
 }
 
@@ -69,19 +76,33 @@ mod tests {
     fn the_summary_prefers_an_armed_watchdog() {
         let directory = tempfile::tempdir().unwrap();
         assert!(!summary(&Watchdog::all(&directory.path().join("none"))).0);
-        for (name, identity, state, timeout) in
-            [("watchdog1", "i6300ESB timer", "active", "10"), ("watchdog0", "Software Watchdog", "inactive", "60")]
-        {
+        for (name, identity, state, timeout) in [
+            ("watchdog1", "i6300ESB timer", "active", "10"),
+            ("watchdog0", "Software Watchdog", "inactive", "60"),
+        ] {
             let place = directory.path().join(name);
             std::fs::create_dir(&place).unwrap();
-            for (file, text) in [("identity", identity), ("state", state), ("timeout", timeout)] {
+            for (file, text) in [
+                ("identity", identity),
+                ("state", state),
+                ("timeout", timeout),
+            ] {
                 std::fs::write(place.join(file), format!("{text}\n")).unwrap();
             }
         }
         std::fs::create_dir(directory.path().join("watchdog2")).unwrap(); // Has no attributes.
         let all = Watchdog::all(directory.path());
         assert_eq!(all.len(), 2);
-        assert!(all[0].describe().contains("watchdog0 (Software Watchdog) is not armed"), "{}", all[0].describe());
-        assert_eq!(summary(&all), (true, "watchdog1 (i6300ESB timer) is armed: 10 s".into()));
+        assert!(
+            all[0]
+                .describe()
+                .contains("watchdog0 (Software Watchdog) is not armed"),
+            "{}",
+            all[0].describe()
+        );
+        assert_eq!(
+            summary(&all),
+            (true, "watchdog1 (i6300ESB timer) is armed: 10 s".into())
+        );
     }
 }

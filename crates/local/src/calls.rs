@@ -27,8 +27,15 @@ pub trait RequestType: DeserializeOwned + Send + 'static {
 
 /// A request or a disconnect.
 pub enum Call<Q: RequestType> {
-    Request { caller: u64, root: bool, ask: Q, answer: Sender<Q::Answer> },
-    HungUp { caller: u64 },
+    Request {
+        caller: u64,
+        root: bool,
+        ask: Q,
+        answer: Sender<Q::Answer>,
+    },
+    HungUp {
+        caller: u64,
+    },
 }
 
 /// A request that waits for the main loop, with its connection.
@@ -43,7 +50,9 @@ impl<Q: RequestType> CallQueue<Q> {
         loop {
             let (stream, call) = self.0.recv().await?;
             match &call {
-                Call::Request { ask, answer, .. } if ask.is_cancellable() && is_disconnected(&stream) => {
+                Call::Request { ask, answer, .. }
+                    if ask.is_cancellable() && is_disconnected(&stream) =>
+                {
                     let _ = answer.try_send(Q::error_reply("the client disconnected".into())); // the failed write ends the connection task
                 }
                 _ => return Some(call),
@@ -68,13 +77,19 @@ pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
     Ok(CallQueue(receiver))
 }
 
-async fn serve<Q: RequestType>(mut guest: ControlConnection, caller: u64, calls: Sender<QueuedCall<Q>>) {
+async fn serve<Q: RequestType>(
+    mut guest: ControlConnection,
+    caller: u64,
+    calls: Sender<QueuedCall<Q>>,
+) {
     let (answer, mut answers) = channel(ANSWERS_MAX);
     let last_seen = read_requests(&mut guest, caller, &calls, answer, &mut answers).await;
     let _ = calls.send((guest.stream(), Call::HungUp { caller })).await;
     if let Err(error) = last_seen {
         if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) {
-            let _ = guest.answer(&line(&Q::error_reply(error.to_string()))).await;
+            let _ = guest
+                .answer(&line(&Q::error_reply(error.to_string())))
+                .await;
         }
         return;
     }
@@ -118,8 +133,16 @@ async fn read_requests<Q: RequestType>(
         match serde_json::from_slice(&asked) {
             Ok(ask) => {
                 waits = true;
-                let call = Call::Request { caller, root: guest.is_root(), ask, answer: answer.clone() };
-                calls.send((guest.stream(), call)).await.map_err(|_| ErrorKind::BrokenPipe)?;
+                let call = Call::Request {
+                    caller,
+                    root: guest.is_root(),
+                    ask,
+                    answer: answer.clone(),
+                };
+                calls
+                    .send((guest.stream(), call))
+                    .await
+                    .map_err(|_| ErrorKind::BrokenPipe)?;
             }
             Err(error) => {
                 let reason = format!("invalid request: {error}");
@@ -161,14 +184,27 @@ mod tests {
         let (mut theirs, mut calls) = call(1000);
         theirs.write_all(b"{\"op\":\"status\"}").await.unwrap();
         theirs.shutdown().await.unwrap();
-        let Some(Call::Request { caller: 7, root: false, ask: ControlRequest::Status, answer }) = calls.recv().await
+        let Some(Call::Request {
+            caller: 7,
+            root: false,
+            ask: ControlRequest::Status,
+            answer,
+        }) = calls.recv().await
         else {
             panic!()
         };
-        answer.try_send(ControlReply::Done { text: "a".into() }).unwrap();
+        answer
+            .try_send(ControlReply::Done { text: "a".into() })
+            .unwrap();
         drop(answer);
-        assert_eq!(read_all(&mut theirs).await, "{\"is\":\"done\",\"text\":\"a\"}\n");
-        assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
+        assert_eq!(
+            read_all(&mut theirs).await,
+            "{\"is\":\"done\",\"text\":\"a\"}\n"
+        );
+        assert!(matches!(
+            calls.recv().await,
+            Some(Call::HungUp { caller: 7 })
+        ));
     }
 
     #[tokio::test]
@@ -176,9 +212,14 @@ mod tests {
         for uid in [0, 1000] {
             let (mut theirs, mut calls) = call(uid);
             theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
-            let Some(Call::Request { answer: _waits, .. }) = calls.recv().await else { panic!() };
+            let Some(Call::Request { answer: _waits, .. }) = calls.recv().await else {
+                panic!()
+            };
             drop(theirs);
-            assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
+            assert!(matches!(
+                calls.recv().await,
+                Some(Call::HungUp { caller: 7 })
+            ));
         }
     }
 
@@ -190,7 +231,10 @@ mod tests {
             (r#"{"op":"give-up","group":"default"}"#, true),
         ] {
             let (mut theirs, mut calls) = call(0);
-            theirs.write_all(format!("{line}\n").as_bytes()).await.unwrap();
+            theirs
+                .write_all(format!("{line}\n").as_bytes())
+                .await
+                .unwrap();
             drop(theirs); // before the loop has looked
             let next = calls.recv().await.unwrap();
             assert_eq!(matches!(next, Call::Request { .. }), counts, "{line}");
@@ -202,18 +246,37 @@ mod tests {
         for (uid, several) in [(1000, false), (0, true)] {
             let (theirs, mut calls) = call(uid);
             let mut theirs = BufReader::new(theirs);
-            theirs.write_all(b"{\"op\":\"status\"}\n{\"op\":\"listen\"}\n").await.unwrap();
-            let Some(Call::Request { answer, .. }) = calls.recv().await else { panic!() };
+            theirs
+                .write_all(b"{\"op\":\"status\"}\n{\"op\":\"listen\"}\n")
+                .await
+                .unwrap();
+            let Some(Call::Request { answer, .. }) = calls.recv().await else {
+                panic!()
+            };
             if several {
-                assert!(matches!(calls.recv().await, Some(Call::Request { ask: ControlRequest::Listen, .. })));
+                assert!(matches!(
+                    calls.recv().await,
+                    Some(Call::Request {
+                        ask: ControlRequest::Listen,
+                        ..
+                    })
+                ));
             } else {
                 tokio::task::yield_now().await;
                 assert!(calls.0.try_recv().is_err());
             }
-            answer.try_send(ControlReply::Done { text: "a".into() }).unwrap();
+            answer
+                .try_send(ControlReply::Done { text: "a".into() })
+                .unwrap();
             theirs.read_line(&mut String::new()).await.unwrap();
             if !several {
-                assert!(matches!(calls.recv().await, Some(Call::Request { ask: ControlRequest::Listen, .. })));
+                assert!(matches!(
+                    calls.recv().await,
+                    Some(Call::Request {
+                        ask: ControlRequest::Listen,
+                        ..
+                    })
+                ));
             }
         }
     }
@@ -224,17 +287,33 @@ mod tests {
         theirs.write_all(b"{}\n").await.unwrap();
         theirs.shutdown().await.unwrap();
         assert!(read_all(&mut theirs).await.contains("invalid request"));
-        assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
+        assert!(matches!(
+            calls.recv().await,
+            Some(Call::HungUp { caller: 7 })
+        ));
         let (mut silent, _calls) = call(0);
-        assert!(read_all(&mut silent).await.contains("no request within 100ms"));
+        assert!(
+            read_all(&mut silent)
+                .await
+                .contains("no request within 100ms")
+        );
     }
 
     #[tokio::test]
     async fn disconnects_client_that_does_not_read() {
         let (mut theirs, mut calls) = call(0);
         theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
-        let Some(Call::Request { answer, .. }) = calls.recv().await else { panic!() };
-        answer.try_send(ControlReply::Done { text: "a".repeat(4 << 20) }).unwrap();
-        assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
+        let Some(Call::Request { answer, .. }) = calls.recv().await else {
+            panic!()
+        };
+        answer
+            .try_send(ControlReply::Done {
+                text: "a".repeat(4 << 20),
+            })
+            .unwrap();
+        assert!(matches!(
+            calls.recv().await,
+            Some(Call::HungUp { caller: 7 })
+        ));
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::{ControlReply, ControlRequest, LEASED};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, setsockopt, socket, sockopt};
+use nix::sys::socket::{
+    AddressFamily, SockFlag, SockType, UnixAddr, connect, setsockopt, socket, sockopt,
+};
 use nix::sys::time::TimeVal;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::{AsFd, AsRawFd};
@@ -18,8 +20,14 @@ const NOTICE_DELAY: Duration = Duration::from_secs(1);
 /// An error in communication with a daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
-    #[error("{daemon} is not running here ({path}: {source}); start it with: systemctl start {daemon}.service")]
-    Absent { daemon: &'static str, path: String, source: io::Error },
+    #[error(
+        "{daemon} is not running here ({path}: {source}); start it with: systemctl start {daemon}.service"
+    )]
+    Absent {
+        daemon: &'static str,
+        path: String,
+        source: io::Error,
+    },
     #[error("only root can run this command ({path}: {source})")]
     Denied { path: String, source: io::Error },
     #[error(
@@ -48,7 +56,11 @@ impl ControlError {
         match source.kind() {
             io::ErrorKind::PermissionDenied => ControlError::Denied { path, source },
             io::ErrorKind::WouldBlock => ControlError::Stuck { daemon, path },
-            _ => ControlError::Absent { daemon, path, source },
+            _ => ControlError::Absent {
+                daemon,
+                path,
+                source,
+            },
         }
     }
 }
@@ -63,8 +75,17 @@ pub struct Client {
 /// # Errors
 /// Returns `WouldBlock` if the daemon does not accept in time, or any other connection error.
 pub fn connect_with_timeout(path: &Path) -> io::Result<UnixStream> {
-    let end = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
-    setsockopt(&end, sockopt::SendTimeout, &TimeVal::new(SEND_TIMEOUT_SECS, 0))?;
+    let end = socket(
+        AddressFamily::Unix,
+        SockType::Stream,
+        SockFlag::SOCK_CLOEXEC,
+        None,
+    )?;
+    setsockopt(
+        &end,
+        sockopt::SendTimeout,
+        &TimeVal::new(SEND_TIMEOUT_SECS, 0),
+    )?;
     connect(end.as_raw_fd(), &UnixAddr::new(path)?)?;
     Ok(end.into())
 }
@@ -83,13 +104,17 @@ impl Client {
     /// # Errors
     /// If it does not run, hangs, or is for root alone.
     pub fn connect(path: &Path, daemon: &'static str) -> Result<Client, ControlError> {
-        connect_with_timeout(path).map(Client::over).map_err(|source| ControlError::reaching(path, daemon, source))
+        connect_with_timeout(path)
+            .map(Client::over)
+            .map_err(|source| ControlError::reaching(path, daemon, source))
     }
 
     /// Wraps an existing connection.
     #[must_use]
     pub fn over(stream: UnixStream) -> Client {
-        Client { reader: BufReader::new(stream) }
+        Client {
+            reader: BufReader::new(stream),
+        }
     }
 
     /// Sets the read timeout; `None` disables it.
@@ -146,7 +171,9 @@ impl Client {
     /// Fails on timeout or if the socket is closed.
     pub fn wait(&mut self, most: Duration, waits: impl FnOnce()) -> Result<(), ControlError> {
         if self.reader.buffer().is_empty() && !wait_readable(self.socket(), Some(most), waits) {
-            return Err(ControlError::Slow { seconds: most.as_secs() });
+            return Err(ControlError::Slow {
+                seconds: most.as_secs(),
+            });
         }
         self.set_timeout(Some(NOTICE_DELAY)) // the rest of it is on its way
     }
@@ -161,10 +188,15 @@ impl Client {
 /// Returns whether `socket` becomes readable within `most` (`None` for no limit). Calls `waits` after one second.
 pub fn wait_readable(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) -> bool {
     let within = |span: Option<Duration>| {
-        let span = span.map_or(PollTimeout::NONE, |span| PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX));
-        poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], span).is_ok_and(|count| count > 0)
+        let span = span.map_or(PollTimeout::NONE, |span| {
+            PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX)
+        });
+        poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], span)
+            .is_ok_and(|count| count > 0)
     };
-    within(Some(most.map_or(NOTICE_DELAY, |most| most.min(NOTICE_DELAY)))) || {
+    within(Some(
+        most.map_or(NOTICE_DELAY, |most| most.min(NOTICE_DELAY)),
+    )) || {
         waits();
         within(most.map(|most| most.saturating_sub(NOTICE_DELAY)))
     }
@@ -177,15 +209,24 @@ mod tests {
 
     #[test]
     fn absent_daemon_error_suggests_starting_it() {
-        let error = Client::connect(Path::new("/nonexistent/x.sock"), "hotspare-leased").err().unwrap().to_string();
-        assert!(error.contains("systemctl start hotspare-leased.service"), "{error}");
+        let error = Client::connect(Path::new("/nonexistent/x.sock"), "hotspare-leased")
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(
+            error.contains("systemctl start hotspare-leased.service"),
+            "{error}"
+        );
     }
 
     #[test]
     fn permission_error_mentions_root() {
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         let error = ControlError::reaching(Path::new("/run/x.sock"), "hotspare-arbiter", denied);
-        assert!(matches!(error, ControlError::Denied { .. }) && error.to_string().contains("only root"), "{error}");
+        assert!(
+            matches!(error, ControlError::Denied { .. }) && error.to_string().contains("only root"),
+            "{error}"
+        );
     }
 
     #[test]
@@ -196,14 +237,30 @@ mod tests {
         let mut client = Client::connect(&path, "hotspare-leased").unwrap();
         let (mut daemon, _) = listener.accept().unwrap();
         let mut reply = 0;
-        let error = client.wait(NOTICE_DELAY + Duration::from_millis(1), || reply += 1).unwrap_err();
+        let error = client
+            .wait(NOTICE_DELAY + Duration::from_millis(1), || reply += 1)
+            .unwrap_err();
         assert!(error.is_transient() && reply == 1, "{error}");
-        daemon.write_all(b"{\"is\":\"done\",\"text\":\"a\"}\n").unwrap();
+        daemon
+            .write_all(b"{\"is\":\"done\",\"text\":\"a\"}\n")
+            .unwrap();
         client.wait(NOTICE_DELAY, || reply += 1).unwrap();
-        assert_eq!((client.receive().unwrap(), reply), (ControlReply::Done { text: "a".into() }, 1));
-        daemon.write_all(b"{\"is\":\"refused\",\"reason\":\"full\",\"retry\":true}\n").unwrap();
+        assert_eq!(
+            (client.receive().unwrap(), reply),
+            (ControlReply::Done { text: "a".into() }, 1)
+        );
+        daemon
+            .write_all(b"{\"is\":\"refused\",\"reason\":\"full\",\"retry\":true}\n")
+            .unwrap();
         drop(daemon);
         let refused = client.call(&ControlRequest::Status).unwrap();
-        assert_eq!(refused, ControlReply::Refused { reason: "full".into(), retry: true }, "told before it has asked");
+        assert_eq!(
+            refused,
+            ControlReply::Refused {
+                reason: "full".into(),
+                retry: true
+            },
+            "told before it has asked"
+        );
     }
 }

@@ -78,18 +78,26 @@ pub fn start_check_files(group: &str) -> [PathBuf; 2] {
 /// Returns whether `group` runs on this node, in which case it needs no start check.
 #[must_use]
 pub fn runs_here(group: &str) -> bool {
-    Path::new(crate::GATES).join(format!("{group}.open")).exists()
+    Path::new(crate::GATES)
+        .join(format!("{group}.open"))
+        .exists()
 }
 
 /// Returns the problems that the last start check of `group` has found.
 #[must_use]
 pub fn start_findings(group: &str) -> Vec<Finding> {
-    if runs_here(group) { Vec::new() } else { read_start_check(group, &start_check_files(group)) }
+    if runs_here(group) {
+        Vec::new()
+    } else {
+        read_start_check(group, &start_check_files(group))
+    }
 }
 
 /// Reads the first of `files` that exists. They exist only after a failed check, so an unreadable one is a finding.
 fn read_start_check(group: &str, files: &[PathBuf]) -> Vec<Finding> {
-    let Some(file) = files.iter().find(|file| file.exists()) else { return Vec::new() };
+    let Some(file) = files.iter().find(|file| file.exists()) else {
+        return Vec::new();
+    };
     read(file).unwrap_or_else(|error| {
         vec![Finding {
             grade: Grade::Bad,
@@ -105,7 +113,10 @@ fn read_start_check(group: &str, files: &[PathBuf]) -> Vec<Finding> {
 #[must_use]
 pub fn bad_for(group: &str, found: &[Finding]) -> String {
     let concerns = |finding: &&Finding| finding.group.as_ref().is_none_or(|only| only == group);
-    let bad = found.iter().filter(|finding| finding.grade == Grade::Bad).find(concerns);
+    let bad = found
+        .iter()
+        .filter(|finding| finding.grade == Grade::Bad)
+        .find(concerns);
     bad.map(Finding::describe).unwrap_or_default()
 }
 
@@ -118,7 +129,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let files = ["volatile", "persistent"].map(|name| directory.path().join(name));
         assert_eq!(read_start_check("shop", &files), []);
-        let found = vec![Finding { grade: Grade::Bad, ..Finding::default() }];
+        let found = vec![Finding {
+            grade: Grade::Bad,
+            ..Finding::default()
+        }];
         std::fs::write(&files[1], serde_json::to_vec(&found).unwrap()).unwrap();
         assert_eq!(read_start_check("shop", &files), found);
         std::fs::write(&files[1], "[{").unwrap();
@@ -134,8 +148,14 @@ mod tests {
             next: String::new(),
             group: group.map(str::to_owned),
         };
-        let found = [of(Grade::Bad, "/srv", Some("shop")), of(Grade::Warn, "/", None)];
-        assert_eq!((bad_for("shop", &found), bad_for("mail", &found)), ("/srv: full".into(), String::new()));
+        let found = [
+            of(Grade::Bad, "/srv", Some("shop")),
+            of(Grade::Warn, "/", None),
+        ];
+        assert_eq!(
+            (bad_for("shop", &found), bad_for("mail", &found)),
+            ("/srv: full".into(), String::new())
+        );
         assert_eq!(bad_for("mail", &[of(Grade::Bad, "/", None)]), "/: full");
     }
 }

@@ -20,7 +20,8 @@ pub use client::{Client, ControlError, connect_with_timeout, wait_readable};
 use hotspare_core::eligibility::Reason;
 use serde::{Deserialize, Serialize};
 pub use status::lease::{
-    CandidateSummary, FenceStatus, FenceTest, GroupStatus, NodeStatus, PinSummary, Role, VoterSummary,
+    CandidateSummary, FenceStatus, FenceTest, GroupStatus, NodeStatus, PinSummary, Role,
+    VoterSummary,
 };
 use std::io;
 use std::net::SocketAddr;
@@ -59,7 +60,11 @@ impl Trigger {
     /// Names the trigger for a group or node. Each has its own directory; see [`STALE`].
     #[must_use]
     pub fn new(about: &str, what: &str) -> Trigger {
-        Trigger(Path::new("/run/hotspare/orders").join(format!("{about}.{what}")).join("given"))
+        Trigger(
+            Path::new("/run/hotspare/orders")
+                .join(format!("{about}.{what}"))
+                .join("given"),
+        )
     }
 
     /// Creates the directory, so that systemd watches it instead of a parent.
@@ -99,15 +104,21 @@ impl Trigger {
 /// The voter removes it.
 #[must_use]
 pub fn resume_request(cluster: &str, group: &str) -> PathBuf {
-    Path::new(ARBITER).with_file_name(cluster).join(format!("{group}.resume"))
+    Path::new(ARBITER)
+        .with_file_name(cluster)
+        .join(format!("{group}.resume"))
 }
 
 fn write_error(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()))
+    io::Error::new(
+        error.kind(),
+        format!("cannot write {}: {error}", path.display()),
+    )
 }
 
 /// The `state` of a node at capacity. Older releases match on this text, so it must not change.
-pub const FULL: &str = "no room here: this node leads as many groups as its `room` allows, and they come first";
+pub const FULL: &str =
+    "no room here: this node leads as many groups as its `room` allows, and they come first";
 
 /// Exists while this node is out for maintenance.
 pub const OUT_FILE: &str = "/var/lib/hotspare/out";
@@ -268,7 +279,10 @@ impl calls::RequestType for ControlRequest {
     type Answer = ControlReply;
 
     fn error_reply(reason: String) -> ControlReply {
-        ControlReply::Error { reason, denied: false }
+        ControlReply::Error {
+            reason,
+            denied: false,
+        }
     }
 
     fn is_cancellable(&self) -> bool {
@@ -379,16 +393,32 @@ mod tests {
 
     #[test]
     fn lines_are_one_json_object_each() {
-        let ask = ControlRequest::Switchover { group: "default".into(), to: None };
-        assert_eq!(serde_json::to_string(&ask).unwrap(), r#"{"op":"switchover","group":"default","to":null}"#);
-        let unknown = serde_json::from_str::<ControlRequest>(r#"{"op":"explode"}"#).unwrap_err().to_string();
+        let ask = ControlRequest::Switchover {
+            group: "default".into(),
+            to: None,
+        };
+        assert_eq!(
+            serde_json::to_string(&ask).unwrap(),
+            r#"{"op":"switchover","group":"default","to":null}"#
+        );
+        let unknown = serde_json::from_str::<ControlRequest>(r#"{"op":"explode"}"#)
+            .unwrap_err()
+            .to_string();
         assert!(unknown.contains("expected one of"), "{unknown}");
-        assert!(serde_json::from_str::<ControlRequest>(r#"{"op":"pause","on":true,"force":1}"#).is_err());
+        assert!(
+            serde_json::from_str::<ControlRequest>(r#"{"op":"pause","on":true,"force":1}"#)
+                .is_err()
+        );
     }
 
     #[test]
     fn trigger_paths_are_stable() {
-        let files = ["take", "yield", "fence"].map(|what| Trigger::new("default", what).0.display().to_string());
-        assert_eq!(files, ["take", "yield", "fence"].map(|what| format!("/run/hotspare/orders/default.{what}/given")));
+        let files = ["take", "yield", "fence"]
+            .map(|what| Trigger::new("default", what).0.display().to_string());
+        assert_eq!(
+            files,
+            ["take", "yield", "fence"]
+                .map(|what| format!("/run/hotspare/orders/default.{what}/given"))
+        );
     }
 }

@@ -43,15 +43,26 @@ impl ConnectionQuota {
     fn take(&self, uid: u32) -> std::result::Result<QuotaPermit, String> {
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_user = taken.get(&uid).copied().unwrap_or_default();
-        let of_users = taken.iter().filter(|(uid, _)| **uid != 0).map(|(_, count)| count).sum::<usize>();
+        let of_users = taken
+            .iter()
+            .filter(|(uid, _)| **uid != 0)
+            .map(|(_, count)| count)
+            .sum::<usize>();
         if of_user >= if uid == 0 { ROOT_MAX } else { USER_MAX } {
-            return Err(format!("uid {uid} has {of_user} connections here already: close some of them"));
+            return Err(format!(
+                "uid {uid} has {of_user} connections here already: close some of them"
+            ));
         }
         if uid != 0 && of_users >= USERS_MAX {
-            return Err(format!("unprivileged users have {of_users} connections here already: retry later or as root"));
+            return Err(format!(
+                "unprivileged users have {of_users} connections here already: retry later or as root"
+            ));
         }
         taken.insert(uid, of_user + 1);
-        Ok(QuotaPermit { uid, quota: self.clone() })
+        Ok(QuotaPermit {
+            uid,
+            quota: self.clone(),
+        })
     }
 }
 
@@ -82,7 +93,11 @@ impl ControlListener {
         let _ = std::fs::remove_file(path);
         let listener = UnixListener::bind(path)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
-        Ok(ControlListener { listener, quota: ConnectionQuota::default(), fails: false })
+        Ok(ControlListener {
+            listener,
+            quota: ConnectionQuota::default(),
+            fails: false,
+        })
     }
 
     /// Accepts the next client within the quota. Others receive a reason and are disconnected.
@@ -103,8 +118,11 @@ impl ControlListener {
             match self.quota.take(uid) {
                 Ok(permit) => return ControlConnection::new(stream, uid, permit),
                 Err(reason) => {
-                    let reply = serde_json::to_string(&ControlReply::Refused { reason, retry: true })
-                        .expect("plain data")
+                    let reply = serde_json::to_string(&ControlReply::Refused {
+                        reason,
+                        retry: true,
+                    })
+                    .expect("plain data")
                         + "\n";
                     let _ = stream.try_write(reply.as_bytes()); // it fits a fresh socket
                 }
@@ -150,14 +168,21 @@ impl ControlConnection {
     /// # Errors
     /// If the line is too long, or the connection broke.
     pub async fn line(&mut self) -> Result<Option<Vec<u8>>> {
-        let most = if self.is_root() { LINE_MAX } else { USER_LINE_MAX };
+        let most = if self.is_root() {
+            LINE_MAX
+        } else {
+            USER_LINE_MAX
+        };
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let rest = self.buffer.split_off(end + 1);
                 return Ok(Some(std::mem::replace(&mut self.buffer, rest)));
             }
             if self.buffer.len() >= most {
-                return Err(Error::new(ErrorKind::InvalidData, format!("request too long: {most} bytes at most")));
+                return Err(Error::new(
+                    ErrorKind::InvalidData,
+                    format!("request too long: {most} bytes at most"),
+                ));
             }
             self.stream.readable().await?;
             let mut part = [0; 4096];
@@ -179,7 +204,12 @@ impl ControlConnection {
     /// As [`ControlConnection::line`], or on timeout.
     pub async fn first_line(&mut self) -> Result<Option<Vec<u8>>> {
         let wait_limit = self.wait_limit;
-        let late = |_| Error::new(ErrorKind::TimedOut, format!("no request within {wait_limit:?}"));
+        let late = |_| {
+            Error::new(
+                ErrorKind::TimedOut,
+                format!("no request within {wait_limit:?}"),
+            )
+        };
         timeout(wait_limit, self.line()).await.map_err(late)?
     }
 
@@ -204,7 +234,9 @@ impl ControlConnection {
     /// # Errors
     /// Fails if the client disconnects or does not read in time.
     pub async fn answer(&self, bytes: &[u8]) -> Result<()> {
-        timeout(self.wait_limit, self.send(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
+        timeout(self.wait_limit, self.send(bytes))
+            .await
+            .map_err(|_| Error::from(ErrorKind::BrokenPipe))?
     }
 
     /// Returns once the caller has hung up.
@@ -227,10 +259,15 @@ impl ControlConnection {
 /// Returns whether the client has disconnected. A half-closed connection (`nc -N`) is still connected.
 #[must_use]
 pub fn is_disconnected(stream: &Weak<UnixStream>) -> bool {
-    let Some(stream) = stream.upgrade() else { return true };
+    let Some(stream) = stream.upgrade() else {
+        return true;
+    };
     let mut end = [PollFd::new(stream.as_fd(), PollFlags::empty())];
     let hung_up = PollFlags::POLLHUP | PollFlags::POLLERR;
-    poll(&mut end, PollTimeout::ZERO).is_ok() && end[0].revents().is_some_and(|found| found.intersects(hung_up))
+    poll(&mut end, PollTimeout::ZERO).is_ok()
+        && end[0]
+            .revents()
+            .is_some_and(|found| found.intersects(hung_up))
 }
 
 #[cfg(test)]
@@ -238,7 +275,10 @@ impl ControlConnection {
     /// Creates a connection for `uid` with a short timeout.
     pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> ControlConnection {
         let permit = ConnectionQuota::default().take(uid).expect("the first");
-        ControlConnection { wait_limit: Duration::from_millis(100), ..ControlConnection::new(stream, uid, permit) }
+        ControlConnection {
+            wait_limit: Duration::from_millis(100),
+            ..ControlConnection::new(stream, uid, permit)
+        }
     }
 }
 
@@ -251,14 +291,22 @@ mod tests {
     fn users_cannot_exhaust_the_root_quota() {
         let quota = ConnectionQuota::default();
         let mut one: Vec<QuotaPermit> = (0..USER_MAX).map(|_| quota.take(1000).unwrap()).collect();
-        assert!(quota.take(1000).is_err_and(|why| why.contains("uid 1000 has 32 connections")));
-        let others: Vec<QuotaPermit> =
-            (0..USERS_MAX - USER_MAX).map(|n| quota.take(2000 + n as u32).unwrap()).collect();
+        assert!(
+            quota
+                .take(1000)
+                .is_err_and(|why| why.contains("uid 1000 has 32 connections"))
+        );
+        let others: Vec<QuotaPermit> = (0..USERS_MAX - USER_MAX)
+            .map(|n| quota.take(2000 + n as u32).unwrap())
+            .collect();
         assert!(quota.take(3000).is_err_and(|why| why.contains("as root")));
         let root: Vec<QuotaPermit> = (0..ROOT_MAX).map(|_| quota.take(0).unwrap()).collect();
         assert!(quota.take(0).is_err());
         one.pop();
-        assert!(quota.take(3000).is_ok(), "a place is free once its caller has gone");
+        assert!(
+            quota.take(3000).is_ok(),
+            "a place is free once its caller has gone"
+        );
         drop((one, others, root));
         assert!(quota.0.lock().unwrap().is_empty());
     }
@@ -269,7 +317,8 @@ mod tests {
         let path = directory.path().join("x.sock");
         let mut control_listener = ControlListener::open(&path, 0o666).unwrap();
         let me = nix::unistd::getuid().as_raw();
-        let mut taken: Vec<QuotaPermit> = std::iter::from_fn(|| control_listener.quota.take(me).ok()).collect();
+        let mut taken: Vec<QuotaPermit> =
+            std::iter::from_fn(|| control_listener.quota.take(me).ok()).collect();
         let mut refused = UnixStream::connect(&path).await.unwrap();
         let mut reply = String::new();
         tokio::select! {
@@ -281,7 +330,10 @@ mod tests {
             matches!(reply, ControlReply::Refused { reason, retry: true } if reason.contains("connections here already"))
         );
         taken.pop();
-        let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), control_listener.accept().await);
+        let (_next, guest) = (
+            UnixStream::connect(&path).await.unwrap(),
+            control_listener.accept().await,
+        );
         assert_eq!(guest.is_root(), me == 0);
     }
 
@@ -290,9 +342,13 @@ mod tests {
         for (uid, most) in [(1000, USER_LINE_MAX), (0, LINE_MAX)] {
             let (ours, mut theirs) = UnixStream::pair().unwrap();
             let mut guest = ControlConnection::as_uid(ours, uid);
-            let endless = tokio::spawn(async move { while theirs.write_all(&[b'a'; 4096]).await.is_ok() {} });
+            let endless =
+                tokio::spawn(async move { while theirs.write_all(&[b'a'; 4096]).await.is_ok() {} });
             let error = guest.first_line().await.unwrap_err();
-            assert!(error.to_string().contains(&format!("{most} bytes at most")), "{error}");
+            assert!(
+                error.to_string().contains(&format!("{most} bytes at most")),
+                "{error}"
+            );
             assert!(guest.buffer.len() < most + 4096);
             drop(guest);
             endless.await.unwrap();
@@ -303,7 +359,10 @@ mod tests {
     async fn idle_client_times_out_but_half_closed_client_stays() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut guest = ControlConnection::as_uid(ours, 1000);
-        assert_eq!(guest.first_line().await.unwrap_err().kind(), ErrorKind::TimedOut);
+        assert_eq!(
+            guest.first_line().await.unwrap_err().kind(),
+            ErrorKind::TimedOut
+        );
         theirs.write_all(b"a\nb").await.unwrap();
         theirs.shutdown().await.unwrap();
         assert_eq!(guest.line().await.unwrap().unwrap(), b"a\n");

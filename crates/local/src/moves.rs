@@ -29,19 +29,28 @@ pub struct FailoverRecord {
 pub fn read(file: &Path) -> io::Result<Vec<FailoverRecord>> {
     match std::fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => Ok(read?.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()),
+        read => Ok(read?
+            .split(|byte| *byte == b'\n')
+            .filter_map(|line| serde_json::from_slice(line).ok())
+            .collect()),
     }
 }
 
 /// Serializes the history.
 #[must_use]
 pub fn text(all: &[FailoverRecord]) -> String {
-    all.iter().map(|one| serde_json::to_string(one).expect("plain data") + "\n").collect()
+    all.iter()
+        .map(|one| serde_json::to_string(one).expect("plain data") + "\n")
+        .collect()
 }
 
 /// Appends a record, evicting the group's oldest at the limit.
 pub fn add(all: &mut Vec<FailoverRecord>, new: FailoverRecord) {
-    let mut own = all.iter().enumerate().filter(|(_, old)| old.group == new.group).map(|(n, _)| n);
+    let mut own = all
+        .iter()
+        .enumerate()
+        .filter(|(_, old)| old.group == new.group)
+        .map(|(n, _)| n);
     if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= MAX_PER_GROUP) {
         all.remove(oldest);
     }
@@ -61,7 +70,16 @@ mod tests {
         std::fs::write(&file, [b"\xff{\n", &line[..]].concat()).unwrap();
         let mut all = read(&file).unwrap();
         let first = all[0].clone();
-        (0..150).for_each(|epoch| add(&mut all, FailoverRecord { group: "web".into(), epoch, ..first.clone() }));
+        (0..150).for_each(|epoch| {
+            add(
+                &mut all,
+                FailoverRecord {
+                    group: "web".into(),
+                    epoch,
+                    ..first.clone()
+                },
+            )
+        });
         assert_eq!((all.len(), all[1].epoch), (1 + MAX_PER_GROUP, 50));
         assert!(text(&all).as_bytes().starts_with(line));
     }

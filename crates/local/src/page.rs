@@ -92,14 +92,26 @@ impl PageWriter {
     /// # Errors
     /// Fails if the file cannot be created or mapped, or is not a lease page.
     pub fn open(path: &Path) -> Result<(PageWriter, Option<LeaseTerm>), PageError> {
-        let open = |source| PageError::Open { path: path.to_owned(), source };
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o644).open(path);
+        let open = |source| PageError::Open {
+            path: path.to_owned(),
+            source,
+        };
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o644)
+            .open(path);
         let file = file.map_err(open)?;
         // Gates and scripts must be able to read it regardless of the umask.
-        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644)).map_err(open)?;
+        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))
+            .map_err(open)?;
         let length = file.metadata().map_err(open)?.len();
         if length != 0 && length != BYTES as u64 {
-            return Err(PageError::Foreign { path: path.to_owned() });
+            return Err(PageError::Foreign {
+                path: path.to_owned(),
+            });
         }
         if length == 0 {
             // Allocate the page now, so that a full /run causes an error instead of SIGBUS.
@@ -117,7 +129,11 @@ impl PageWriter {
                 }
                 return Ok((PageWriter(map), known));
             }
-            _ => return Err(PageError::Foreign { path: path.to_owned() }),
+            _ => {
+                return Err(PageError::Foreign {
+                    path: path.to_owned(),
+                });
+            }
         }
         map.word(0).store(MAGIC, Ordering::Release);
         Ok((PageWriter(map), None))
@@ -155,14 +171,21 @@ impl PageReader {
     /// # Errors
     /// If there is none, or it is something else.
     pub fn open(path: &Path) -> Result<PageReader, PageError> {
-        let open = |source| PageError::Open { path: path.to_owned(), source };
+        let open = |source| PageError::Open {
+            path: path.to_owned(),
+            source,
+        };
         let file = File::open(path).map_err(open)?;
         if file.metadata().map_err(open)?.len() != BYTES as u64 {
-            return Err(PageError::Foreign { path: path.to_owned() });
+            return Err(PageError::Foreign {
+                path: path.to_owned(),
+            });
         }
         let map = Map::new(&file, ProtFlags::PROT_READ).map_err(open)?;
         if map.word(0).load(Ordering::Acquire) != MAGIC {
-            return Err(PageError::Foreign { path: path.to_owned() });
+            return Err(PageError::Foreign {
+                path: path.to_owned(),
+            });
         }
         Ok(PageReader(map))
     }
@@ -187,9 +210,18 @@ fn read_words(map: &Map) -> Option<LeaseTerm> {
         fence(Ordering::Acquire);
         if before.is_multiple_of(2) && map.word(1).load(Ordering::Acquire) == before {
             let [held, epoch, holder, boot, nonce, sent_boot, sent_raw, lease] = words;
-            let value = LeaseRecord::lease_term(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
-            let sent = Timestamp { boot: sent_boot, raw: sent_raw };
-            return Some(LeaseTerm { value, sent, lease: Duration::from_nanos(lease), held: held == 1 });
+            let value =
+                LeaseRecord::lease_term(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
+            let sent = Timestamp {
+                boot: sent_boot,
+                raw: sent_raw,
+            };
+            return Some(LeaseTerm {
+                value,
+                sent,
+                lease: Duration::from_nanos(lease),
+                held: held == 1,
+            });
         }
         std::hint::spin_loop();
     }
@@ -233,7 +265,11 @@ mod tests {
         });
         drop(writer);
         let (_, after) = PageWriter::open(&path).unwrap();
-        assert_eq!(after, Some(lease_term(199_999)), "a restarted writer finds what it wrote");
+        assert_eq!(
+            after,
+            Some(lease_term(199_999)),
+            "a restarted writer finds what it wrote"
+        );
     }
 
     #[test]
@@ -256,7 +292,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x");
         std::fs::write(&path, "not a page").unwrap();
-        assert!(matches!(PageWriter::open(&path), Err(PageError::Foreign { .. })));
-        assert!(matches!(PageReader::open(&path), Err(PageError::Foreign { .. })));
+        assert!(matches!(
+            PageWriter::open(&path),
+            Err(PageError::Foreign { .. })
+        ));
+        assert!(matches!(
+            PageReader::open(&path),
+            Err(PageError::Foreign { .. })
+        ));
     }
 }

@@ -85,8 +85,11 @@ impl std::fmt::Display for PeerProgress {
             SyncState::Disconnected => "disconnected",
         };
         write!(f, "{}: {state}", self.node)?;
-        self.clone_percent.map_or(Ok(()), |percent| write!(f, ", {percent} %"))?;
-        self.lag_bytes.map_or(Ok(()), |bytes| write!(f, ", lag {} KiB", bytes.div_ceil(1024)))
+        self.clone_percent
+            .map_or(Ok(()), |percent| write!(f, ", {percent} %"))?;
+        self.lag_bytes.map_or(Ok(()), |bytes| {
+            write!(f, ", lag {} KiB", bytes.div_ceil(1024))
+        })
     }
 }
 
@@ -136,7 +139,10 @@ impl ReplicaClient {
     pub fn connect(group: &str) -> Result<ReplicaClient, ReplicaError> {
         let mut client = Client::leased()?;
         client.set_timeout(Some(REPLY_TIMEOUT))?;
-        Ok(ReplicaClient { client, group: group.into() })
+        Ok(ReplicaClient {
+            client,
+            group: group.into(),
+        })
     }
 
     /// Performs `action` and returns the record.
@@ -144,12 +150,20 @@ impl ReplicaClient {
     /// # Errors
     /// Fails if the lease client rejects the request or does not answer.
     pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord, ReplicaError> {
-        match self.client.call(&ControlRequest::Replica { group: self.group.clone(), action })? {
+        match self.client.call(&ControlRequest::Replica {
+            group: self.group.clone(),
+            action,
+        })? {
             ControlReply::Replica(record) => Ok(*record),
             ControlReply::Refused { reason, .. } => Err(ReplicaError::Refused(reason)),
-            ControlReply::Error { reason, denied: true } => Err(ReplicaError::Denied(reason)),
+            ControlReply::Error {
+                reason,
+                denied: true,
+            } => Err(ReplicaError::Denied(reason)),
             ControlReply::Error { reason, .. } => Err(ReplicaError::Invalid(reason)),
-            other => Err(ReplicaError::Invalid(format!("unexpected reply from hotspare-leased: {other:?}"))),
+            other => Err(ReplicaError::Invalid(format!(
+                "unexpected reply from hotspare-leased: {other:?}"
+            ))),
         }
     }
 
@@ -183,11 +197,18 @@ impl ReplicaClient {
         timeout: Duration,
     ) -> Result<ReplicaRecord, ReplicaError> {
         let revision = self.call(ReplicaAction::Read)?.revision;
-        self.call(ReplicaAction::Propose { epoch, revision, set: set.to_vec(), stamp })?;
+        self.call(ReplicaAction::Propose {
+            epoch,
+            revision,
+            set: set.to_vec(),
+            stamp,
+        })?;
         let record = self.read(timeout)?;
         if record.settled && record.epoch == epoch && record.revision == revision + 1 {
             return Ok(record);
         }
-        Err(ReplicaError::Refused("the lease ended, or another program proposed a set at the same time".into()))
+        Err(ReplicaError::Refused(
+            "the lease ended, or another program proposed a set at the same time".into(),
+        ))
     }
 }

@@ -35,10 +35,19 @@ fn first_primary_marker(group: &str) -> PathBuf {
 /// Returns whether `units` have run since before `group` had its first primary, as they do during `setup`.
 #[must_use]
 pub fn predate_first_primary(group: &str, units: &[&str]) -> bool {
-    let modified = |path: PathBuf| path.symlink_metadata().and_then(|file| file.modified()).ok();
+    let modified = |path: PathBuf| {
+        path.symlink_metadata()
+            .and_then(|file| file.modified())
+            .ok()
+    };
     // systemd creates this link when a unit starts its first process.
-    let started = units.iter().filter_map(|unit| modified(format!("/run/systemd/units/invocation:{unit}").into()));
-    started.max().zip(modified(first_primary_marker(group))).is_some_and(|(started, first)| started < first)
+    let started = units
+        .iter()
+        .filter_map(|unit| modified(format!("/run/systemd/units/invocation:{unit}").into()));
+    started
+        .max()
+        .zip(modified(first_primary_marker(group)))
+        .is_some_and(|(started, first)| started < first)
 }
 
 /// Returns the units that have a cgroup in the directory of a slice, including the scopes of containers.
@@ -70,7 +79,9 @@ pub fn name(groups: &[String]) -> io::Result<()> {
 /// If it cannot be read.
 pub fn named() -> io::Result<Vec<String>> {
     let mut text = String::new();
-    std::fs::File::open(order().0)?.take(crate::LINE_MAX as u64).read_to_string(&mut text)?;
+    std::fs::File::open(order().0)?
+        .take(crate::LINE_MAX as u64)
+        .read_to_string(&mut text)?;
     Ok(names(&text))
 }
 
@@ -109,7 +120,9 @@ impl Recovery {
     /// Returns the pending requests. The lease client repeats them, so a partly written file counts as empty.
     #[must_use]
     pub fn pending() -> Vec<Recovery> {
-        let Ok(file) = std::fs::File::open(Recovery::file().0) else { return Vec::new() };
+        let Ok(file) = std::fs::File::open(Recovery::file().0) else {
+            return Vec::new();
+        };
         let reader = io::BufReader::new(file.take(crate::LINE_MAX as u64));
         let mut requests: Vec<Recovery> = serde_json::from_reader(reader).unwrap_or_default();
         requests.retain(|request| names(&request.group) == [request.group.as_str()]);
@@ -119,7 +132,10 @@ impl Recovery {
 
 fn names(text: &str) -> Vec<String> {
     let is_name = |name: &&str| {
-        !name.is_empty() && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
+        !name.is_empty()
+            && name
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
     };
     text.lines().filter(is_name).map(str::to_owned).collect()
 }
@@ -128,6 +144,9 @@ fn names(text: &str) -> Vec<String> {
 mod tests {
     #[test]
     fn rejects_invalid_group_names() {
-        assert_eq!(super::names("default\njobs_2\n\n../x\na b\n--now\nA"), ["default", "jobs_2"]);
+        assert_eq!(
+            super::names("default\njobs_2\n\n../x\na b\n--now\nA"),
+            ["default", "jobs_2"]
+        );
     }
 }

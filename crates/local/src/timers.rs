@@ -28,5 +28,9 @@ pub fn modified(stamp: &Path) -> Option<SystemTime> {
 /// Fails if it cannot be written.
 pub fn set_modified(stamp: &Path, time: SystemTime) -> io::Result<()> {
     std::fs::create_dir_all(stamp.with_file_name(""))?;
-    std::fs::File::options().append(true).create(true).open(stamp)?.set_modified(time)
+    std::fs::File::options()
+        .append(true)
+        .create(true)
+        .open(stamp)?
+        .set_modified(time)
 }

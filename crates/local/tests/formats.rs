@@ -4,8 +4,8 @@ use hotspare_local::status::links::LinkStatus;
 use hotspare_local::status::volume::VolumeStatus;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{
-    ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, GateExit, HEARTBEAT, IncarnationJson, LEASED, STALE,
-    StopProof,
+    ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, GateExit, HEARTBEAT,
+    IncarnationJson, LEASED, STALE, StopProof,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,7 +19,13 @@ fn pinned<T: Serialize + DeserializeOwned + PartialEq + Debug>(text: &str, value
 }
 
 fn proof(how: GateExit) -> StopProof {
-    StopProof { incarnation_id: IncarnationJson { boot: "18446744073709551615".into(), nonce: "2".into() }, how }
+    StopProof {
+        incarnation_id: IncarnationJson {
+            boot: "18446744073709551615".into(),
+            nonce: "2".into(),
+        },
+        how,
+    }
 }
 
 #[test]
@@ -27,9 +33,16 @@ fn request_format() {
     let (group, volume) = (|| "default".to_owned(), || "data".to_owned());
     let ended = |how, word: &str| {
         let incarnation_id = r#"{"boot":"18446744073709551615","nonce":"2"}"#;
-        let text =
-            format!(r#"{{"op":"emptied","group":"default","proof":{{"life":{incarnation_id},"how":"{word}"}}}}"#);
-        pinned(&text, &ControlRequest::Emptied { group: group(), proof: proof(how) });
+        let text = format!(
+            r#"{{"op":"emptied","group":"default","proof":{{"life":{incarnation_id},"how":"{word}"}}}}"#
+        );
+        pinned(
+            &text,
+            &ControlRequest::Emptied {
+                group: group(),
+                proof: proof(how),
+            },
+        );
     };
     ended(GateExit::Stopped, "stopped");
     ended(GateExit::Died, "died");
@@ -38,26 +51,76 @@ fn request_format() {
         (r#"{"op":"status"}"#, ControlRequest::Status),
         (
             r#"{"op":"attach","group":"default","ask":true,"wait":false}"#,
-            ControlRequest::Attach { group: group(), ask: true, wait: false },
+            ControlRequest::Attach {
+                group: group(),
+                ask: true,
+                wait: false,
+            },
         ),
-        (r#"{"op":"up","group":"default"}"#, ControlRequest::Up { group: group() }),
-        (r#"{"op":"give-up","group":"default"}"#, ControlRequest::GiveUp { group: group(), what: String::new() }),
+        (
+            r#"{"op":"up","group":"default"}"#,
+            ControlRequest::Up { group: group() },
+        ),
+        (
+            r#"{"op":"give-up","group":"default"}"#,
+            ControlRequest::GiveUp {
+                group: group(),
+                what: String::new(),
+            },
+        ),
         (
             r#"{"op":"give-up","group":"default","what":"a"}"#,
-            ControlRequest::GiveUp { group: group(), what: "a".into() },
+            ControlRequest::GiveUp {
+                group: group(),
+                what: "a".into(),
+            },
         ),
-        (r#"{"op":"switchover","group":"default","to":null}"#, ControlRequest::Switchover { group: group(), to: None }),
-        (r#"{"op":"uplink","group":"default","good":true}"#, ControlRequest::Uplink { group: group(), good: true }),
+        (
+            r#"{"op":"switchover","group":"default","to":null}"#,
+            ControlRequest::Switchover {
+                group: group(),
+                to: None,
+            },
+        ),
+        (
+            r#"{"op":"uplink","group":"default","good":true}"#,
+            ControlRequest::Uplink {
+                group: group(),
+                good: true,
+            },
+        ),
         (
             r#"{"op":"unclaimed","group":"default","what":["a"]}"#,
-            ControlRequest::Unclaimed { group: group(), what: vec!["a".into()], conflicts: Vec::new() },
+            ControlRequest::Unclaimed {
+                group: group(),
+                what: vec!["a".into()],
+                conflicts: Vec::new(),
+            },
         ),
-        (r#"{"op":"connections","group":"default"}"#, ControlRequest::Connections { group: group() }),
-        (r#"{"op":"fence","node":"beta"}"#, ControlRequest::Fence { node: "beta".into() }),
-        (r#"{"op":"fenced","proof":"power"}"#, ControlRequest::Fenced { proof: Some("power".into()) }),
+        (
+            r#"{"op":"connections","group":"default"}"#,
+            ControlRequest::Connections { group: group() },
+        ),
+        (
+            r#"{"op":"fence","node":"beta"}"#,
+            ControlRequest::Fence {
+                node: "beta".into(),
+            },
+        ),
+        (
+            r#"{"op":"fenced","proof":"power"}"#,
+            ControlRequest::Fenced {
+                proof: Some("power".into()),
+            },
+        ),
         (
             r#"{"op":"volume","group":"default","volume":"data","born":true,"fit":false}"#,
-            ControlRequest::Volume { group: group(), volume: volume(), born: true, fit: false },
+            ControlRequest::Volume {
+                group: group(),
+                volume: volume(),
+                born: true,
+                fit: false,
+            },
         ),
         (
             r#"{"op":"in-sync","group":"default","volume":"data","epoch":3,"wish":4,"set":["alpha"]}"#,
@@ -70,8 +133,14 @@ fn request_format() {
                 noted: None,
             },
         ),
-        (r#"{"op":"pause","on":true}"#, ControlRequest::Pause { on: true }),
-        (r#"{"op":"out","on":true}"#, ControlRequest::Out { on: true }),
+        (
+            r#"{"op":"pause","on":true}"#,
+            ControlRequest::Pause { on: true },
+        ),
+        (
+            r#"{"op":"out","on":true}"#,
+            ControlRequest::Out { on: true },
+        ),
         (r#"{"op":"listen"}"#, ControlRequest::Listen),
     ] {
         pinned(text, &ask);
@@ -82,26 +151,54 @@ fn request_format() {
 fn reply_format() {
     let (acks, chosen) = (vec!["alpha".to_owned()], Vec::new());
     for (text, tell) in [
-        (r#"{"is":"done","text":"a"}"#, ControlReply::Done { text: "a".into() }),
+        (
+            r#"{"is":"done","text":"a"}"#,
+            ControlReply::Done { text: "a".into() },
+        ),
         (
             r#"{"is":"held","epoch":3,"life":{"boot":"18446744073709551615","nonce":"2"}}"#,
-            ControlReply::Held { epoch: 3, incarnation_id: proof(GateExit::Died).incarnation_id },
+            ControlReply::Held {
+                epoch: 3,
+                incarnation_id: proof(GateExit::Died).incarnation_id,
+            },
         ),
-        (r#"{"is":"refused","reason":"a","retry":true}"#, ControlReply::Refused { reason: "a".into(), retry: true }),
+        (
+            r#"{"is":"refused","reason":"a","retry":true}"#,
+            ControlReply::Refused {
+                reason: "a".into(),
+                retry: true,
+            },
+        ),
         (
             r#"{"is":"copies","epoch":3,"wish":4,"generation":"5","acks":["alpha"],"chosen":[]}"#,
-            ControlReply::Copies { epoch: 3, set_request: 4, generation: "5".into(), acks, chosen, noted: None },
+            ControlReply::Copies {
+                epoch: 3,
+                set_request: 4,
+                generation: "5".into(),
+                acks,
+                chosen,
+                noted: None,
+            },
         ),
         (
             r#"{"is":"connections","all":[["192.0.2.10:80","192.0.2.3:4000"],["[::1]:80","[::2]:1"]]}"#,
             ControlReply::Connections {
                 all: vec![
                     (([192, 0, 2, 10], 80).into(), ([192, 0, 2, 3], 4000).into()),
-                    ((Ipv6Addr::LOCALHOST, 80).into(), (Ipv6Addr::from(2), 1).into()),
+                    (
+                        (Ipv6Addr::LOCALHOST, 80).into(),
+                        (Ipv6Addr::from(2), 1).into(),
+                    ),
                 ],
             },
         ),
-        (r#"{"is":"error","reason":"a","denied":false}"#, ControlReply::Error { reason: "a".into(), denied: false }),
+        (
+            r#"{"is":"error","reason":"a","denied":false}"#,
+            ControlReply::Error {
+                reason: "a".into(),
+                denied: false,
+            },
+        ),
     ] {
         pinned(text, &tell);
     }
@@ -116,16 +213,28 @@ fn status_format() {
         "candidates":[{"name":"beta","ready":true,"holder":false,"silent_ms":null}],
         "addresses":["192.0.2.10/24@eth0"],"units":["nginx.service"],"copies":[],"if_this_node_died":"b","why":"c"}],
         "fences":[{"node":"beta","shooting":false,"tried_s":5,"wrong":["d"]}]}"#;
-    let read: ControlReply = serde_json::from_str(text).expect("a daemon of the first release is understood");
-    let ControlReply::Status(status) = &read else { panic!("{read:?}") };
-    assert_eq!((status.groups[0].epoch, status.groups[0].voters[0].silent_ms), (3, Some(4)));
-    within(&serde_json::from_str(text).unwrap(), &serde_json::to_value(&read).unwrap());
+    let read: ControlReply =
+        serde_json::from_str(text).expect("a daemon of the first release is understood");
+    let ControlReply::Status(status) = &read else {
+        panic!("{read:?}")
+    };
+    assert_eq!(
+        (status.groups[0].epoch, status.groups[0].voters[0].silent_ms),
+        (3, Some(4))
+    );
+    within(
+        &serde_json::from_str(text).unwrap(),
+        &serde_json::to_value(&read).unwrap(),
+    );
 }
 
 /// Asserts that `text` parses, and that no key or value is lost when it is written again.
 fn preserved<T: Serialize + DeserializeOwned>(text: &str) {
     let read: T = serde_json::from_str(text).unwrap();
-    within(&serde_json::from_str(text).unwrap(), &serde_json::to_value(read).unwrap());
+    within(
+        &serde_json::from_str(text).unwrap(),
+        &serde_json::to_value(read).unwrap(),
+    );
 }
 
 #[test]
@@ -148,7 +257,10 @@ fn voter_status_format() {
         "evidence":{"fence":"passed","votes":{"a":{"state":"written","ms":2},"b":{"state":"write-failed","errno":30}}}}]}]}"#,
     );
     let stateless = r#"{"cluster":"demo","node":"witness","groups":[{"name":"a"}]}"#;
-    assert!(serde_json::from_str::<ClusterStatus>(stateless).is_err(), "a missing state is not an empty record");
+    assert!(
+        serde_json::from_str::<ClusterStatus>(stateless).is_err(),
+        "a missing state is not an empty record"
+    );
 }
 
 #[test]
@@ -168,19 +280,41 @@ fn link_and_volume_status_format() {
 fn within(old: &Value, new: &Value) {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
-            old.iter().for_each(|(key, value)| within(value, new.get(key).unwrap_or_else(|| panic!("{key} is gone"))));
+            old.iter().for_each(|(key, value)| {
+                within(
+                    value,
+                    new.get(key).unwrap_or_else(|| panic!("{key} is gone")),
+                )
+            });
         }
-        (Value::Array(old), Value::Array(new)) => old.iter().zip(new).for_each(|(old, new)| within(old, new)),
+        (Value::Array(old), Value::Array(new)) => {
+            old.iter().zip(new).for_each(|(old, new)| within(old, new))
+        }
         _ => assert_eq!(old, new),
     }
 }
 
 #[test]
 fn files_in_run() {
-    pinned(r#"{"life":{"boot":"18446744073709551615","nonce":"2"},"how":"stopped"}"#, &proof(GateExit::Stopped));
-    pinned(r#"{"at_s":1,"wrong":["a"]}"#, &FenceTest { at_s: 1, wrong: vec!["a".into()] });
-    let sockets =
-        ["hotspare", "hotspare-arbiter", "hotspare-heartbeat"].map(|name| format!("/run/{name}/control.sock"));
-    assert_eq!([LEASED, ARBITER, HEARTBEAT], sockets.each_ref().map(String::as_str));
-    assert_eq!([FENCE_TESTS, STALE], ["/run/hotspare-fence", "/run/hotspare-stale"]);
+    pinned(
+        r#"{"life":{"boot":"18446744073709551615","nonce":"2"},"how":"stopped"}"#,
+        &proof(GateExit::Stopped),
+    );
+    pinned(
+        r#"{"at_s":1,"wrong":["a"]}"#,
+        &FenceTest {
+            at_s: 1,
+            wrong: vec!["a".into()],
+        },
+    );
+    let sockets = ["hotspare", "hotspare-arbiter", "hotspare-heartbeat"]
+        .map(|name| format!("/run/{name}/control.sock"));
+    assert_eq!(
+        [LEASED, ARBITER, HEARTBEAT],
+        sockets.each_ref().map(String::as_str)
+    );
+    assert_eq!(
+        [FENCE_TESTS, STALE],
+        ["/run/hotspare-fence", "/run/hotspare-stale"]
+    );
 }

@@ -35,7 +35,9 @@ impl<N: Network> Monitor<N> {
 
     /// Returns whether an observer currently gets replies from one of the addresses.
     pub fn is_reached(&self) -> bool {
-        self.targets.iter().any(|target| self.is_reachable(target, 1) == Some(true))
+        self.targets
+            .iter()
+            .any(|target| self.is_reachable(target, 1) == Some(true))
     }
 
     /// Returns the combined observations, or `None` if no running primary is known.
@@ -43,10 +45,12 @@ impl<N: Network> Monitor<N> {
         let name = |node: NodeId| config.node_name(node).to_owned();
         let address = |target: &Target| {
             let observers = |failing: bool| {
-                let matching = target.observers().filter(|(_, result)| match result.failures {
-                    FAILURES_MAX.. => failing,
-                    _ => !failing && result.reached_ago.is_some(),
-                });
+                let matching = target
+                    .observers()
+                    .filter(|(_, result)| match result.failures {
+                        FAILURES_MAX.. => failing,
+                        _ => !failing && result.reached_ago.is_some(),
+                    });
                 let mut names: Vec<String> = matching.map(|(node, _)| name(node)).collect();
                 names.sort();
                 names
@@ -61,14 +65,29 @@ impl<N: Network> Monitor<N> {
         Some(Reachability {
             primary: name(self.primary()?),
             addresses: self.targets.iter().map(address).collect(),
-            isolated: self.candidates.iter().copied().filter(|node| self.reports_isolation(*node)).map(name).collect(),
-            outage_ms: self.unreachable_since().map(|since| now.saturating_sub(since).as_millis() as u64),
+            isolated: self
+                .candidates
+                .iter()
+                .copied()
+                .filter(|node| self.reports_isolation(*node))
+                .map(name)
+                .collect(),
+            outage_ms: self
+                .unreachable_since()
+                .map(|since| now.saturating_sub(since).as_millis() as u64),
         })
     }
 
     fn reports_isolation(&self, node: NodeId) -> bool {
-        let is_current = self.targets.iter().any(|target| target.results.contains_key(&node));
-        if node == self.me { self.is_isolated() } else { is_current && self.isolated_peers.contains(&node) }
+        let is_current = self
+            .targets
+            .iter()
+            .any(|target| target.results.contains_key(&node));
+        if node == self.me {
+            self.is_isolated()
+        } else {
+            is_current && self.isolated_peers.contains(&node)
+        }
     }
 
     /// Decides whether an address is reachable. An observer counts as failing after `failures` consecutive failures.
@@ -85,7 +104,11 @@ impl<N: Network> Monitor<N> {
 
     /// Returns the start of an outage: either no address is reachable, or the primary has lost one of its networks.
     fn failing_since(&self, failures: u8) -> Option<Duration> {
-        let with = |state| self.targets.iter().filter(move |target| self.is_reachable(target, failures) == Some(state));
+        let with = |state| {
+            self.targets
+                .iter()
+                .filter(move |target| self.is_reachable(target, failures) == Some(state))
+        };
         if with(true).next().is_some() && !self.reports_isolation(self.primary()?) {
             return None;
         }
@@ -93,8 +116,12 @@ impl<N: Network> Monitor<N> {
     }
 
     pub(crate) fn update_last_served(&mut self) {
-        let at =
-            self.serving_at.map(|at| self.failing_since(1).into_iter().chain(self.unhealthy_since).fold(at, Ord::min));
+        let at = self.serving_at.map(|at| {
+            self.failing_since(1)
+                .into_iter()
+                .chain(self.unhealthy_since)
+                .fold(at, Ord::min)
+        });
         self.last_served = self.primary().zip(at);
     }
 
@@ -105,10 +132,15 @@ impl<N: Network> Monitor<N> {
             let only_here = if self.role == Role::Observer {
                 target.results.keys().any(is_attached)
             } else {
-                self.candidates.iter().any(is_attached) && target.observers().all(|(_, result)| result.failures > 0)
+                self.candidates.iter().any(is_attached)
+                    && target.observers().all(|(_, result)| result.failures > 0)
             };
             let suspect = attached == Some(false) && only_here;
-            target.suspect_rounds = if suspect { target.suspect_rounds.saturating_add(1) } else { 0 };
+            target.suspect_rounds = if suspect {
+                target.suspect_rounds.saturating_add(1)
+            } else {
+                0
+            };
             target.isolated = if self.role == Role::Observer {
                 // A standby, such as a primary that has just handed over, stays isolated until it gets a reply.
                 let persists = target.isolated && target.source.is_some() && attached != Some(true);

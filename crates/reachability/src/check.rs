@@ -24,14 +24,18 @@ impl Check {
         let tcp_due = self.failures < TCP_BACKOFF || self.failures.is_multiple_of(TCP_BACKOFF);
         match self.method {
             Some(method) if self.failures == 0 => vec![method],
-            method if tcp_due || method == Some(Method::Tcp) => vec![Method::Icmp, Method::Tcp, Method::Echo],
+            method if tcp_due || method == Some(Method::Tcp) => {
+                vec![Method::Icmp, Method::Tcp, Method::Echo]
+            }
             _ => vec![Method::Icmp, Method::Echo],
         }
     }
 
     /// Records the outcome of the round in progress, if there is one.
     pub fn finish(&mut self, reply: Option<Method>) {
-        let Some(sent_at) = self.sent_at.take() else { return };
+        let Some(sent_at) = self.sent_at.take() else {
+            return;
+        };
         match reply {
             Some(_) => (self.failures, self.reached_at, self.method) = (0, Some(sent_at), reply),
             None => self.failures = self.failures.saturating_add(1),
@@ -40,7 +44,10 @@ impl Check {
 
     /// Forgets failures and the working method, but remembers that the target has been reachable.
     pub fn restart(&mut self) {
-        *self = Check { reached_at: self.reached_at, ..Check::default() };
+        *self = Check {
+            reached_at: self.reached_at,
+            ..Check::default()
+        };
     }
 
     /// Returns whether the last round had a reply.

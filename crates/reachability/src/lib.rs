@@ -76,9 +76,16 @@ impl Envelope {
         let datagram = endpoint.send_one_way(
             now,
             self.to,
-            &encode(&[Frame { group, body: FrameBody::Reachability(self.message) }]),
+            &encode(&[Frame {
+                group,
+                body: FrameBody::Reachability(self.message),
+            }]),
         )?;
-        Some((datagram, self.via.map_or_else(|| links.clone(), |ip| vec![SocketAddr::new(ip, port)])))
+        Some((
+            datagram,
+            self.via
+                .map_or_else(|| links.clone(), |ip| vec![SocketAddr::new(ip, port)]),
+        ))
     }
 }
 
@@ -132,14 +139,29 @@ pub struct Monitor<N = HostNetwork> {
 impl<N: Network> Monitor<N> {
     /// Creates the monitor of `group` on node `me`.
     pub fn new(config: &Config, group: &Group, me: NodeId, network: N) -> Self {
-        let candidates: BTreeSet<NodeId> = group.candidates.iter().map(|name| NodeId::from_name(name)).collect();
-        let voters = config.voting_nodes().map(|name| NodeId::from_name(name)).filter(|_| candidates.contains(&me));
-        let peers = voters.chain(candidates.iter().copied()).filter(|node| *node != me).collect();
-        let surveyed = if candidates.contains(&me) { surveyed_addresses(config) } else { Vec::new() };
+        let candidates: BTreeSet<NodeId> = group
+            .candidates
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect();
+        let voters = config
+            .voting_nodes()
+            .map(|name| NodeId::from_name(name))
+            .filter(|_| candidates.contains(&me));
+        let peers = voters
+            .chain(candidates.iter().copied())
+            .filter(|node| *node != me)
+            .collect();
+        let surveyed = if candidates.contains(&me) {
+            surveyed_addresses(config)
+        } else {
+            Vec::new()
+        };
         let target = |net: IpNetwork| {
             let others = config.nodes.iter().filter(|node| node.id != me);
-            let neighbours =
-                others.filter_map(|node| Some((node.id, node.link_addresses().find(|ip| net.contains(*ip))?)));
+            let neighbours = others.filter_map(|node| {
+                Some((node.id, node.link_addresses().find(|ip| net.contains(*ip))?))
+            });
             Target {
                 net,
                 source: None,
@@ -160,7 +182,12 @@ impl<N: Network> Monitor<N> {
             me,
             candidates,
             peers,
-            targets: group.addresses.iter().filter_map(service_network).map(target).collect(),
+            targets: group
+                .addresses
+                .iter()
+                .filter_map(service_network)
+                .map(target)
+                .collect(),
             interval: INTERVAL * items.div_ceil(ITEMS_PER_INTERVAL).clamp(1, 4) as u32,
             round: 0,
             next_round: Duration::ZERO,
@@ -179,7 +206,8 @@ impl<N: Network> Monitor<N> {
 
     /// Returns the time of the next round in nanoseconds. Without a primary there is nothing to check.
     pub fn wake_at(&self) -> Option<u64> {
-        self.primary.map(|_| hotspare_core::time::nanos(self.next_round))
+        self.primary
+            .map(|_| hotspare_core::time::nanos(self.next_round))
     }
 
     /// Returns the messages to send.
@@ -201,7 +229,8 @@ impl<N: Network> Monitor<N> {
     /// Reports whether a local probe or check of the primary has failed, and how long that can take to detect.
     pub fn set_unhealthy(&mut self, now: Duration, detection_time: Option<Duration>) {
         if self.role != Role::Observer {
-            self.unhealthy_since = detection_time.map(|time| self.unhealthy_since.unwrap_or(now.saturating_sub(time)));
+            self.unhealthy_since =
+                detection_time.map(|time| self.unhealthy_since.unwrap_or(now.saturating_sub(time)));
         }
     }
 
@@ -212,7 +241,11 @@ impl<N: Network> Monitor<N> {
             _ if !self.peers.contains(&from) => {}
             Message::Observation(observation) => self.on_observation(now, from, observation),
             Message::EchoRequest { target, reply_to } if is_relevant(reply_to) => {
-                self.outbox.push(Envelope { to: from, via: Some(reply_to), message: Message::EchoReply { target } });
+                self.outbox.push(Envelope {
+                    to: from,
+                    via: Some(reply_to),
+                    message: Message::EchoReply { target },
+                });
             }
             Message::EchoReply { target } if self.primary.is_some() => {
                 self.echo_replies.push(target);
@@ -231,10 +264,13 @@ impl<N: Network> Monitor<N> {
                 }
             }
         }
-        let Some((primary, confirmed)) = self.primary.filter(|_| now >= self.next_round) else { return };
+        let Some((primary, confirmed)) = self.primary.filter(|_| now >= self.next_round) else {
+            return;
+        };
         // Rounds are aligned to the clock, so that all groups share one wake-up. Replies get at least half an interval.
         let next = now + self.interval * 3 / 2;
-        self.next_round = next - Duration::from_nanos((next.as_nanos() % self.interval.as_nanos()) as u64);
+        self.next_round =
+            next - Duration::from_nanos((next.as_nanos() % self.interval.as_nanos()) as u64);
         self.round += 1;
         let changed = self.finish_checks(now);
         if primary == self.me {
@@ -264,7 +300,12 @@ impl<N: Network> Monitor<N> {
             if self.primary() == Some(from) {
                 self.unhealthy_since = observation.failing_for.map(|time| now.saturating_sub(time));
             }
-            self.track_primary(now, from, observation.primary == Some(from), observation.serving);
+            self.track_primary(
+                now,
+                from,
+                observation.primary == Some(from),
+                observation.serving,
+            );
         }
         if observation.primary != self.primary() {
             return;
@@ -275,8 +316,17 @@ impl<N: Network> Monitor<N> {
             self.isolated_peers.remove(&from);
         }
         for result in observation.results {
-            if let Some(target) = self.targets.iter_mut().find(|target| target.net.ip() == result.address) {
-                target.neighbours.extend(result.source.filter(|ip| target.net.contains(*ip)).map(|ip| (from, ip)));
+            if let Some(target) = self
+                .targets
+                .iter_mut()
+                .find(|target| target.net.ip() == result.address)
+            {
+                target.neighbours.extend(
+                    result
+                        .source
+                        .filter(|ip| target.net.contains(*ip))
+                        .map(|ip| (from, ip)),
+                );
                 target.record(now, self.round, from, result);
             }
         }
@@ -293,7 +343,12 @@ impl<N: Network> Monitor<N> {
         }
         // The end of service is announced at once, unless the primary was stalled or cut off in the meantime.
         let was_serving = std::mem::replace(&mut self.primary_serving, serving);
-        if serving || (was_serving && self.serving_at.is_some_and(|at| now <= at + self.interval * 3 / 2)) {
+        if serving
+            || (was_serving
+                && self
+                    .serving_at
+                    .is_some_and(|at| now <= at + self.interval * 3 / 2))
+        {
             self.serving_at = Some(now);
         }
         self.primary = Some((node, self.round));
@@ -322,23 +377,48 @@ impl<N: Network> Monitor<N> {
     /// Collects the replies of the last round, and returns whether this node's results changed.
     fn finish_checks(&mut self, now: Duration) -> bool {
         let mut replies = self.network.finish();
-        replies.extend(std::mem::take(&mut self.echo_replies).into_iter().map(|ip| (ip, Method::Echo)));
-        let best = |ip: IpAddr| replies.iter().filter(|(from, _)| *from == ip).map(|(_, method)| *method).min();
+        replies.extend(
+            std::mem::take(&mut self.echo_replies)
+                .into_iter()
+                .map(|ip| (ip, Method::Echo)),
+        );
+        let best = |ip: IpAddr| {
+            replies
+                .iter()
+                .filter(|(from, _)| *from == ip)
+                .map(|(_, method)| *method)
+                .min()
+        };
         let mut changed = false;
         for target in &mut self.targets {
             let address = target.net.ip();
             target.check.finish(best(address));
-            target.references.iter_mut().for_each(|(ip, check)| check.finish(best(*ip)));
-            target.survey.iter_mut().for_each(|survey| survey.finish_round(&replies));
-            let source = (self.role == Role::Observer).then(|| self.network.source_for(address)).flatten();
+            target
+                .references
+                .iter_mut()
+                .for_each(|(ip, check)| check.finish(best(*ip)));
+            target
+                .survey
+                .iter_mut()
+                .for_each(|survey| survey.finish_round(&replies));
+            let source = (self.role == Role::Observer)
+                .then(|| self.network.source_for(address))
+                .flatten();
             target.source = source.filter(|ip| *ip != address && target.net.contains(*ip));
             if target.source.is_none() {
                 target.check.restart();
             }
-            target.results.retain(|_, (round, _)| self.round - *round <= EXPIRY_ROUNDS);
+            target
+                .results
+                .retain(|_, (round, _)| self.round - *round <= EXPIRY_ROUNDS);
             let result = target.own_result(now);
-            let key = |result: &CheckResult| (result.source, result.failures, result.attached, result.port);
-            changed |= target.results.get(&self.me).is_none_or(|(_, previous)| key(previous) != key(&result));
+            let key = |result: &CheckResult| {
+                (result.source, result.failures, result.attached, result.port)
+            };
+            changed |= target
+                .results
+                .get(&self.me)
+                .is_none_or(|(_, previous)| key(previous) != key(&result));
             target.record(now, self.round, self.me, result);
         }
         changed
@@ -350,17 +430,33 @@ impl<N: Network> Monitor<N> {
         let mut gateways = None;
         for target in &mut self.targets {
             if target.source.is_some() {
-                checks
-                    .extend(target.check.start(now).into_iter().map(|method| (target.net.ip(), method, Some(primary))));
+                checks.extend(
+                    target
+                        .check
+                        .start(now)
+                        .into_iter()
+                        .map(|method| (target.net.ip(), method, Some(primary))),
+                );
             }
-            let in_doubt =
-                target.observers().any(|(node, result)| result.failures > 0 && [node, primary].contains(&self.me));
+            let in_doubt = target
+                .observers()
+                .any(|(node, result)| result.failures > 0 && [node, primary].contains(&self.me));
             let mut references = BTreeMap::new();
             let survey = target.survey.as_mut().filter(|survey| survey.is_running());
             if (in_doubt || survey.is_some()) && self.candidates.contains(&self.me) {
                 let gateways = gateways.get_or_insert_with(|| self.network.gateways());
-                references.extend(gateways.iter().filter(|ip| target.net.contains(**ip)).map(|ip| (*ip, None)));
-                references.extend(target.neighbours.iter().map(|(node, ip)| (*ip, Some(*node))));
+                references.extend(
+                    gateways
+                        .iter()
+                        .filter(|ip| target.net.contains(**ip))
+                        .map(|ip| (*ip, None)),
+                );
+                references.extend(
+                    target
+                        .neighbours
+                        .iter()
+                        .map(|(node, ip)| (*ip, Some(*node))),
+                );
                 // A local address would always reply. A gateway may be one of the cluster's floating addresses.
                 references.retain(|ip, _| self.network.source_for(*ip) != Some(*ip));
             }
@@ -374,7 +470,9 @@ impl<N: Network> Monitor<N> {
             if !in_doubt {
                 references.clear();
             }
-            target.references.retain(|ip, _| references.contains_key(ip));
+            target
+                .references
+                .retain(|ip, _| references.contains_key(ip));
             for (ip, node) in references {
                 let methods = target.references.entry(ip).or_default().start(now);
                 checks.extend(methods.into_iter().map(|method| (ip, method, node)));
@@ -396,14 +494,37 @@ impl<N: Network> Monitor<N> {
 
     /// Sends this node's observation to the candidates, which time outages by it, or to all peers.
     fn broadcast(&mut self, now: Duration, to_all: bool) {
-        let results: Vec<CheckResult> = self.targets.iter().map(|target| target.own_result(now)).collect();
-        let (primary, serving, isolated) = (self.primary(), self.role == Role::Serving, self.is_isolated());
+        let results: Vec<CheckResult> = self
+            .targets
+            .iter()
+            .map(|target| target.own_result(now))
+            .collect();
+        let (primary, serving, isolated) = (
+            self.primary(),
+            self.role == Role::Serving,
+            self.is_isolated(),
+        );
         let failing_for = self.unhealthy_since.map(|since| now.saturating_sub(since));
-        for chunk in results.chunks(RESULTS_MAX).chain(results.is_empty().then_some(&[][..])) {
-            let message =
-                Message::Observation(Observation { primary, serving, isolated, failing_for, results: chunk.to_vec() });
-            let peers = self.peers.iter().filter(|node| to_all || self.candidates.contains(node));
-            self.outbox.extend(peers.map(|to| Envelope { to: *to, via: None, message: message.clone() }));
+        for chunk in results
+            .chunks(RESULTS_MAX)
+            .chain(results.is_empty().then_some(&[][..]))
+        {
+            let message = Message::Observation(Observation {
+                primary,
+                serving,
+                isolated,
+                failing_for,
+                results: chunk.to_vec(),
+            });
+            let peers = self
+                .peers
+                .iter()
+                .filter(|node| to_all || self.candidates.contains(node));
+            self.outbox.extend(peers.map(|to| Envelope {
+                to: *to,
+                via: None,
+                message: message.clone(),
+            }));
         }
     }
 }
@@ -413,21 +534,30 @@ impl Target {
         let attached = self.check.succeeded() || self.references.values().any(Check::succeeded);
         // References are first checked one round after the address fails.
         let fewest_failures = self.references.values().map(|check| check.failures).min();
-        let detached = fewest_failures.is_some_and(|failures| failures >= u32::from(FAILURES_MAX - 1));
+        let detached =
+            fewest_failures.is_some_and(|failures| failures >= u32::from(FAILURES_MAX - 1));
         CheckResult {
             address: self.net.ip(),
-            source: self.source.filter(|_| self.check.succeeded() || self.check.failures > 0),
+            source: self
+                .source
+                .filter(|_| self.check.succeeded() || self.check.failures > 0),
             failures: self.check.failures.min(FAILURES_MAX.into()) as u8,
             reached_ago: self.check.reached_at.map(|at| now.saturating_sub(at)),
             attached: (attached || detached).then_some(attached),
-            port: self.survey.as_ref().map_or(PortQuality::Unknown, |survey| survey.quality),
+            port: self
+                .survey
+                .as_ref()
+                .map_or(PortQuality::Unknown, |survey| survey.quality),
         }
     }
 
     fn record(&mut self, now: Duration, round: u64, node: NodeId, result: CheckResult) {
-        self.reached_at = self.reached_at.max(result.reached_ago.map(|ago| now.saturating_sub(ago)));
+        self.reached_at = self
+            .reached_at
+            .max(result.reached_ago.map(|ago| now.saturating_sub(ago)));
         let previous = self.results.insert(node, (round, result));
-        let is_intermittent = result.failures == 0 && previous.is_some_and(|(_, previous)| previous.failures > 0);
+        let is_intermittent =
+            result.failures == 0 && previous.is_some_and(|(_, previous)| previous.failures > 0);
         if is_intermittent || result.port == PortQuality::Lossy {
             self.survey.iter_mut().for_each(Survey::extend);
         }
@@ -435,7 +565,10 @@ impl Target {
 
     /// Returns the results of the nodes that have checked the address.
     fn observers(&self) -> impl Iterator<Item = (NodeId, &CheckResult)> {
-        self.results.iter().map(|(node, (_, result))| (*node, result)).filter(|(_, result)| result.source.is_some())
+        self.results
+            .iter()
+            .map(|(node, (_, result))| (*node, result))
+            .filter(|(_, result)| result.source.is_some())
     }
 }
 
@@ -443,7 +576,11 @@ impl Target {
 fn surveyed_addresses(config: &Config) -> Vec<IpAddr> {
     let per_network = config.groups.iter().flat_map(|group| {
         let mut networks = BTreeSet::new();
-        group.addresses.iter().filter_map(service_network).filter(move |net| networks.insert(net.network()))
+        group
+            .addresses
+            .iter()
+            .filter_map(service_network)
+            .filter(move |net| networks.insert(net.network()))
     });
     per_network.map(|net| net.ip()).take(SURVEYS_MAX).collect()
 }

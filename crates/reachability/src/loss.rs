@@ -52,16 +52,26 @@ struct Path {
 
 impl Path {
     fn method(&self) -> Method {
-        if self.node.is_some() { Method::Echo } else { Method::Icmp }
+        if self.node.is_some() {
+            Method::Echo
+        } else {
+            Method::Icmp
+        }
     }
 
     fn partial_bursts(&self) -> usize {
-        self.replies.iter().filter(|count| (1..BURST).contains(count)).count()
+        self.replies
+            .iter()
+            .filter(|count| (1..BURST).contains(count))
+            .count()
     }
 
     fn recently_lost_probes(&self) -> usize {
         let recent = self.replies.iter().copied().take(WARNING_WINDOW);
-        recent.filter(|count| (1..BURST).contains(count)).map(|count| BURST - count).sum()
+        recent
+            .filter(|count| (1..BURST).contains(count))
+            .map(|count| BURST - count)
+            .sum()
     }
 
     fn answers(&self) -> bool {
@@ -108,7 +118,9 @@ impl Survey {
             self.paths.entry(*ip).or_default().node = *node;
         }
         self.awaits_replies = true;
-        self.paths.iter().map(|(ip, path)| (*ip, path.method(), path.node))
+        self.paths
+            .iter()
+            .map(|(ip, path)| (*ip, path.method(), path.node))
     }
 
     pub fn cancel_round(&mut self) {
@@ -122,14 +134,21 @@ impl Survey {
         }
         self.rounds_left -= 1;
         for (ip, path) in &mut self.paths {
-            let count = replies.iter().filter(|reply| **reply == (*ip, path.method())).count();
+            let count = replies
+                .iter()
+                .filter(|reply| **reply == (*ip, path.method()))
+                .count();
             path.replies.push_front(count);
             path.replies.truncate(WINDOW);
             if path.node.is_some() && (1..BURST).contains(&count) {
                 self.rounds_left = QUIET_ROUNDS;
             }
         }
-        let threshold = if self.quality == PortQuality::Lossy { RECOVERED_BURSTS + 1 } else { LOSSY_BURSTS };
+        let threshold = if self.quality == PortQuality::Lossy {
+            RECOVERED_BURSTS + 1
+        } else {
+            LOSSY_BURSTS
+        };
         self.quality = if self.partial_bursts() >= threshold {
             PortQuality::Lossy
         } else if self.paths.values().any(Path::is_clean) {
@@ -153,15 +172,28 @@ impl Survey {
     fn best_path_loss(&self, measure: fn(&Path) -> usize) -> usize {
         let answering = || self.paths.values().filter(|path| path.answers());
         let fewest = answering().map(measure).min();
-        fewest.filter(|_| answering().any(|path| path.node.is_some())).unwrap_or(0)
+        fewest
+            .filter(|_| answering().any(|path| path.node.is_some()))
+            .unwrap_or(0)
     }
 
     fn compare(&mut self, is_primary: bool, peer_is_clean: bool) {
         let suspect = peer_is_clean && self.partial_bursts() >= LOSSY_BURSTS;
-        self.suspect_rounds = if suspect { self.suspect_rounds.saturating_add(1) } else { 0 };
+        self.suspect_rounds = if suspect {
+            self.suspect_rounds.saturating_add(1)
+        } else {
+            0
+        };
         // A standby, such as a primary that has just handed over, stays restricted until its own port recovers.
-        let persists = self.only_here && self.quality == PortQuality::Lossy && (peer_is_clean || !is_primary);
-        self.only_here = persists || self.suspect_rounds >= if is_primary { PRIMARY_ROUNDS } else { STANDBY_ROUNDS };
+        let persists =
+            self.only_here && self.quality == PortQuality::Lossy && (peer_is_clean || !is_primary);
+        self.only_here = persists
+            || self.suspect_rounds
+                >= if is_primary {
+                    PRIMARY_ROUNDS
+                } else {
+                    STANDBY_ROUNDS
+                };
     }
 }
 
@@ -170,17 +202,28 @@ impl<N: Network> Monitor<N> {
     pub fn port_loss(&self) -> Option<PortLoss> {
         let lossy = self.targets.iter().filter_map(|target| {
             let survey = target.survey.as_ref().filter(|survey| survey.warns)?;
-            Some(PortLoss { address: target.net.ip(), only_here: survey.only_here })
+            Some(PortLoss {
+                address: target.net.ip(),
+                only_here: survey.only_here,
+            })
         });
         lossy.min_by_key(|loss| !loss.only_here)
     }
 
     pub(crate) fn compare_ports(&mut self, now: Duration) {
         let is_primary = self.role != Role::Observer;
-        let stays = is_primary && self.left_for_loss.is_some_and(|at| now < at + HANDOVER_INTERVAL);
+        let stays = is_primary
+            && self
+                .left_for_loss
+                .is_some_and(|at| now < at + HANDOVER_INTERVAL);
         for target in &mut self.targets {
-            let Some(survey) = target.survey.as_mut().filter(|survey| survey.is_running()) else { continue };
-            let peer_is_clean = target.results.values().any(|(_, result)| result.port == PortQuality::Clean);
+            let Some(survey) = target.survey.as_mut().filter(|survey| survey.is_running()) else {
+                continue;
+            };
+            let peer_is_clean = target
+                .results
+                .values()
+                .any(|(_, result)| result.port == PortQuality::Clean);
             survey.compare(is_primary, peer_is_clean && !stays);
         }
     }

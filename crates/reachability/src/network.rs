@@ -50,10 +50,19 @@ impl Network for HostNetwork {
 
     fn gateways(&self) -> Vec<IpAddr> {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-        let (v4, v6) = (read("/proc/thread-self/net/route"), read("/proc/thread-self/net/ipv6_route"));
-        let v4 = v4.lines().filter_map(|line| u32::from_str_radix(line.split_whitespace().nth(2)?, 16).ok());
-        let v6 = v6.lines().filter_map(|line| u128::from_str_radix(line.split_whitespace().nth(4)?, 16).ok());
-        let all = v4.map(|ip| IpAddr::from(ip.to_ne_bytes())).chain(v6.map(|ip| ip.to_be_bytes().into()));
+        let (v4, v6) = (
+            read("/proc/thread-self/net/route"),
+            read("/proc/thread-self/net/ipv6_route"),
+        );
+        let v4 = v4
+            .lines()
+            .filter_map(|line| u32::from_str_radix(line.split_whitespace().nth(2)?, 16).ok());
+        let v6 = v6
+            .lines()
+            .filter_map(|line| u128::from_str_radix(line.split_whitespace().nth(4)?, 16).ok());
+        let all = v4
+            .map(|ip| IpAddr::from(ip.to_ne_bytes()))
+            .chain(v6.map(|ip| ip.to_be_bytes().into()));
         all.filter(|ip| !ip.is_unspecified()).collect()
     }
 
@@ -61,7 +70,11 @@ impl Network for HostNetwork {
         if SOCKETS.load(Ordering::Relaxed) >= SOCKETS_MAX {
             return;
         }
-        let socket = if method == Method::Icmp { ping(target) } else { connect(target, Type::STREAM, Protocol::TCP) };
+        let socket = if method == Method::Icmp {
+            ping(target)
+        } else {
+            connect(target, Type::STREAM, Protocol::TCP)
+        };
         if let Ok(socket) = socket {
             SOCKETS.fetch_add(1, Ordering::Relaxed);
             self.pending.push((target, method, socket));
@@ -70,14 +83,23 @@ impl Network for HostNetwork {
 
     fn finish(&mut self) -> Vec<(IpAddr, Method)> {
         SOCKETS.fetch_sub(self.pending.len(), Ordering::Relaxed);
-        let replied = self.pending.drain(..).filter(|(_, method, socket)| has_reply(socket, *method));
-        replied.map(|(target, method, _)| (target, method)).collect()
+        let replied = self
+            .pending
+            .drain(..)
+            .filter(|(_, method, socket)| has_reply(socket, *method));
+        replied
+            .map(|(target, method, _)| (target, method))
+            .collect()
     }
 }
 
 fn connect(target: IpAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
     let address = SocketAddr::new(target, CLOSED_PORT);
-    let socket = Socket::new(Domain::for_address(address), kind.nonblocking(), Some(protocol))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        kind.nonblocking(),
+        Some(protocol),
+    )?;
     match socket.connect(&address.into()) {
         Err(error) if kind != Type::STREAM => Err(error),
         _ => Ok(socket), // The outcome of a TCP connection attempt is read later.
@@ -85,7 +107,11 @@ fn connect(target: IpAddr, kind: Type, protocol: Protocol) -> io::Result<Socket>
 }
 
 fn ping(target: IpAddr) -> io::Result<Socket> {
-    let (protocol, request) = if target.is_ipv4() { (Protocol::ICMPV4, 8) } else { (Protocol::ICMPV6, 128) };
+    let (protocol, request) = if target.is_ipv4() {
+        (Protocol::ICMPV4, 8)
+    } else {
+        (Protocol::ICMPV6, 128)
+    };
     let socket = connect(target, Type::DGRAM, protocol)?;
     socket.send(&[request, 0, 0, 0, 0, 0, 0, 1])?; // The kernel fills in the checksum and the identifier.
     Ok(socket)
@@ -113,7 +139,13 @@ mod tests {
             ip addr add 192.0.2.1/24 dev one; ip addr add 2001:db8::1/64 dev one nodad
             ip route add default via 192.0.2.9; ip route add default via 2001:db8::9
             echo 0 0 > /proc/sys/net/ipv4/ping_group_range";
-        assert!(std::process::Command::new("sh").args(["-ec", setup]).status().unwrap().success());
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-ec", setup])
+                .status()
+                .unwrap()
+                .success()
+        );
         let mut network = HostNetwork::default();
         for addresses in [["192.0.2.1", "192.0.2.9"], ["2001:db8::1", "2001:db8::9"]] {
             let [present, absent] = addresses.map(|ip| ip.parse().unwrap());
@@ -124,7 +156,10 @@ mod tests {
                 network.start(absent, method);
             }
             std::thread::sleep(std::time::Duration::from_millis(500));
-            assert_eq!(network.finish(), [(present, Method::Icmp), (present, Method::Tcp)]);
+            assert_eq!(
+                network.finish(),
+                [(present, Method::Icmp), (present, Method::Tcp)]
+            );
         }
     }
 }

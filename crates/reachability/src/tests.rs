@@ -40,8 +40,11 @@ impl Switch {
         let mut rng = Rng::new(self.packets as u64);
         // An echo reply is forwarded separately. The other methods stand for a round trip.
         let directions = if method == Method::Echo { 1 } else { 2 };
-        let mut passes = |host: usize| works(host) && (0..directions).all(|_| rng.bits() % 100 >= self.loss[host]);
-        let limited = self.rate_limited && method != Method::Echo && !self.packets.is_multiple_of(3);
+        let mut passes = |host: usize| {
+            works(host) && (0..directions).all(|_| rng.bits() % 100 >= self.loss[host])
+        };
+        let limited =
+            self.rate_limited && method != Method::Echo && !self.packets.is_multiple_of(3);
         passes(from) && to.is_some_and(passes) && !self.filtered.contains(&method) && !limited
     }
 }
@@ -54,7 +57,11 @@ struct Port {
 
 impl Network for Port {
     fn source_for(&self, _: IpAddr) -> Option<IpAddr> {
-        Some(if self.switch.borrow().absent.contains(&self.host) { [10, 0, 0, 1].into() } else { ip(self.host) })
+        Some(if self.switch.borrow().absent.contains(&self.host) {
+            [10, 0, 0, 1].into()
+        } else {
+            ip(self.host)
+        })
     }
 
     fn gateways(&self) -> Vec<IpAddr> {
@@ -62,7 +69,12 @@ impl Network for Port {
     }
 
     fn start(&mut self, target: IpAddr, method: Method) {
-        self.replies.extend(self.switch.borrow_mut().forwards(self.host, target, method).then_some((target, method)));
+        self.replies.extend(
+            self.switch
+                .borrow_mut()
+                .forwards(self.host, target, method)
+                .then_some((target, method)),
+        );
     }
 
     fn finish(&mut self) -> Vec<(IpAddr, Method)> {
@@ -87,14 +99,30 @@ impl Cluster {
     }
 
     fn with_address(switch: Switch, change: impl FnOnce(&mut Address)) -> Cluster {
-        let mut config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        let mut config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         config.groups[0].addresses.truncate(1);
         config.groups[0].addresses[0].net = IpNetwork::new(ip(FLOATING), 24).unwrap();
         change(&mut config.groups[0].addresses[0]);
-        let switch = Rc::new(RefCell::new(Switch { owner: Some(ALPHA), ..switch }));
+        let switch = Rc::new(RefCell::new(Switch {
+            owner: Some(ALPHA),
+            ..switch
+        }));
         let mut monitors = [ALPHA, BETA, WITNESS].map(|host| {
-            let port = Port { host, switch: switch.clone(), replies: Vec::new() };
-            Monitor::new(&config, &config.groups[0], NodeId::from_name(NAMES[host]), port)
+            let port = Port {
+                host,
+                switch: switch.clone(),
+                replies: Vec::new(),
+            };
+            Monitor::new(
+                &config,
+                &config.groups[0],
+                NodeId::from_name(NAMES[host]),
+                port,
+            )
         });
         let now = Duration::ZERO;
         monitors[ALPHA].set_role(now, Role::Serving);
@@ -112,7 +140,10 @@ impl Cluster {
     }
 
     fn without(absent: &[usize]) -> Cluster {
-        Cluster::start(Switch { absent: absent.to_vec(), ..Switch::default() })
+        Cluster::start(Switch {
+            absent: absent.to_vec(),
+            ..Switch::default()
+        })
     }
 
     fn run(&mut self, seconds: u32) {
@@ -124,8 +155,14 @@ impl Cluster {
                 self.worst_loss[host] = self.worst_loss[host].max(self.loss(host));
                 self.ever_unreachable |= self.monitors[host].unreachable_since().is_some();
                 for Envelope { to, via, message } in self.monitors[host].take_messages() {
-                    if via.is_none_or(|via| self.switch.borrow_mut().forwards(host, via, Method::Echo)) {
-                        let receiver = self.monitors.iter_mut().find(|monitor| monitor.me == to).unwrap();
+                    if via.is_none_or(|via| {
+                        self.switch.borrow_mut().forwards(host, via, Method::Echo)
+                    }) {
+                        let receiver = self
+                            .monitors
+                            .iter_mut()
+                            .find(|monitor| monitor.me == to)
+                            .unwrap();
                         receiver.receive(self.now, NodeId::from_name(name), message);
                     }
                 }
@@ -148,7 +185,9 @@ impl Cluster {
     }
 
     fn reachable(&self) -> [Option<bool>; 3] {
-        self.monitors.each_ref().map(|monitor| monitor.summary(&self.config, self.now).unwrap().addresses[0].reachable)
+        self.monitors
+            .each_ref()
+            .map(|monitor| monitor.summary(&self.config, self.now).unwrap().addresses[0].reachable)
     }
 }
 
@@ -157,7 +196,10 @@ fn a_healthy_address_costs_one_check_per_observer_and_round() {
     let mut cluster = Cluster::without(&[]);
     cluster.switch.borrow_mut().packets = 0;
     cluster.run(10);
-    assert_eq!((cluster.reachable(), cluster.switch.borrow().packets), ([Some(true); 3], 40));
+    assert_eq!(
+        (cluster.reachable(), cluster.switch.borrow().packets),
+        ([Some(true); 3], 40)
+    );
 }
 
 #[test]
@@ -166,12 +208,22 @@ fn a_primary_with_a_dead_port_is_isolated_until_the_port_works_again() {
         let mut cluster = Cluster::without(absent);
         let fault = cluster.now;
         cluster.run_with_dead_ports(&[ALPHA], 3);
-        assert_eq!((cluster.reachable(), cluster.ever_isolated), ([Some(false); 3], [false; 3]));
+        assert_eq!(
+            (cluster.reachable(), cluster.ever_isolated),
+            ([Some(false); 3], [false; 3])
+        );
         cluster.run(2);
         assert_eq!(cluster.ever_isolated, [true, false, false]);
         cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
         cluster.run(1);
-        assert!(cluster.monitors[BETA].last_served().unwrap().1.abs_diff(fault) <= INTERVAL);
+        assert!(
+            cluster.monitors[BETA]
+                .last_served()
+                .unwrap()
+                .1
+                .abs_diff(fault)
+                <= INTERVAL
+        );
         cluster.switch.borrow_mut().owner = Some(BETA);
         cluster.monitors[BETA].set_role(cluster.now, Role::Serving);
         cluster.ever_unreachable = false;
@@ -186,8 +238,14 @@ fn a_primary_with_a_dead_port_is_isolated_until_the_port_works_again() {
 
 #[test]
 fn a_port_that_is_dead_from_the_start_is_detected() {
-    let cluster = Cluster::start(Switch { dead: vec![ALPHA], ..Switch::default() });
-    assert_eq!((cluster.reachable(), cluster.ever_isolated), ([Some(false); 3], [true, false, false]));
+    let cluster = Cluster::start(Switch {
+        dead: vec![ALPHA],
+        ..Switch::default()
+    });
+    assert_eq!(
+        (cluster.reachable(), cluster.ever_isolated),
+        ([Some(false); 3], [true, false, false])
+    );
 }
 
 #[test]
@@ -204,7 +262,11 @@ fn a_common_or_ambiguous_fault_is_reported_and_isolates_no_node() {
         assert_eq!(cluster.reachable(), [Some(false); 3]);
         cluster.run_with_dead_ports(&dead[..1], 1);
         cluster.run_with_dead_ports(&[], 2);
-        assert_eq!((cluster.reachable(), cluster.ever_isolated), ([Some(true); 3], [false; 3]), "{dead:?}");
+        assert_eq!(
+            (cluster.reachable(), cluster.ever_isolated),
+            ([Some(true); 3], [false; 3]),
+            "{dead:?}"
+        );
     }
 }
 
@@ -213,26 +275,40 @@ fn a_fault_of_one_observer_is_no_outage() {
     for (absent, observer) in [(GATEWAY, BETA), (GATEWAY, WITNESS), (WITNESS, BETA)] {
         let mut cluster = Cluster::without(&[absent]);
         cluster.run_with_dead_ports(&[observer], 60);
-        assert_eq!((cluster.ever_unreachable, cluster.ever_isolated), (false, [false, observer == BETA, false]));
+        assert_eq!(
+            (cluster.ever_unreachable, cluster.ever_isolated),
+            (false, [false, observer == BETA, false])
+        );
     }
 }
 
 #[test]
 fn firewalls_cause_no_false_alarm() {
     let all = [Method::Icmp, Method::Tcp, Method::Echo];
-    let mut cluster = Cluster::start(Switch { filtered: all.to_vec(), ..Switch::default() });
+    let mut cluster = Cluster::start(Switch {
+        filtered: all.to_vec(),
+        ..Switch::default()
+    });
     assert_eq!(cluster.reachable(), [None; 3]);
     for open in all {
-        cluster.switch.borrow_mut().filtered = all.into_iter().filter(|method| *method != open).collect();
+        cluster.switch.borrow_mut().filtered =
+            all.into_iter().filter(|method| *method != open).collect();
         cluster.run(20);
         assert_eq!(cluster.reachable(), [Some(true); 3]);
     }
-    assert_eq!((cluster.ever_unreachable, cluster.ever_isolated), (false, [false; 3]));
+    assert_eq!(
+        (cluster.ever_unreachable, cluster.ever_isolated),
+        (false, [false; 3])
+    );
 }
 
 #[test]
 fn a_slow_stop_counts_from_the_loss_of_the_address_or_of_a_unit() {
-    for (owner, role) in [(None, Role::Serving), (Some(ALPHA), Role::Incomplete), (None, Role::Observer)] {
+    for (owner, role) in [
+        (None, Role::Serving),
+        (Some(ALPHA), Role::Incomplete),
+        (None, Role::Observer),
+    ] {
         let mut cluster = Cluster::without(&[]);
         let fault = cluster.now;
         cluster.switch.borrow_mut().owner = owner;
@@ -240,7 +316,15 @@ fn a_slow_stop_counts_from_the_loss_of_the_address_or_of_a_unit() {
         cluster.run(137);
         cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
         cluster.run(1);
-        assert!(cluster.monitors[BETA].last_served().unwrap().1.abs_diff(fault) <= INTERVAL, "{role:?}");
+        assert!(
+            cluster.monitors[BETA]
+                .last_served()
+                .unwrap()
+                .1
+                .abs_diff(fault)
+                <= INTERVAL,
+            "{role:?}"
+        );
         assert_eq!(cluster.ever_isolated, [false; 3]);
     }
 }
@@ -253,22 +337,37 @@ fn an_outage_includes_the_detection_time_of_a_failed_probe() {
     cluster.monitors[ALPHA].set_unhealthy(cluster.now, Some(Duration::from_secs(7)));
     cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
     cluster.run(1);
-    assert!(cluster.monitors[BETA].last_served().unwrap().1.abs_diff(fault) <= INTERVAL);
+    assert!(
+        cluster.monitors[BETA]
+            .last_served()
+            .unwrap()
+            .1
+            .abs_diff(fault)
+            <= INTERVAL
+    );
 }
 
 #[test]
 fn an_attached_host_address_is_checked_from_other_subnets() {
     let start = |attach: Option<hotspare_config::Attach>| {
         let net = "198.18.0.7/32".parse().unwrap();
-        Cluster::with_address(Switch::default(), |address| (address.net, address.attach) = (net, attach))
+        Cluster::with_address(Switch::default(), |address| {
+            (address.net, address.attach) = (net, attach)
+        })
     };
     assert_eq!(start(None).reachable(), [None; 3]);
-    let mut cluster =
-        start(Some(hotspare_config::Attach { command: Vec::new(), interval: INTERVAL, timeout: INTERVAL }));
+    let mut cluster = start(Some(hotspare_config::Attach {
+        command: Vec::new(),
+        interval: INTERVAL,
+        timeout: INTERVAL,
+    }));
     assert_eq!(cluster.reachable(), [Some(true); 3]);
     cluster.switch.borrow_mut().owner = None; // The provider delivers it elsewhere, which is no node's fault.
     cluster.run(10);
-    assert_eq!((cluster.reachable(), cluster.ever_isolated), ([Some(false); 3], [false; 3]));
+    assert_eq!(
+        (cluster.reachable(), cluster.ever_isolated),
+        ([Some(false); 3], [false; 3])
+    );
     cluster.switch.borrow_mut().owner = Some(ALPHA);
     cluster.run(3);
     assert_eq!(cluster.reachable(), [Some(true); 3]);
@@ -282,7 +381,11 @@ fn a_primary_that_alone_has_heavy_loss_is_restricted_until_its_port_recovers() {
         for percent in [15, 30, 45] {
             let mut cluster = Cluster::without(absent);
             cluster.run_with_loss([percent, 0, 0, 0], 25);
-            assert_eq!(cluster.worst_loss, [Some(true), None, None], "{percent} % without {absent:?}");
+            assert_eq!(
+                cluster.worst_loss,
+                [Some(true), None, None],
+                "{percent} % without {absent:?}"
+            );
             cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
             cluster.run(1);
             cluster.switch.borrow_mut().owner = Some(BETA);
@@ -292,10 +395,16 @@ fn a_primary_that_alone_has_heavy_loss_is_restricted_until_its_port_recovers() {
                 assert_eq!(cluster.loss(ALPHA), Some(true));
             }
             cluster.run_with_loss([0; 4], 20);
-            assert_eq!((cluster.loss(ALPHA), cluster.worst_loss[BETA]), (None, None));
+            assert_eq!(
+                (cluster.loss(ALPHA), cluster.worst_loss[BETA]),
+                (None, None)
+            );
             let before = cluster.switch.borrow().packets;
             cluster.run(10);
-            assert!(cluster.switch.borrow().packets - before <= 80, "the survey has ended");
+            assert!(
+                cluster.switch.borrow().packets - before <= 80,
+                "the survey has ended"
+            );
         }
     }
 }
@@ -304,9 +413,16 @@ fn a_primary_that_alone_has_heavy_loss_is_restricted_until_its_port_recovers() {
 fn severe_loss_is_usually_reported_within_seven_seconds_and_restricts_no_node_yet() {
     let mut reported = 0;
     for seed in 0..40 {
-        let mut cluster = Cluster::start(Switch { packets: seed * 100_000, ..Switch::default() });
+        let mut cluster = Cluster::start(Switch {
+            packets: seed * 100_000,
+            ..Switch::default()
+        });
         cluster.run_with_loss([30, 0, 0, 0], 7);
-        assert!(matches!(cluster.worst_loss, [None | Some(false), None, None]), "{:?}", cluster.worst_loss);
+        assert!(
+            matches!(cluster.worst_loss, [None | Some(false), None, None]),
+            "{:?}",
+            cluster.worst_loss
+        );
         reported += usize::from(cluster.loss(ALPHA).is_some());
     }
     assert!(reported >= 32, "{reported} of 40");
@@ -325,7 +441,10 @@ fn an_early_warning_needs_ten_lost_probes_and_lasts_until_the_path_recovers() {
         }
         survey.warns
     };
-    assert!(!warns_after(&[1, 1, 1, 0, 4]), "a burst without any reply does not count");
+    assert!(
+        !warns_after(&[1, 1, 1, 0, 4]),
+        "a burst without any reply does not count"
+    );
     assert!(warns_after(&[3]));
     assert!(warns_after(&[4; 18]));
     assert!(!warns_after(&[4]));
@@ -340,7 +459,11 @@ fn light_loss_is_not_reported() {
 
 #[test]
 fn loss_on_another_port_does_not_affect_the_primary() {
-    for (loss, standby) in [([0, 30, 0, 0], Some(true)), ([0, 0, 30, 0], None), ([0, 0, 0, 30], None)] {
+    for (loss, standby) in [
+        ([0, 30, 0, 0], Some(true)),
+        ([0, 0, 30, 0], None),
+        ([0, 0, 0, 30], None),
+    ] {
         let mut cluster = Cluster::without(&[]);
         cluster.run_with_loss(loss, 120);
         assert_eq!(cluster.worst_loss, [None, standby, None]);
@@ -349,11 +472,18 @@ fn loss_on_another_port_does_not_affect_the_primary() {
 
 #[test]
 fn shared_or_ambiguous_loss_is_reported_and_restricts_no_node() {
-    for (absent, loss) in [(&[][..], [15; 4]), (&[], [30, 30, 0, 0]), (&[WITNESS, GATEWAY], [30, 0, 0, 0])] {
+    for (absent, loss) in [
+        (&[][..], [15; 4]),
+        (&[], [30, 30, 0, 0]),
+        (&[WITNESS, GATEWAY], [30, 0, 0, 0]),
+    ] {
         let mut cluster = Cluster::without(absent);
         cluster.run_with_loss(loss, 600);
         cluster.run_with_loss([0; 4], 30);
-        assert_eq!((cluster.worst_loss, cluster.ever_isolated), ([Some(false), Some(false), None], [false; 3]));
+        assert_eq!(
+            (cluster.worst_loss, cluster.ever_isolated),
+            ([Some(false), Some(false), None], [false; 3])
+        );
     }
     for percent in 1..=5 {
         let mut cluster = Cluster::without(&[]);
@@ -364,7 +494,10 @@ fn shared_or_ambiguous_loss_is_reported_and_restricts_no_node() {
 
 #[test]
 fn outages_and_rate_limits_are_not_loss() {
-    let mut cluster = Cluster::start(Switch { rate_limited: true, ..Switch::default() });
+    let mut cluster = Cluster::start(Switch {
+        rate_limited: true,
+        ..Switch::default()
+    });
     for host in [ALPHA, BETA, WITNESS] {
         for seconds in [1, 1, 1, 2, 2, 5, 30] {
             cluster.run_with_dead_ports(&[host], seconds);
@@ -377,7 +510,11 @@ fn outages_and_rate_limits_are_not_loss() {
 #[test]
 fn loss_that_follows_the_service_moves_it_from_each_node_only_once() {
     let mut cluster = Cluster::without(&[]);
-    for (primary, standby, hands_over) in [(ALPHA, BETA, true), (BETA, ALPHA, true), (ALPHA, BETA, false)] {
+    for (primary, standby, hands_over) in [
+        (ALPHA, BETA, true),
+        (BETA, ALPHA, true),
+        (ALPHA, BETA, false),
+    ] {
         let mut loss = [0; 4];
         loss[primary] = 30;
         cluster.run_with_loss(loss, 60);

@@ -65,26 +65,42 @@ pub struct DirtyBitmaps {
 impl DirtyBitmaps {
     /// Loads the bitmaps. If `read` returns `None` for a page, all of its blocks are dirty.
     #[must_use]
-    pub fn new(shape: Geometry, peers: usize, mut read: impl FnMut(usize, usize) -> Option<Vec<u64>>) -> DirtyBitmaps {
+    pub fn new(
+        shape: Geometry,
+        peers: usize,
+        mut read: impl FnMut(usize, usize) -> Option<Vec<u64>>,
+    ) -> DirtyBitmaps {
         let mut words = Vec::with_capacity(peers);
         for peer in 0..peers {
             let mut all = Vec::with_capacity(shape.extents());
             for page in 0..shape.pages() {
                 let found = read(peer, page);
-                for place in 0..shape.page_extents.min(shape.extents() - page * shape.page_extents) {
-                    let word = found.as_ref().and_then(|words| words.get(place).copied()).unwrap_or(u64::MAX);
+                for place in 0..shape
+                    .page_extents
+                    .min(shape.extents() - page * shape.page_extents)
+                {
+                    let word = found
+                        .as_ref()
+                        .and_then(|words| words.get(place).copied())
+                        .unwrap_or(u64::MAX);
                     all.push(word & shape.existing(page * shape.page_extents + place));
                 }
             }
             words.push(all);
         }
-        let is_dirty =
-            |page: &usize| words.iter().any(|all| all[shape.extents_of(*page)].iter().any(|word| *word != 0));
+        let is_dirty = |page: &usize| {
+            words
+                .iter()
+                .any(|all| all[shape.extents_of(*page)].iter().any(|word| *word != 0))
+        };
         DirtyBitmaps {
             shape,
             hot_max: HOT_MAX,
             busy_page: BUSY_PAGE,
-            dirty: words.iter().map(|all| all.iter().map(|word| u64::from(word.count_ones())).sum()).collect(),
+            dirty: words
+                .iter()
+                .map(|all| all.iter().map(|word| u64::from(word.count_ones())).sum())
+                .collect(),
             marked: (0..shape.pages()).filter(is_dirty).collect(),
             words,
             last: vec![0; shape.extents()],
@@ -115,7 +131,11 @@ impl DirtyBitmaps {
     /// Overrides the maximum number of hot extents, and the number at which a page becomes hot as a whole.
     #[must_use]
     pub fn with_hot_limits(self, hot_max: usize, busy_page: usize) -> DirtyBitmaps {
-        DirtyBitmaps { hot_max, busy_page, ..self }
+        DirtyBitmaps {
+            hot_max,
+            busy_page,
+            ..self
+        }
     }
 
     #[must_use]
@@ -138,9 +158,13 @@ impl DirtyBitmaps {
     #[must_use]
     pub fn count_within(&self, peer: usize, exposed: &Geometry) -> u64 {
         let last = exposed.extents().saturating_sub(1);
-        let beyond = |extent: usize| u64::from((self.words[peer][extent] & !exposed.existing(extent)).count_ones());
+        let beyond = |extent: usize| {
+            u64::from((self.words[peer][extent] & !exposed.existing(extent)).count_ones())
+        };
         let pages = self.marked.range(last / self.shape.page_extents..);
-        let extents = pages.flat_map(|page| self.shape.extents_of(*page)).filter(|extent| *extent >= last);
+        let extents = pages
+            .flat_map(|page| self.shape.extents_of(*page))
+            .filter(|extent| *extent >= last);
         self.dirty[peer] - extents.map(beyond).sum::<u64>()
     }
 
@@ -148,7 +172,9 @@ impl DirtyBitmaps {
     #[must_use]
     pub fn within(&self, peer: usize, exposed: &Geometry) -> Vec<u64> {
         let words = self.words[peer].iter().take(exposed.extents()).enumerate();
-        words.map(|(extent, word)| word & exposed.existing(extent)).collect()
+        words
+            .map(|(extent, word)| word & exposed.existing(extent))
+            .collect()
     }
 
     /// Marks `range` dirty for all peers, for the write with sequence `number`.
@@ -197,17 +223,27 @@ impl DirtyBitmaps {
 
     /// Assigns sequence `number` to all marks of unknown age.
     pub fn date_unknown_marks(&mut self, number: u64) {
-        self.last.iter_mut().filter(|last| **last == UNKNOWN).for_each(|last| *last = number);
+        self.last
+            .iter_mut()
+            .filter(|last| **last == UNKNOWN)
+            .for_each(|last| *last = number);
     }
 
     /// Clears the marks of writes up to `number` in the first `size` bytes, which are durable both here and on `peer`.
     /// They stay on disk until superblock `counted` is durable.
     pub fn clear_up_to(&mut self, peer: usize, number: u64, size: u64, counted: u64) {
-        let known = Geometry { size: size.min(self.shape.size), ..self.shape };
+        let known = Geometry {
+            size: size.min(self.shape.size),
+            ..self.shape
+        };
         let pages: Vec<usize> = self.marked.range(..known.pages()).copied().collect();
         for page in pages {
             let extents = self.shape.extents_of(page);
-            for (place, (extent, word)) in extents.clone().zip(&mut self.words[peer][extents.clone()]).enumerate() {
+            for (place, (extent, word)) in extents
+                .clone()
+                .zip(&mut self.words[peer][extents.clone()])
+                .enumerate()
+            {
                 if *word == 0 || self.last[extent] > number {
                     continue;
                 }
@@ -219,7 +255,11 @@ impl DirtyBitmaps {
                     deferred.or_insert_with(|| vec![0; extents.len()])[place] |= cleared;
                 }
             }
-            if self.words.iter().all(|all| all[extents.clone()].iter().fold(0, |any, word| any | word) == 0) {
+            if self
+                .words
+                .iter()
+                .all(|all| all[extents.clone()].iter().fold(0, |any, word| any | word) == 0)
+            {
                 self.marked.remove(&page);
             }
         }
@@ -227,7 +267,10 @@ impl DirtyBitmaps {
 
     /// Allows the clears that waited for superblock `number` to be written. A hot extent is written when it cools.
     pub fn on_superblock_durable(&mut self, number: u64) {
-        for ((page, ..), cleared) in self.deferred_clears.extract_if(.., |(.., counted), _| *counted <= number) {
+        for ((page, ..), cleared) in self
+            .deferred_clears
+            .extract_if(.., |(.., counted), _| *counted <= number)
+        {
             let mut extents = self.shape.extents_of(page).zip(cleared);
             if extents.any(|(extent, cleared)| cleared != 0 && !self.hot.contains_key(&extent)) {
                 self.pages.defer(page);
@@ -255,7 +298,9 @@ impl DirtyBitmaps {
             (0..self.words.len()).for_each(|peer| self.set(peer, extent, existing));
             self.last[extent] = UNKNOWN;
         }
-        (0..self.shape.pages()).map(|page| (page, self.pages.schedule(page))).collect()
+        (0..self.shape.pages())
+            .map(|page| (page, self.pages.schedule(page)))
+            .collect()
     }
 
     /// Sets the write intent for `range`. Returns the page versions that must be durable before the write is issued.
@@ -273,11 +318,26 @@ impl DirtyBitmaps {
             if cold {
                 self.evict_extent(extent);
             }
-            let version = if anew || cold { self.pages.schedule(page) } else { self.pages.version(page) };
+            let version = if anew || cold {
+                self.pages.schedule(page)
+            } else {
+                self.pages.version(page)
+            };
             if cold {
-                self.widen_intent(page, HotExtent { version, users: 0, used: now });
+                self.widen_intent(
+                    page,
+                    HotExtent {
+                        version,
+                        users: 0,
+                        used: now,
+                    },
+                );
             }
-            let hot = self.hot.entry(extent).or_insert(HotExtent { version, users: 0, used: now });
+            let hot = self.hot.entry(extent).or_insert(HotExtent {
+                version,
+                users: 0,
+                used: now,
+            });
             if reported {
                 hot.version = version;
             }
@@ -312,7 +372,10 @@ impl DirtyBitmaps {
     /// crash.
     pub fn cool_idle(&mut self, before: Duration) {
         if std::mem::replace(&mut self.cooled_before, before) != before {
-            for (extent, _) in self.hot.extract_if(.., |_, hot| hot.users == 0 && hot.used < before) {
+            for (extent, _) in self
+                .hot
+                .extract_if(.., |_, hot| hot.users == 0 && hot.used < before)
+            {
                 self.pages.defer(extent / self.shape.page_extents);
             }
         }
@@ -323,9 +386,14 @@ impl DirtyBitmaps {
     /// dirty blocks.
     #[must_use]
     pub fn after_a_crash(&self, peer: usize, exposed: &Geometry) -> u64 {
-        let Some(words) = self.words.get(peer) else { return 0 }; // There are no peers.
-        let clean = |(&extent, _): (&usize, _)| u64::from((!words[extent] & exposed.existing(extent)).count_ones());
-        self.count_within(peer, exposed) + self.hot.range(..exposed.extents()).map(clean).sum::<u64>()
+        let Some(words) = self.words.get(peer) else {
+            return 0;
+        }; // There are no peers.
+        let clean = |(&extent, _): (&usize, _)| {
+            u64::from((!words[extent] & exposed.existing(extent)).count_ones())
+        };
+        self.count_within(peer, exposed)
+            + self.hot.range(..exposed.extents()).map(clean).sum::<u64>()
     }
 
     /// Evicts an idle extent if the hot set is full. One that is `near` the new extent often shares its page write.
@@ -333,8 +401,14 @@ impl DirtyBitmaps {
         if self.hot.len() < self.hot_max {
             return;
         }
-        let idle = self.hot.range(near..).chain(self.hot.range(..near)).filter(|(_, hot)| hot.users == 0);
-        let oldest = idle.take(EVICTION_CANDIDATES).min_by_key(|(_, hot)| hot.used);
+        let idle = self
+            .hot
+            .range(near..)
+            .chain(self.hot.range(..near))
+            .filter(|(_, hot)| hot.users == 0);
+        let oldest = idle
+            .take(EVICTION_CANDIDATES)
+            .min_by_key(|(_, hot)| hot.used);
         if let Some(extent) = oldest.map(|(extent, _)| *extent) {
             self.hot.remove(&extent);
             self.pages.defer(extent / self.shape.page_extents);
@@ -352,7 +426,9 @@ impl DirtyBitmaps {
     /// Whether the given page versions are durable.
     #[must_use]
     pub fn are_durable(&self, needs: &[(usize, u64)]) -> bool {
-        needs.iter().all(|(page, version)| self.pages.is_durable(*page, *version))
+        needs
+            .iter()
+            .all(|(page, version)| self.pages.is_durable(*page, *version))
     }
 
     /// Whether all pages are written.
@@ -383,13 +459,23 @@ impl DirtyBitmaps {
     pub fn page(&self, volume: u64, peer: usize, page: usize) -> Vec<u8> {
         let extents = self.shape.extents_of(page);
         let mut words = self.words[peer][extents.clone()].to_vec();
-        for (_, cleared) in self.deferred_clears.range((page, peer, 0)..=(page, peer, u64::MAX)) {
-            words.iter_mut().zip(cleared).for_each(|(word, cleared)| *word |= cleared);
+        for (_, cleared) in self
+            .deferred_clears
+            .range((page, peer, 0)..=(page, peer, u64::MAX))
+        {
+            words
+                .iter_mut()
+                .zip(cleared)
+                .for_each(|(word, cleared)| *word |= cleared);
         }
-        self.hot.range(extents.clone()).for_each(|(extent, _)| words[extent - extents.start] = u64::MAX);
+        self.hot
+            .range(extents.clone())
+            .for_each(|(extent, _)| words[extent - extents.start] = u64::MAX);
         let sheet = layout::page(volume, peer, page, words.into_iter());
         match self.samples.for_page(page) {
-            samples if peer == 0 && !samples.is_empty() => layout::with_samples(sheet, &self.shape, page, &samples),
+            samples if peer == 0 && !samples.is_empty() => {
+                layout::with_samples(sheet, &self.shape, page, &samples)
+            }
             _ => sheet,
         }
     }
@@ -399,10 +485,17 @@ impl DirtyBitmaps {
 mod tests {
     use super::*;
 
-    const SHAPE: Geometry = Geometry { size: 64 * 512 * 4, block: 512, page_extents: 2 };
+    const SHAPE: Geometry = Geometry {
+        size: 64 * 512 * 4,
+        block: 512,
+        page_extents: 2,
+    };
 
     fn extent(at: u64) -> Range {
-        Range { at: at * 64 * 512, len: 512 }
+        Range {
+            at: at * 64 * 512,
+            len: 512,
+        }
     }
 
     fn clean() -> DirtyBitmaps {
@@ -411,13 +504,16 @@ mod tests {
 
     fn write_pages(bits: &mut DirtyBitmaps) -> usize {
         let due = bits.due();
-        due.iter().for_each(|(page, version)| bits.written(*page, *version));
+        due.iter()
+            .for_each(|(page, version)| bits.written(*page, *version));
         due.len()
     }
 
     #[test]
     fn an_unreadable_page_is_fully_dirty() {
-        let bits = DirtyBitmaps::new(SHAPE, 2, |peer, page| (peer == 0 || page == 1).then(|| vec![0; 2]));
+        let bits = DirtyBitmaps::new(SHAPE, 2, |peer, page| {
+            (peer == 0 || page == 1).then(|| vec![0; 2])
+        });
         assert_eq!((bits.count(0), bits.count(1)), (0, 128));
     }
 
@@ -439,9 +535,16 @@ mod tests {
         assert!(bits.are_durable(&needs) && !bits.settled());
         assert_eq!(write_pages(&mut bits), 1);
         bits.leave(extent(1));
-        assert!(bits.enter(extent(1), Duration::from_secs(3)).is_empty(), "a hot extent needs no page write");
+        assert!(
+            bits.enter(extent(1), Duration::from_secs(3)).is_empty(),
+            "a hot extent needs no page write"
+        );
         let words = layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap();
-        assert_eq!(words[..2], [u64::MAX; 2], "the intent covers the whole extent");
+        assert_eq!(
+            words[..2],
+            [u64::MAX; 2],
+            "the intent covers the whole extent"
+        );
     }
 
     #[test]
@@ -454,7 +557,10 @@ mod tests {
         bits.leave(extent(0));
         bits.leave(extent(2));
         bits.enter(extent(3), Duration::from_secs(6));
-        assert!(!bits.hot.contains_key(&0), "the least recently used extent is evicted");
+        assert!(
+            !bits.hot.contains_key(&0),
+            "the least recently used extent is evicted"
+        );
         bits.leave(extent(3));
         bits.cool_all();
         write_pages(&mut bits);
@@ -475,9 +581,22 @@ mod tests {
         write_pages(&mut bits);
         assert_eq!((bits.count(0), bits.after_a_crash(0, &SHAPE)), (1, 192));
         bits.cool_idle(Duration::from_secs(3));
-        assert_eq!(bits.hot.keys().copied().collect::<Vec<_>>(), [1, 2], "one is recent and one has a write in flight");
+        assert_eq!(
+            bits.hot.keys().copied().collect::<Vec<_>>(),
+            [1, 2],
+            "one is recent and one has a write in flight"
+        );
         assert_eq!(bits.after_a_crash(0, &SHAPE), 129);
-        assert_eq!(bits.after_a_crash(0, &Geometry { size: 64 * 512, ..SHAPE }), 1);
+        assert_eq!(
+            bits.after_a_crash(
+                0,
+                &Geometry {
+                    size: 64 * 512,
+                    ..SHAPE
+                }
+            ),
+            1
+        );
         assert_eq!(write_pages(&mut bits), 1);
         let words = layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap();
         assert_eq!(words[..2], [1, u64::MAX]);
@@ -487,7 +606,11 @@ mod tests {
 
     #[test]
     fn a_busy_page_becomes_hot_as_a_whole_within_the_limit() {
-        let shape = Geometry { size: 64 * 512 * 24, block: 512, page_extents: 8 };
+        let shape = Geometry {
+            size: 64 * 512 * 24,
+            block: 512,
+            page_extents: 8,
+        };
         let mut bits = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; 8])).with_hot_limits(12, 2);
         let write = |bits: &mut DirtyBitmaps, at, now| {
             let needs = bits.enter(extent(at), Duration::from_secs(now));
@@ -495,12 +618,26 @@ mod tests {
             write_pages(bits);
             needs.len()
         };
-        assert_eq!([0, 1, 2, 3, 7].map(|at| write(&mut bits, at, 1)), [1, 1, 1, 0, 0]);
-        assert_eq!(layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[..8], [u64::MAX; 8]);
-        assert_eq!([8, 9, 10, 11, 12, 13].map(|at| write(&mut bits, at, 2)), [1; 6], "a second page does not fit");
+        assert_eq!(
+            [0, 1, 2, 3, 7].map(|at| write(&mut bits, at, 1)),
+            [1, 1, 1, 0, 0]
+        );
+        assert_eq!(
+            layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[..8],
+            [u64::MAX; 8]
+        );
+        assert_eq!(
+            [8, 9, 10, 11, 12, 13].map(|at| write(&mut bits, at, 2)),
+            [1; 6],
+            "a second page does not fit"
+        );
         assert_eq!(bits.after_a_crash(0, &shape), 12 * 64);
         bits.cool_idle(Duration::from_secs(2));
-        assert_eq!(bits.after_a_crash(0, &shape), 6 * 64, "unused extents cool like any other");
+        assert_eq!(
+            bits.after_a_crash(0, &shape),
+            6 * 64,
+            "unused extents cool like any other"
+        );
     }
 
     #[test]
@@ -525,7 +662,11 @@ mod tests {
         bits.begin_session(None);
         bits.mark(extent(2), 3);
         bits.clear_up_to(0, 1000, SHAPE.size, 0);
-        assert_eq!(bits.for_peer(0)[1..3], [1, 1], "marks of unknown age are kept");
+        assert_eq!(
+            bits.for_peer(0)[1..3],
+            [1, 1],
+            "marks of unknown age are kept"
+        );
         bits.date_unknown_marks(12);
         bits.clear_up_to(0, 11, SHAPE.size, 0);
         assert_eq!(bits.count(0), 2);
@@ -534,7 +675,11 @@ mod tests {
         bits.join(0, &[u64::MAX, 0, 0, u64::MAX]);
         assert_eq!(bits.count(0), 128);
         bits.clear_up_to(0, 12, SHAPE.size, 0);
-        assert_eq!((bits.count(0), bits.marked.len()), (0, 0), "merged marks are cleared too");
+        assert_eq!(
+            (bits.count(0), bits.marked.len()),
+            (0, 0),
+            "merged marks are cleared too"
+        );
     }
 
     #[test]
@@ -542,21 +687,38 @@ mod tests {
         let mut bits = clean();
         bits.mark(extent(0), 7);
         bits.clear_up_to(0, 7, SHAPE.size, 5);
-        let on_disk = |bits: &DirtyBitmaps| layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[0];
-        assert_eq!((bits.count(0), on_disk(&bits), bits.settled()), (0, 1, false));
+        let on_disk =
+            |bits: &DirtyBitmaps| layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[0];
+        assert_eq!(
+            (bits.count(0), on_disk(&bits), bits.settled()),
+            (0, 1, false)
+        );
         bits.on_superblock_durable(4);
         assert!(bits.has_deferred_clears() && on_disk(&bits) == 1);
         bits.on_superblock_durable(5);
         bits.cool_all();
-        assert_eq!((write_pages(&mut bits), on_disk(&bits), bits.settled()), (1, 0, true));
+        assert_eq!(
+            (write_pages(&mut bits), on_disk(&bits), bits.settled()),
+            (1, 0, true)
+        );
     }
 
     #[test]
     fn bits_beyond_the_synced_size_are_kept() {
         let mut bits = clean();
-        bits.mark(Range { at: 0, len: SHAPE.size }, 7);
+        bits.mark(
+            Range {
+                at: 0,
+                len: SHAPE.size,
+            },
+            7,
+        );
         bits.clear_up_to(0, 7, 65 * 512 + 1, 0);
-        assert_eq!(bits.for_peer(0), [0, u64::MAX << 2, u64::MAX, u64::MAX], "the last partial block was copied whole");
+        assert_eq!(
+            bits.for_peer(0),
+            [0, u64::MAX << 2, u64::MAX, u64::MAX],
+            "the last partial block was copied whole"
+        );
         bits.clear_up_to(0, 7, u64::MAX, 0);
         assert_eq!((bits.count(0), bits.marked.len()), (0, 0));
     }

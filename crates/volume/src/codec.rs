@@ -12,7 +12,9 @@
 use crate::geometry::{BLOCK, PIECE_BLOCKS};
 use crate::history::{HistoryMark, Incarnations, ReplicaProgress};
 use crate::layout::PEERS_MAX;
-use crate::{FlushProgress, Range, SectorSizes, SessionMode, SessionRefusal, ToPrimary, ToReplica, WriteKind};
+use crate::{
+    FlushProgress, Range, SectorSizes, SessionMode, SessionRefusal, ToPrimary, ToReplica, WriteKind,
+};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
 
@@ -37,7 +39,8 @@ pub enum Message<'a> {
 #[must_use]
 pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
     let mut w = encode_header(message);
-    data.chunks(CHECKSUM_CHUNK).for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
+    data.chunks(CHECKSUM_CHUNK)
+        .for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
     finish(w, data.len())
 }
 
@@ -56,14 +59,26 @@ pub fn encode_without_checksums(message: &ToReplica, data: &[u8]) -> Vec<u8> {
 fn encode_header(message: &ToReplica) -> Writer {
     let mut w = Writer(vec![0; 4]);
     match message {
-        ToReplica::Hello { volume, size, epoch, generation, terms, known, starts, sectors } => {
-            let past = sectors.is_some() || (*known, *starts) != (HistoryMark::default(), Incarnations::default());
+        ToReplica::Hello {
+            volume,
+            size,
+            epoch,
+            generation,
+            terms,
+            known,
+            starts,
+            sectors,
+        } => {
+            let past = sectors.is_some()
+                || (*known, *starts) != (HistoryMark::default(), Incarnations::default());
             w.u8(match sectors {
                 Some(_) => 12,
                 None if past => 9,
                 None => 1,
             });
-            [*volume, *size, epoch.0, *generation].into_iter().for_each(|word| w.u64(word));
+            [*volume, *size, epoch.0, *generation]
+                .into_iter()
+                .for_each(|word| w.u64(word));
             w.u8(match terms {
                 SessionMode::Resync => 0,
                 SessionMode::Member => 1,
@@ -72,11 +87,20 @@ fn encode_header(message: &ToReplica) -> Writer {
             if past {
                 put_mark(&mut w, *known);
                 w.u64(starts.compared.0);
-                starts.all.iter().flat_map(|(start, last)| [*start, *last]).for_each(|word| w.u64(word));
+                starts
+                    .all
+                    .iter()
+                    .flat_map(|(start, last)| [*start, *last])
+                    .for_each(|word| w.u64(word));
             }
             w.0.extend(sectors.iter().flat_map(|sectors| sectors.shifts()));
         }
-        ToReplica::Write { number, what, range, durable } => {
+        ToReplica::Write {
+            number,
+            what,
+            range,
+            durable,
+        } => {
             w.u8(2);
             w.u64(*number);
             w.u8(match what {
@@ -90,7 +114,9 @@ fn encode_header(message: &ToReplica) -> Writer {
         }
         ToReplica::Copy { copy, last, range } => {
             w.u8(3);
-            [*copy, *last, range.at, range.len].into_iter().for_each(|word| w.u64(word));
+            [*copy, *last, range.at, range.len]
+                .into_iter()
+                .for_each(|word| w.u64(word));
         }
         ToReplica::Flush { flush } => {
             w.u8(4);
@@ -109,9 +135,15 @@ fn encode_header(message: &ToReplica) -> Writer {
             w.u8(8);
             w.u64(*size);
         }
-        ToReplica::Check { check, range, digest } => {
+        ToReplica::Check {
+            check,
+            range,
+            digest,
+        } => {
             w.u8(7);
-            [*check, range.at, range.len].into_iter().for_each(|word| w.u64(word));
+            [*check, range.at, range.len]
+                .into_iter()
+                .for_each(|word| w.u64(word));
             w.0.extend(digest);
         }
     }
@@ -119,7 +151,9 @@ fn encode_header(message: &ToReplica) -> Writer {
 }
 
 fn put_mark(w: &mut Writer, mark: HistoryMark) {
-    [mark.epoch.0, mark.number, mark.start].into_iter().for_each(|word| w.u64(word));
+    [mark.epoch.0, mark.number, mark.start]
+        .into_iter()
+        .for_each(|word| w.u64(word));
 }
 
 fn put_progress(w: &mut Writer, replica_progress: ReplicaProgress) {
@@ -128,7 +162,11 @@ fn put_progress(w: &mut Writer, replica_progress: ReplicaProgress) {
 }
 
 fn has_history(durable: &FlushProgress) -> bool {
-    durable.noted != Checkpoint::default() || durable.nodes.iter().any(|(.., mark)| *mark != HistoryMark::default())
+    durable.noted != Checkpoint::default()
+        || durable
+            .nodes
+            .iter()
+            .any(|(.., mark)| *mark != HistoryMark::default())
 }
 
 fn put_durable(w: &mut Writer, durable: &FlushProgress) {
@@ -139,14 +177,19 @@ fn put_durable(w: &mut Writer, durable: &FlushProgress) {
         w.u64(*number);
     }
     if has_history(durable) {
-        durable.nodes.iter().for_each(|(.., mark)| put_mark(w, *mark));
+        durable
+            .nodes
+            .iter()
+            .for_each(|(.., mark)| put_mark(w, *mark));
         w.u64(durable.noted.to_bits());
     }
 }
 
 fn finish(w: Writer, data: usize) -> Vec<u8> {
     let mut bytes = w.0;
-    let length = u32::try_from(bytes.len() - 4 + data).expect("bounded").to_be_bytes();
+    let length = u32::try_from(bytes.len() - 4 + data)
+        .expect("bounded")
+        .to_be_bytes();
     bytes[..4].copy_from_slice(&length);
     bytes
 }
@@ -188,16 +231,26 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             w.u8(19);
             w.u64(*copy);
         }
-        ToPrimary::Flushed { flush, replica_progress } if *replica_progress == ReplicaProgress::default() => {
+        ToPrimary::Flushed {
+            flush,
+            replica_progress,
+        } if *replica_progress == ReplicaProgress::default() => {
             w.u8(20);
             w.u64(*flush);
         }
-        ToPrimary::Flushed { flush, replica_progress } => {
+        ToPrimary::Flushed {
+            flush,
+            replica_progress,
+        } => {
             w.u8(25);
             w.u64(*flush);
             put_progress(&mut w, *replica_progress);
         }
-        ToPrimary::Joined { replica_progress } if *replica_progress == ReplicaProgress::default() => w.u8(21),
+        ToPrimary::Joined { replica_progress }
+            if *replica_progress == ReplicaProgress::default() =>
+        {
+            w.u8(21)
+        }
         ToPrimary::Joined { replica_progress } => {
             w.u8(26);
             put_progress(&mut w, *replica_progress);
@@ -234,7 +287,12 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 0 => SessionMode::Resync,
                 1 => SessionMode::Member,
                 2 => SessionMode::Asynchronous,
-                value => return Err(Malformed::Unknown { what: "session mode", value }),
+                value => {
+                    return Err(Malformed::Unknown {
+                        what: "session mode",
+                        value,
+                    });
+                }
             };
             let (mut known, mut starts) = (HistoryMark::default(), Incarnations::default());
             if kind != 1 {
@@ -244,7 +302,16 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 }
             }
             let sectors = (kind == 12).then(|| read_sectors(&mut r)).transpose()?;
-            ToReplica::Hello { volume, size, epoch: Epoch(epoch), generation, terms, known, starts, sectors }
+            ToReplica::Hello {
+                volume,
+                size,
+                epoch: Epoch(epoch),
+                generation,
+                terms,
+                known,
+                starts,
+                sectors,
+            }
         }
         2 | PLAIN_WRITE => {
             let number = r.u64()?;
@@ -252,66 +319,138 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 0 => WriteKind::Data,
                 1 => WriteKind::Discard,
                 2 => WriteKind::Zeroes,
-                value => return Err(Malformed::Unknown { what: "write", value }),
+                value => {
+                    return Err(Malformed::Unknown {
+                        what: "write",
+                        value,
+                    });
+                }
             };
-            let range = Range { at: r.u64()?, len: r.u64()? };
-            ToReplica::Write { number, what, range, durable: r.bool()? }
+            let range = Range {
+                at: r.u64()?,
+                len: r.u64()?,
+            };
+            ToReplica::Write {
+                number,
+                what,
+                range,
+                durable: r.bool()?,
+            }
         }
         3 | PLAIN_COPY => {
             let [copy, last] = [r.u64()?, r.u64()?];
-            ToReplica::Copy { copy, last, range: Range { at: r.u64()?, len: r.u64()? } }
+            ToReplica::Copy {
+                copy,
+                last,
+                range: Range {
+                    at: r.u64()?,
+                    len: r.u64()?,
+                },
+            }
         }
         4 => ToReplica::Flush { flush: r.u64()? },
-        5 | 10 => ToReplica::Join { at: r.u64()?, durable: read_durable(&mut r, kind == 10)? },
+        5 | 10 => ToReplica::Join {
+            at: r.u64()?,
+            durable: read_durable(&mut r, kind == 10)?,
+        },
         6 | 11 => ToReplica::Durable(read_durable(&mut r, kind == 11)?),
         8 => ToReplica::Grow { size: r.u64()? },
         7 => {
-            let (check, range) = (r.u64()?, Range { at: r.u64()?, len: r.u64()? });
-            ToReplica::Check { check, range, digest: r.take()? }
+            let (check, range) = (
+                r.u64()?,
+                Range {
+                    at: r.u64()?,
+                    len: r.u64()?,
+                },
+            );
+            ToReplica::Check {
+                check,
+                range,
+                digest: r.take()?,
+            }
         }
         _ => return Ok(Message::ToPrimary(decode_to_primary(kind, r, extents)?)),
     };
     let data = match &message {
-        ToReplica::Write { what: WriteKind::Data, range, .. } | ToReplica::Copy { range, .. } => {
+        ToReplica::Write {
+            what: WriteKind::Data,
+            range,
+            ..
+        }
+        | ToReplica::Copy { range, .. } => {
             read_data(&mut r, range.len, !matches!(kind, PLAIN_WRITE | PLAIN_COPY))?
         }
         _ => &[],
     };
-    if r.0.is_empty() { Ok(Message::ToReplica(message, data)) } else { Err(Malformed::Trailing(r.0.len())) }
+    if r.0.is_empty() {
+        Ok(Message::ToReplica(message, data))
+    } else {
+        Err(Malformed::Trailing(r.0.len()))
+    }
 }
 
 fn read_sectors(r: &mut Reader<'_>) -> Result<SectorSizes, Malformed> {
     let shifts = r.take()?;
-    SectorSizes::of_shifts(shifts).ok_or(Malformed::Unknown { what: "sector size", value: shifts[0] })
+    SectorSizes::of_shifts(shifts).ok_or(Malformed::Unknown {
+        what: "sector size",
+        value: shifts[0],
+    })
 }
 
 fn read_mark(r: &mut Reader<'_>) -> Result<HistoryMark, Malformed> {
-    Ok(HistoryMark { epoch: Epoch(r.u64()?), number: r.u64()?, start: r.u64()? })
+    Ok(HistoryMark {
+        epoch: Epoch(r.u64()?),
+        number: r.u64()?,
+        start: r.u64()?,
+    })
 }
 
 fn read_progress(r: &mut Reader<'_>) -> Result<ReplicaProgress, Malformed> {
-    Ok(ReplicaProgress { mark: read_mark(r)?, checkpoint: Checkpoint::from_bits(r.u64()?) })
+    Ok(ReplicaProgress {
+        mark: read_mark(r)?,
+        checkpoint: Checkpoint::from_bits(r.u64()?),
+    })
 }
 
 fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<FlushProgress, Malformed> {
     let (size, count) = (r.u64()?, r.u8()?);
     if usize::from(count) > PEERS_MAX + 1 {
-        return Err(Malformed::Unknown { what: "replica count", value: count });
+        return Err(Malformed::Unknown {
+            what: "replica count",
+            value: count,
+        });
     }
     let node = |_| Ok((NodeId(r.u64()?), r.u64()?, HistoryMark::default()));
-    let mut nodes = (0..count).map(node).collect::<Result<Vec<_>, Malformed>>()?;
+    let mut nodes = (0..count)
+        .map(node)
+        .collect::<Result<Vec<_>, Malformed>>()?;
     if !past {
-        return Ok(FlushProgress { nodes, noted: Checkpoint::default(), size });
+        return Ok(FlushProgress {
+            nodes,
+            noted: Checkpoint::default(),
+            size,
+        });
     }
     for (.., mark) in &mut nodes {
         *mark = read_mark(r)?;
     }
-    Ok(FlushProgress { nodes, noted: Checkpoint::from_bits(r.u64()?), size })
+    Ok(FlushProgress {
+        nodes,
+        noted: Checkpoint::from_bits(r.u64()?),
+        size,
+    })
 }
 
 fn read_data<'a>(r: &mut Reader<'a>, length: u64, has_sums: bool) -> Result<&'a [u8], Malformed> {
-    let length = usize::try_from(length).ok().filter(|length| *length <= DATA_MAX).ok_or(Malformed::TooLong(length))?;
-    let sums = if has_sums { length.div_ceil(CHECKSUM_CHUNK) * 4 } else { 0 };
+    let length = usize::try_from(length)
+        .ok()
+        .filter(|length| *length <= DATA_MAX)
+        .ok_or(Malformed::TooLong(length))?;
+    let sums = if has_sums {
+        length.div_ceil(CHECKSUM_CHUNK) * 4
+    } else {
+        0
+    };
     let missing = (sums + length).saturating_sub(r.0.len());
     if missing > 0 {
         return Err(Malformed::Short(missing));
@@ -330,14 +469,18 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
     let message = match kind {
         16 => {
             let (room, count) = (r.u64()?, r.u64()?);
-            let length =
-                usize::try_from(count).ok().filter(|length| *length <= extents).ok_or(Malformed::TooLong(count))?;
+            let length = usize::try_from(count)
+                .ok()
+                .filter(|length| *length <= extents)
+                .ok_or(Malformed::TooLong(count))?;
             let mut differs = Vec::with_capacity(length);
             while differs.len() < length {
                 let (run, word) = (r.u64()?, r.u64()?);
                 let left = length - differs.len();
-                let run =
-                    usize::try_from(run).ok().filter(|run| (1..=left).contains(run)).ok_or(Malformed::TooLong(run))?;
+                let run = usize::try_from(run)
+                    .ok()
+                    .filter(|run| (1..=left).contains(run))
+                    .ok_or(Malformed::TooLong(run))?;
                 differs.resize(differs.len() + run, word);
             }
             ToPrimary::Welcome { room, differs }
@@ -353,23 +496,50 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
                 5 => SessionRefusal::NoCapacity(word),
                 6 => SessionRefusal::RolledBack,
                 7 => SessionRefusal::PrimaryRolledBack,
-                value => return Err(Malformed::Unknown { what: "refusal", value }),
+                value => {
+                    return Err(Malformed::Unknown {
+                        what: "refusal",
+                        value,
+                    });
+                }
             };
             ToPrimary::Refused { why }
         }
         18 => ToPrimary::Wrote { number: r.u64()? },
         19 => ToPrimary::Copied { copy: r.u64()? },
-        20 => ToPrimary::Flushed { flush: r.u64()?, replica_progress: ReplicaProgress::default() },
-        25 => ToPrimary::Flushed { flush: r.u64()?, replica_progress: read_progress(&mut r)? },
-        21 => ToPrimary::Joined { replica_progress: ReplicaProgress::default() },
-        26 => ToPrimary::Joined { replica_progress: read_progress(&mut r)? },
+        20 => ToPrimary::Flushed {
+            flush: r.u64()?,
+            replica_progress: ReplicaProgress::default(),
+        },
+        25 => ToPrimary::Flushed {
+            flush: r.u64()?,
+            replica_progress: read_progress(&mut r)?,
+        },
+        21 => ToPrimary::Joined {
+            replica_progress: ReplicaProgress::default(),
+        },
+        26 => ToPrimary::Joined {
+            replica_progress: read_progress(&mut r)?,
+        },
         24 => ToPrimary::Restarting,
         27 => ToPrimary::Retained { all: r.bool()? },
-        22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
+        22 => ToPrimary::Checked {
+            check: r.u64()?,
+            same: r.bool()?,
+        },
         23 => ToPrimary::Grown { size: r.u64()? },
-        value => return Err(Malformed::Unknown { what: "replication message", value }),
+        value => {
+            return Err(Malformed::Unknown {
+                what: "replication message",
+                value,
+            });
+        }
     };
-    if r.0.is_empty() { Ok(message) } else { Err(Malformed::Trailing(r.0.len())) }
+    if r.0.is_empty() {
+        Ok(message)
+    } else {
+        Err(Malformed::Trailing(r.0.len()))
+    }
 }
 
 #[cfg(test)]
@@ -380,7 +550,10 @@ mod tests {
     fn encoded(message: &ToReplica, data: &[u8]) -> Vec<u8> {
         let mut bytes = encode_to_replica(message, data);
         bytes.extend(data);
-        assert_eq!(u32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize, bytes.len() - 4);
+        assert_eq!(
+            u32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize,
+            bytes.len() - 4
+        );
         bytes
     }
 
@@ -390,54 +563,102 @@ mod tests {
 
     /// Includes the empty mark of releases without history.
     fn mark() -> impl Strategy<Value = HistoryMark> {
-        let some =
-            any::<[u64; 3]>().prop_map(|[epoch, number, start]| HistoryMark { epoch: Epoch(epoch), number, start });
+        let some = any::<[u64; 3]>().prop_map(|[epoch, number, start]| HistoryMark {
+            epoch: Epoch(epoch),
+            number,
+            start,
+        });
         prop_oneof![Just(HistoryMark::default()), some]
     }
 
     fn noted() -> impl Strategy<Value = Checkpoint> {
-        prop_oneof![Just(Checkpoint::default()), any::<u64>().prop_map(Checkpoint::from_bits)]
+        prop_oneof![
+            Just(Checkpoint::default()),
+            any::<u64>().prop_map(Checkpoint::from_bits)
+        ]
     }
 
     fn replica_progress() -> impl Strategy<Value = ReplicaProgress> {
-        (mark(), noted()).prop_map(|(mark, noted)| ReplicaProgress { mark, checkpoint: noted })
+        (mark(), noted()).prop_map(|(mark, noted)| ReplicaProgress {
+            mark,
+            checkpoint: noted,
+        })
     }
 
     fn starts() -> impl Strategy<Value = Incarnations> {
-        let some =
-            any::<([(u64, u64); 8], u64)>().prop_map(|(all, compared)| Incarnations { all, compared: Epoch(compared) });
+        let some = any::<([(u64, u64); 8], u64)>().prop_map(|(all, compared)| Incarnations {
+            all,
+            compared: Epoch(compared),
+        });
         prop_oneof![Just(Incarnations::default()), some]
     }
 
     fn durable() -> impl Strategy<Value = FlushProgress> {
-        let nodes = prop::collection::vec((any::<u64>().prop_map(NodeId), any::<u64>(), mark()), 0..8);
-        (nodes, noted(), any::<u64>()).prop_map(|(nodes, noted, size)| FlushProgress { nodes, noted, size })
+        let nodes =
+            prop::collection::vec((any::<u64>().prop_map(NodeId), any::<u64>(), mark()), 0..8);
+        (nodes, noted(), any::<u64>()).prop_map(|(nodes, noted, size)| FlushProgress {
+            nodes,
+            noted,
+            size,
+        })
     }
 
     fn to_replica() -> impl Strategy<Value = ToReplica> {
-        let what = prop_oneof![Just(WriteKind::Data), Just(WriteKind::Discard), Just(WriteKind::Zeroes)];
-        let terms = prop_oneof![Just(SessionMode::Member), Just(SessionMode::Resync), Just(SessionMode::Asynchronous)];
+        let what = prop_oneof![
+            Just(WriteKind::Data),
+            Just(WriteKind::Discard),
+            Just(WriteKind::Zeroes)
+        ];
+        let terms = prop_oneof![
+            Just(SessionMode::Member),
+            Just(SessionMode::Resync),
+            Just(SessionMode::Asynchronous)
+        ];
         prop_oneof![
-            (any::<[u64; 4]>(), terms, mark(), starts(), [8_u8..14, 8..18].prop_map(SectorSizes::of_shifts)).prop_map(
-                |([volume, size, epoch, generation], terms, known, starts, sectors)| {
-                    ToReplica::Hello { volume, size, epoch: Epoch(epoch), generation, terms, known, starts, sectors }
+            (
+                any::<[u64; 4]>(),
+                terms,
+                mark(),
+                starts(),
+                [8_u8..14, 8..18].prop_map(SectorSizes::of_shifts)
+            )
+                .prop_map(
+                    |([volume, size, epoch, generation], terms, known, starts, sectors)| {
+                        ToReplica::Hello {
+                            volume,
+                            size,
+                            epoch: Epoch(epoch),
+                            generation,
+                            terms,
+                            known,
+                            starts,
+                            sectors,
+                        }
+                    }
+                ),
+            (any::<u64>(), what, range(), any::<bool>()).prop_map(
+                |(number, what, range, durable)| ToReplica::Write {
+                    number,
+                    what,
+                    range,
+                    durable
                 }
             ),
-            (any::<u64>(), what, range(), any::<bool>()).prop_map(|(number, what, range, durable)| ToReplica::Write {
-                number,
-                what,
-                range,
-                durable
+            (any::<[u64; 2]>(), range()).prop_map(|([copy, last], range)| ToReplica::Copy {
+                copy,
+                last,
+                range
             }),
-            (any::<[u64; 2]>(), range()).prop_map(|([copy, last], range)| ToReplica::Copy { copy, last, range }),
             any::<u64>().prop_map(|flush| ToReplica::Flush { flush }),
             any::<u64>().prop_map(|size| ToReplica::Grow { size }),
             (any::<u64>(), durable()).prop_map(|(at, durable)| ToReplica::Join { at, durable }),
             durable().prop_map(ToReplica::Durable),
-            (any::<u64>(), range(), any::<[u8; 32]>()).prop_map(|(check, range, digest)| ToReplica::Check {
-                check,
-                range,
-                digest
+            (any::<u64>(), range(), any::<[u8; 32]>()).prop_map(|(check, range, digest)| {
+                ToReplica::Check {
+                    check,
+                    range,
+                    digest,
+                }
             }),
         ]
     }
@@ -460,13 +681,18 @@ mod tests {
             why.prop_map(|why| ToPrimary::Refused { why }),
             any::<u64>().prop_map(|number| ToPrimary::Wrote { number }),
             any::<u64>().prop_map(|copy| ToPrimary::Copied { copy }),
-            (any::<u64>(), replica_progress())
-                .prop_map(|(flush, replica_progress)| ToPrimary::Flushed { flush, replica_progress }),
+            (any::<u64>(), replica_progress()).prop_map(|(flush, replica_progress)| {
+                ToPrimary::Flushed {
+                    flush,
+                    replica_progress,
+                }
+            }),
             any::<u64>().prop_map(|size| ToPrimary::Grown { size }),
             replica_progress().prop_map(|replica_progress| ToPrimary::Joined { replica_progress }),
             Just(ToPrimary::Restarting),
             any::<bool>().prop_map(|all| ToPrimary::Retained { all }),
-            (any::<u64>(), any::<bool>()).prop_map(|(check, same)| ToPrimary::Checked { check, same }),
+            (any::<u64>(), any::<bool>())
+                .prop_map(|(check, same)| ToPrimary::Checked { check, same }),
         ]
     }
 
@@ -501,35 +727,76 @@ mod tests {
     #[test]
     fn the_encoding_without_history_is_unchanged() {
         let nodes = vec![(NodeId(3), 4, HistoryMark::default())];
-        let durable = FlushProgress { nodes, noted: Checkpoint::default(), size: 2 };
+        let durable = FlushProgress {
+            nodes,
+            noted: Checkpoint::default(),
+            size: 2,
+        };
         let [size, node, number] = [2_u64, 3, 4].map(u64::to_be_bytes);
         let same = [&[0, 0, 0, 26, 6], size.as_slice(), &[1], &node, &number].concat();
         assert_eq!(encode_to_replica(&ToReplica::Durable(durable), &[]), same);
-        let flushed = ToPrimary::Flushed { flush: 7, replica_progress: ReplicaProgress::default() };
-        assert_eq!(encode_to_primary(&flushed), [0, 0, 0, 9, 20, 0, 0, 0, 0, 0, 0, 0, 7]);
+        let flushed = ToPrimary::Flushed {
+            flush: 7,
+            replica_progress: ReplicaProgress::default(),
+        };
         assert_eq!(
-            encode_to_primary(&ToPrimary::Joined { replica_progress: ReplicaProgress::default() }),
+            encode_to_primary(&flushed),
+            [0, 0, 0, 9, 20, 0, 0, 0, 0, 0, 0, 0, 7]
+        );
+        assert_eq!(
+            encode_to_primary(&ToPrimary::Joined {
+                replica_progress: ReplicaProgress::default()
+            }),
             [0, 0, 0, 1, 21]
         );
         let (epoch, known, starts) = (Epoch(0), HistoryMark::default(), Incarnations::default());
         let terms = SessionMode::Member;
-        let hello = ToReplica::Hello { volume: 0, size: 0, epoch, generation: 0, terms, known, starts, sectors: None };
-        assert_eq!(encode_to_replica(&hello, &[]), [[0, 0, 0, 34, 1].as_slice(), &[0; 32], &[1]].concat());
+        let hello = ToReplica::Hello {
+            volume: 0,
+            size: 0,
+            epoch,
+            generation: 0,
+            terms,
+            known,
+            starts,
+            sectors: None,
+        };
+        assert_eq!(
+            encode_to_replica(&hello, &[]),
+            [[0, 0, 0, 34, 1].as_slice(), &[0; 32], &[1]].concat()
+        );
     }
 
     #[test]
     fn corrupt_data_and_oversized_lengths_are_rejected() {
-        let message =
-            ToReplica::Write { number: 1, what: WriteKind::Data, range: Range { at: 0, len: 8192 }, durable: false };
+        let message = ToReplica::Write {
+            number: 1,
+            what: WriteKind::Data,
+            range: Range { at: 0, len: 8192 },
+            durable: false,
+        };
         let mut bytes = encode_to_replica(&message, &[7; 8192]);
         bytes.extend([7; 8192]);
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
         assert_eq!(decode(&bytes[4..], 100), Err(Malformed::Sum));
         assert_eq!(decode(&bytes[4..last], 100), Err(Malformed::Short(1)));
-        let huge = ToReplica::Copy { copy: 1, last: 1, range: Range { at: 0, len: u64::MAX } };
-        assert_eq!(decode(&encoded(&huge, &[])[4..], 100), Err(Malformed::TooLong(u64::MAX)));
-        let bits = encode_to_primary(&ToPrimary::Welcome { room: 0, differs: vec![0; 101] });
+        let huge = ToReplica::Copy {
+            copy: 1,
+            last: 1,
+            range: Range {
+                at: 0,
+                len: u64::MAX,
+            },
+        };
+        assert_eq!(
+            decode(&encoded(&huge, &[])[4..], 100),
+            Err(Malformed::TooLong(u64::MAX))
+        );
+        let bits = encode_to_primary(&ToPrimary::Welcome {
+            room: 0,
+            differs: vec![0; 101],
+        });
         assert_eq!(decode(&bits[4..], 100), Err(Malformed::TooLong(101)));
     }
 }

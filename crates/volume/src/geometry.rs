@@ -49,7 +49,8 @@ impl Geometry {
     /// Returns the number of extents.
     #[must_use]
     pub fn extents(&self) -> usize {
-        usize::try_from(self.size.div_ceil(self.block * EXTENT_BLOCKS)).expect("the bitmap fits in memory")
+        usize::try_from(self.size.div_ceil(self.block * EXTENT_BLOCKS))
+            .expect("the bitmap fits in memory")
     }
 
     /// Returns the number of bitmap pages per peer.
@@ -67,8 +68,13 @@ impl Geometry {
     /// Whether `range` is non-empty, sector-aligned and within the volume.
     #[must_use]
     pub fn holds(&self, range: Range) -> bool {
-        let whole = range.at.is_multiple_of(SECTOR) && range.len.is_multiple_of(SECTOR) && range.len > 0;
-        whole && range.at.checked_add(range.len).is_some_and(|end| end <= self.size)
+        let whole =
+            range.at.is_multiple_of(SECTOR) && range.len.is_multiple_of(SECTOR) && range.len > 0;
+        whole
+            && range
+                .at
+                .checked_add(range.len)
+                .is_some_and(|end| end <= self.size)
     }
 
     /// Returns each extent that `range` touches, with a mask of the touched blocks.
@@ -78,14 +84,23 @@ impl Geometry {
             let from = first.max(extent * EXTENT_BLOCKS) % EXTENT_BLOCKS;
             let to = last.min(extent * EXTENT_BLOCKS + EXTENT_BLOCKS - 1) % EXTENT_BLOCKS;
             let mask = (u64::MAX >> (EXTENT_BLOCKS - 1 - to)) & (u64::MAX << from);
-            (usize::try_from(extent).expect("an extent of this volume"), mask)
+            (
+                usize::try_from(extent).expect("an extent of this volume"),
+                mask,
+            )
         })
     }
 
     /// Like [`Geometry::touched`], but only for the blocks that lie entirely within `range`.
     pub fn covered(&self, range: Range) -> impl Iterator<Item = (usize, u64)> + use<> {
-        let (at, end) = (range.at.next_multiple_of(self.block), range.end() - range.end() % self.block);
-        (at < end).then(|| self.touched(Range { at, len: end - at })).into_iter().flatten()
+        let (at, end) = (
+            range.at.next_multiple_of(self.block),
+            range.end() - range.end() % self.block,
+        );
+        (at < end)
+            .then(|| self.touched(Range { at, len: end - at }))
+            .into_iter()
+            .flatten()
     }
 
     /// Returns the number of blocks.
@@ -98,21 +113,34 @@ impl Geometry {
     #[must_use]
     pub fn block_at(&self, number: u64) -> Range {
         let at = number * self.block;
-        Range { at, len: self.block.min(self.size - at) }
+        Range {
+            at,
+            len: self.block.min(self.size - at),
+        }
     }
 
     /// Returns the byte range of a block in an extent. The volume's last block may be short.
     #[must_use]
     pub fn block_range(&self, extent: usize, block: u32) -> Range {
         let at = (extent as u64 * EXTENT_BLOCKS + u64::from(block)) * self.block;
-        Range { at, len: self.block.min(self.size - at) }
+        Range {
+            at,
+            len: self.block.min(self.size - at),
+        }
     }
 
     /// Returns a mask of the extent's blocks that lie within the volume.
     #[must_use]
     pub fn existing(&self, extent: usize) -> u64 {
-        let blocks = self.size.div_ceil(self.block).saturating_sub(extent as u64 * EXTENT_BLOCKS);
-        if blocks >= EXTENT_BLOCKS { u64::MAX } else { (1 << blocks) - 1 }
+        let blocks = self
+            .size
+            .div_ceil(self.block)
+            .saturating_sub(extent as u64 * EXTENT_BLOCKS);
+        if blocks >= EXTENT_BLOCKS {
+            u64::MAX
+        } else {
+            (1 << blocks) - 1
+        }
     }
 }
 
@@ -122,7 +150,11 @@ mod tests {
 
     #[test]
     fn ranges_become_bits_of_extents() {
-        let shape = Geometry { size: 200 * 4096, block: 4096, page_extents: 2 };
+        let shape = Geometry {
+            size: 200 * 4096,
+            block: 4096,
+            page_extents: 2,
+        };
         assert_eq!((shape.extents(), shape.pages()), (4, 2));
         let touched = |at, len| shape.touched(Range { at, len }).collect::<Vec<_>>();
         assert_eq!(touched(0, 512), [(0, 1)]);
@@ -135,11 +167,35 @@ mod tests {
             [covered(512, 4096), covered(512, 3 * 4096), covered(0, 4096)],
             [vec![], vec![(0, 6)], vec![(0, 1)]]
         );
-        assert_eq!(shape.existing(3), 0xff, "200 blocks are three words and eight bits");
+        assert_eq!(
+            shape.existing(3),
+            0xff,
+            "200 blocks are three words and eight bits"
+        );
         assert_eq!(shape.existing(0), u64::MAX);
-        assert_eq!(shape.block_range(3, 7), Range { at: 199 * 4096, len: 4096 });
-        assert!(shape.holds(Range { at: 199 * 4096, len: 4096 }) && !shape.holds(Range { at: 199 * 4096, len: 4608 }));
+        assert_eq!(
+            shape.block_range(3, 7),
+            Range {
+                at: 199 * 4096,
+                len: 4096
+            }
+        );
+        assert!(
+            shape.holds(Range {
+                at: 199 * 4096,
+                len: 4096
+            }) && !shape.holds(Range {
+                at: 199 * 4096,
+                len: 4608
+            })
+        );
         assert!(!shape.holds(Range { at: 1, len: 512 }) && !shape.holds(Range { at: 0, len: 0 }));
-        assert!(!shape.holds(Range { at: u64::MAX - 511, len: 1024 }), "no overflow");
+        assert!(
+            !shape.holds(Range {
+                at: u64::MAX - 511,
+                len: 1024
+            }),
+            "no overflow"
+        );
     }
 }

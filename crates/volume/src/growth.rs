@@ -44,12 +44,18 @@ pub(crate) struct Resize {
 impl Volume {
     /// Returns the geometry that is exposed to applications.
     pub(crate) fn exposed(&self) -> Geometry {
-        Geometry { size: self.exposed, ..self.shape }
+        Geometry {
+            size: self.exposed,
+            ..self.shape
+        }
     }
 
     /// Returns the geometry that is replicated. During a resize, it is briefly larger than the exposed one.
     pub(crate) fn common(&self) -> Geometry {
-        Geometry { size: self.superblock.size, ..self.shape }
+        Geometry {
+            size: self.superblock.size,
+            ..self.shape
+        }
     }
 
     /// Returns the usable capacity of the local backing device in bytes.
@@ -61,9 +67,16 @@ impl Volume {
     pub(crate) fn on_grow(&mut self) {
         match self.resize_target() {
             Ok(to) => {
-                let (from, stage) =
-                    (self.superblock.size, ResizeStage::Zeroing { at: self.superblock.size, in_flight: false });
-                let Role::Primary(primary) = &mut self.role else { return };
+                let (from, stage) = (
+                    self.superblock.size,
+                    ResizeStage::Zeroing {
+                        at: self.superblock.size,
+                        in_flight: false,
+                    },
+                );
+                let Role::Primary(primary) = &mut self.role else {
+                    return;
+                };
                 primary.growth = Some(Resize { to, stage });
                 self.journal(Event::GrowthBegins { from, to });
             }
@@ -73,7 +86,9 @@ impl Volume {
 
     /// Returns the largest size that all replicas can hold.
     fn resize_target(&self) -> Result<u64, ResizeError> {
-        let Role::Primary(primary) = &self.role else { return Err(ResizeError::NotPrimary) };
+        let Role::Primary(primary) = &self.role else {
+            return Err(ResizeError::NotPrimary);
+        };
         if !primary.serving || primary.sealed {
             return Err(ResizeError::NotPrimary);
         }
@@ -83,16 +98,30 @@ impl Volume {
         if let Some(node) = self.missing() {
             return Err(ResizeError::Missing(node));
         }
-        let peers = self.config.others.iter().filter_map(|node| Some((primary.peers.get(node)?.room, *node)));
-        let (to, node) =
-            peers.chain([(self.shape.size, self.superblock.node)]).min().expect("the local replica is included");
-        if to <= self.superblock.size { Err(ResizeError::NoCapacity(node)) } else { Ok(to) }
+        let peers = self
+            .config
+            .others
+            .iter()
+            .filter_map(|node| Some((primary.peers.get(node)?.room, *node)));
+        let (to, node) = peers
+            .chain([(self.shape.size, self.superblock.node)])
+            .min()
+            .expect("the local replica is included");
+        if to <= self.superblock.size {
+            Err(ResizeError::NoCapacity(node))
+        } else {
+            Ok(to)
+        }
     }
 
     /// Advances the resize if its current stage is complete.
     pub(crate) fn step_resize(&mut self) {
-        let Role::Primary(primary) = &self.role else { return };
-        let Some(growth) = primary.growth.clone() else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
+        let Some(growth) = primary.growth.clone() else {
+            return;
+        };
         if let ResizeStage::Saving(number) = growth.stage {
             if self.saved(number) {
                 self.grown(growth.to);
@@ -103,19 +132,36 @@ impl Volume {
             return self.abort_resize(ResizeError::Missing(node));
         }
         let next = match growth.stage {
-            ResizeStage::Zeroing { at, in_flight: false }
-                if at == growth.to || is_disabled(VolumeFault::GrowsUnzeroed) =>
-            {
+            ResizeStage::Zeroing {
+                at,
+                in_flight: false,
+            } if at == growth.to || is_disabled(VolumeFault::GrowsUnzeroed) => {
                 self.flush(Some(INTERNAL));
                 ResizeStage::Flushing
             }
-            ResizeStage::Zeroing { at, in_flight: false } => {
+            ResizeStage::Zeroing {
+                at,
+                in_flight: false,
+            } => {
                 let piece = self.shape.block * PIECE_BLOCKS;
-                let range = Range { at, len: (at / piece * piece + piece).min(growth.to) - at };
-                let op = Op::Write { what: WriteKind::Discard, durable: false };
-                self.begin(Request { tag: INTERNAL | 1, op, range });
+                let range = Range {
+                    at,
+                    len: (at / piece * piece + piece).min(growth.to) - at,
+                };
+                let op = Op::Write {
+                    what: WriteKind::Discard,
+                    durable: false,
+                };
+                self.begin(Request {
+                    tag: INTERNAL | 1,
+                    op,
+                    range,
+                });
                 self.issue_writes();
-                ResizeStage::Zeroing { at: range.end(), in_flight: true }
+                ResizeStage::Zeroing {
+                    at: range.end(),
+                    in_flight: true,
+                }
             }
             ResizeStage::Announcing(waits) if waits.is_empty() => {
                 self.superblock.size = growth.to;
@@ -133,9 +179,13 @@ impl Volume {
     /// Handles the completion of an internal request.
     pub(crate) fn on_resize_request_done(&mut self, ok: bool) {
         let me = self.superblock.node;
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         let counts = primary.required_peers(me).unwrap_or_default();
-        let Some(growth) = &mut primary.growth else { return };
+        let Some(growth) = &mut primary.growth else {
+            return;
+        };
         if !ok {
             return self.abort_resize(ResizeError::Failed);
         }
@@ -143,13 +193,21 @@ impl Volume {
             ResizeStage::Zeroing { in_flight, .. } => *in_flight = false,
             stage @ ResizeStage::Flushing => {
                 let unreported = is_disabled(VolumeFault::GrowsUnconfirmed);
-                *stage = ResizeStage::Announcing(counts.into_iter().filter(|_| !unreported).collect());
+                *stage =
+                    ResizeStage::Announcing(counts.into_iter().filter(|_| !unreported).collect());
                 let size = growth.to;
-                for (peer, state) in
-                    primary.peers.iter().filter(|(_, state)| state.step == PeerState::Joined && !unreported)
+                for (peer, state) in primary
+                    .peers
+                    .iter()
+                    .filter(|(_, state)| state.step == PeerState::Joined && !unreported)
                 {
                     let (peer, session, message) = (*peer, state.session, ToReplica::Grow { size });
-                    self.out.push(Command::ToReplica { peer, session, message, bytes: None });
+                    self.out.push(Command::ToReplica {
+                        peer,
+                        session,
+                        message,
+                        bytes: None,
+                    });
                 }
             }
             ResizeStage::Announcing(_) | ResizeStage::Saving(_) => {}
@@ -158,8 +216,13 @@ impl Volume {
 
     /// Records that a peer has stored the new size.
     pub(crate) fn on_grown(&mut self, node: NodeId, size: u64) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        if let Some(Resize { to, stage: ResizeStage::Announcing(waits) }) = &mut primary.growth
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        if let Some(Resize {
+            to,
+            stage: ResizeStage::Announcing(waits),
+        }) = &mut primary.growth
             && *to == size
         {
             waits.remove(&node);
@@ -167,7 +230,9 @@ impl Volume {
     }
 
     fn grown(&mut self, size: u64) {
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         primary.growth = None;
         self.exposed = size;
         self.journal(Event::Grown { size });
@@ -175,12 +240,20 @@ impl Volume {
 
     /// Returns a configured peer that is not up to date.
     fn missing(&self) -> Option<NodeId> {
-        let Role::Primary(primary) = &self.role else { return None };
-        self.config.others.iter().copied().find(|node| !primary.is_joined(*node))
+        let Role::Primary(primary) = &self.role else {
+            return None;
+        };
+        self.config
+            .others
+            .iter()
+            .copied()
+            .find(|node| !primary.is_joined(*node))
     }
 
     pub(crate) fn abort_resize(&mut self, why: ResizeError) {
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         if primary.growth.take().is_some() {
             self.journal(Event::NotGrown { why });
         }

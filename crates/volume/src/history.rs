@@ -148,7 +148,11 @@ impl Volume {
         // hold.
         let again = starts.compared == epoch && !self.superblock.consistent; // The comparison has already started.
         let unknown = mine.start == 0 && !member && !again;
-        let local_rolled_back = if now { mine.number > self.newest() } else { unknown || !starts.contains(mine) };
+        let local_rolled_back = if now {
+            mine.number > self.newest()
+        } else {
+            unknown || !starts.contains(mine)
+        };
         let peer_rolled_back = !now && !theirs.contains(last_seen);
         // Both can appear rolled back if one was restored and resynced earlier, and the other has lost that knowledge.
         // The later mark wins, or else the side that was compared more recently.
@@ -180,7 +184,11 @@ impl Volume {
         if member {
             return Some(SessionRefusal::RolledBack);
         }
-        if self.full_resync_pages.as_ref().is_some_and(|needs| !self.bits.are_durable(needs)) {
+        if self
+            .full_resync_pages
+            .as_ref()
+            .is_some_and(|needs| !self.bits.are_durable(needs))
+        {
             return Some(SessionRefusal::Busy);
         }
         self.full_resync_pages = None;
@@ -202,24 +210,44 @@ mod tests {
     #[test]
     fn a_rolled_back_history_lacks_later_marks() {
         let mut starts = Incarnations::default();
-        let mark = |start, number| HistoryMark { epoch: Epoch(3), number, start };
+        let mark = |start, number| HistoryMark {
+            epoch: Epoch(3),
+            number,
+            start,
+        };
         assert!(starts.enter(7) && !starts.enter(7));
         assert!(
-            starts.contains(mark(7, 100)) && starts.contains(HistoryMark::default()) && !starts.contains(mark(8, 1))
+            starts.contains(mark(7, 100))
+                && starts.contains(HistoryMark::default())
+                && !starts.contains(mark(8, 1))
         );
         let earlier = starts;
         starts.close(100);
         starts.enter(8);
-        assert!(starts.contains(mark(7, 100)) && !starts.contains(mark(7, 101)) && starts.contains(mark(8, 200)));
+        assert!(
+            starts.contains(mark(7, 100))
+                && !starts.contains(mark(7, 101))
+                && starts.contains(mark(8, 200))
+        );
         // Restore the disk to sequence 50. Its sequence number alone would soon pass 100 again.
         let mut restored = earlier;
         restored.close(50);
         restored.enter(9);
-        assert!(restored.contains(mark(7, 50)) && !restored.contains(mark(7, 100)) && !restored.contains(mark(8, 101)));
+        assert!(
+            restored.contains(mark(7, 50))
+                && !restored.contains(mark(7, 100))
+                && !restored.contains(mark(8, 101))
+        );
         restored.compared = Epoch(4);
-        assert!(restored.contains(mark(8, 101)), "a full comparison supersedes older marks");
+        assert!(
+            restored.contains(mark(8, 101)),
+            "a full comparison supersedes older marks"
+        );
         (10..18).for_each(|start| _ = restored.enter(start));
         restored.compared = Epoch(0);
-        assert!(!restored.contains(mark(7, 50)), "the incarnation has left the history");
+        assert!(
+            !restored.contains(mark(7, 50)),
+            "the incarnation has left the history"
+        );
     }
 }

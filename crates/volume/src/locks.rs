@@ -12,7 +12,10 @@ pub struct RangeLocks<K> {
 
 impl<K> Default for RangeLocks<K> {
     fn default() -> RangeLocks<K> {
-        RangeLocks { held: Vec::new(), waiting: VecDeque::new() }
+        RangeLocks {
+            held: Vec::new(),
+            waiting: VecDeque::new(),
+        }
     }
 }
 
@@ -63,12 +66,19 @@ mod tests {
         let range = |at, len| Range { at, len };
         assert!(locks.take(1, range(0, 10)));
         assert!(!locks.take(2, range(5, 10)));
-        assert!(!locks.take(3, range(12, 10)), "it queues behind the second request");
+        assert!(
+            !locks.take(3, range(12, 10)),
+            "it queues behind the second request"
+        );
         assert!(locks.take(4, range(30, 1)));
         assert_eq!(locks.release(1), [2]);
         assert_eq!(locks.release(2), [3]);
         assert!(!locks.take(5, range(12, 1)) && !locks.take(6, range(12, 1)));
-        assert_eq!(locks.release(6), [0; 0], "cancelling a request grants nothing");
+        assert_eq!(
+            locks.release(6),
+            [0; 0],
+            "cancelling a request grants nothing"
+        );
         assert_eq!(locks.release(3), [5]);
     }
 }

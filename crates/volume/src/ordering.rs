@@ -40,18 +40,24 @@ pub(crate) struct OrderedQueue {
 
 impl OrderedQueue {
     pub(crate) fn write_completed(&mut self, work: u64) {
-        self.barrier = self.barrier.filter(|barrier| *barrier != Barrier::ReplicaOp(work));
+        self.barrier = self
+            .barrier
+            .filter(|barrier| *barrier != Barrier::ReplicaOp(work));
     }
 
     pub(crate) fn flushed(&mut self, session: u64, flush: u64) {
-        self.barrier = self.barrier.filter(|barrier| *barrier != Barrier::Flush(session, flush));
+        self.barrier = self
+            .barrier
+            .filter(|barrier| *barrier != Barrier::Flush(session, flush));
     }
 }
 
 impl Volume {
     /// Starts an operation from the primary, or queues it on an asynchronous replica.
     pub(crate) fn submit(&mut self, item: QueuedOp) {
-        let Role::Replica(replica) = &mut self.role else { return };
+        let Role::Replica(replica) = &mut self.role else {
+            return;
+        };
         let Some(link) = &replica.link else { return };
         if link.ordered {
             return replica.order.waiting.push_back(item);
@@ -69,9 +75,14 @@ impl Volume {
     /// Starts queued operations up to the next barrier.
     pub(crate) fn drain_ordered_queue(&mut self) {
         loop {
-            let Role::Replica(replica) = &mut self.role else { return };
-            let Some(session) = replica.link.as_ref().map(|link| link.session) else { return };
-            let busy = !replica.operations.is_empty() && !is_disabled(VolumeFault::FlushIsNoBarrier);
+            let Role::Replica(replica) = &mut self.role else {
+                return;
+            };
+            let Some(session) = replica.link.as_ref().map(|link| link.session) else {
+                return;
+            };
+            let busy =
+                !replica.operations.is_empty() && !is_disabled(VolumeFault::FlushIsNoBarrier);
             let held_up = match replica.order.waiting.front() {
                 None => true,
                 Some(QueuedOp::ReplicaOp(_) | QueuedOp::Grow(_)) => replica.order.barrier.is_some(),

@@ -28,7 +28,11 @@ pub(crate) struct Pages {
 
 impl Pages {
     pub fn new(count: usize) -> Pages {
-        Pages { all: vec![Page::default(); count], scheduled: BTreeSet::new(), deferred: BTreeSet::new() }
+        Pages {
+            all: vec![Page::default(); count],
+            scheduled: BTreeSet::new(),
+            deferred: BTreeSet::new(),
+        }
     }
 
     pub fn version(&self, page: usize) -> u64 {
@@ -58,8 +62,15 @@ impl Pages {
 
     /// Schedules the deferred pages. Those with a write pending are left for later, unless this is `urgent`.
     pub fn schedule_deferred(&mut self, urgent: bool) {
-        let pages = self.deferred.iter().filter(|page| urgent || !self.scheduled.contains(page));
-        let most = if urgent { usize::MAX } else { SCHEDULED_MAX.saturating_sub(self.scheduled.len()) };
+        let pages = self
+            .deferred
+            .iter()
+            .filter(|page| urgent || !self.scheduled.contains(page));
+        let most = if urgent {
+            usize::MAX
+        } else {
+            SCHEDULED_MAX.saturating_sub(self.scheduled.len())
+        };
         for page in pages.take(most).copied().collect::<Vec<_>>() {
             self.schedule(page);
         }

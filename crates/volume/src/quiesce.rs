@@ -32,9 +32,15 @@ impl Volume {
         self.start_checkpoint();
         match &mut self.role {
             Role::Primary(primary) => primary.quiescing = true,
-            Role::Replica(Replica { link: Some(link), .. }) => {
+            Role::Replica(Replica {
+                link: Some(link), ..
+            }) => {
                 let (peer, session, message) = (link.peer, link.session, ToPrimary::Restarting);
-                self.out.push(Command::ToPrimary { peer, session, message });
+                self.out.push(Command::ToPrimary {
+                    peer,
+                    session,
+                    message,
+                });
             }
             Role::Replica(_) => {}
         }
@@ -43,13 +49,19 @@ impl Volume {
     /// Whether the daemon can exit without causing a resync.
     #[must_use]
     pub fn is_quiesced(&self) -> bool {
-        self.quiesce == QuiesceState::Cooled && self.bits.settled() && !self.bits.samples.is_sampling()
+        self.quiesce == QuiesceState::Cooled
+            && self.bits.settled()
+            && !self.bits.samples.is_sampling()
     }
 
     /// Handles a peer's restart announcement. An asynchronous or resyncing peer is disconnected immediately.
     pub(crate) fn on_peer_restarting(&mut self, node: NodeId) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(peer) = primary.peers.get_mut(&node) else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(peer) = primary.peers.get_mut(&node) else {
+            return;
+        };
         peer.leaves = Some(self.now);
         if peer.asynchronous || peer.step != PeerState::Joined {
             let session = peer.session;
@@ -61,11 +73,14 @@ impl Volume {
     /// Once all writes are flushed, disconnects restarting peers and completes the primary's own quiescing.
     pub(crate) fn step_quiesce_primary(&mut self) {
         let (now, checkpoint_in_flight) = (self.now, self.is_checkpoint_pending());
-        let Role::Primary(primary) = &self.role else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
         if !primary.is_quiescing() {
             return;
         }
-        let flushed = primary.flushes.is_empty() && !primary.has_unflushed_writes() && !checkpoint_in_flight;
+        let flushed =
+            primary.flushes.is_empty() && !primary.has_unflushed_writes() && !checkpoint_in_flight;
         let (quiet, quiescing) = (primary.is_quiet() && flushed, primary.quiescing);
         let goes = |(node, peer): (&NodeId, &Peer)| {
             let late = now.saturating_sub(peer.leaves?) >= QUIESCE_TIMEOUT;
@@ -81,8 +96,13 @@ impl Volume {
 
     /// Completes quiescing on a standby once it is disconnected and its writes have completed.
     pub(crate) fn step_quiesce_standby(&mut self) {
-        let Role::Replica(replica) = &self.role else { return };
-        if self.quiesce != QuiesceState::No && replica.link.is_none() && !self.has_writes_in_flight() {
+        let Role::Replica(replica) = &self.role else {
+            return;
+        };
+        if self.quiesce != QuiesceState::No
+            && replica.link.is_none()
+            && !self.has_writes_in_flight()
+        {
             self.clear_intents();
         }
     }
@@ -118,7 +138,13 @@ impl Primary {
 
     /// Whether an up-to-date replica may have unflushed writes.
     pub(crate) fn has_unflushed_writes(&self) -> bool {
-        let joined = self.peers.values().filter(|peer| peer.step == PeerState::Joined);
-        joined.map(|peer| peer.durable).chain([self.durable]).any(|at| at < Some(self.number))
+        let joined = self
+            .peers
+            .values()
+            .filter(|peer| peer.step == PeerState::Joined);
+        joined
+            .map(|peer| peer.durable)
+            .chain([self.durable])
+            .any(|at| at < Some(self.number))
     }
 }

@@ -84,7 +84,10 @@ impl Recovery {
     }
 
     pub fn on_task_started(&mut self, id: u64, task: &DiskTask) {
-        if matches!(task, DiskTask::Flush | DiskTask::Write { durable: true, .. }) {
+        if matches!(
+            task,
+            DiskTask::Flush | DiskTask::Write { durable: true, .. }
+        ) {
             self.flushes.push(id);
         }
     }
@@ -121,27 +124,54 @@ impl Volume {
     /// The record is ignored if the superblock has changed since, or if it is older than the grace period. Writes have
     /// stopped waiting by then, and an operator may have worked on the disk.
     pub fn recover(&mut self, record: &[u64]) {
-        let Some((header, writes)) = record.split_first_chunk::<HEADER_WORDS>() else { return };
-        let [standbys, primary, flushing, epoch, incarnation, durable, writing, alive_at] = *header;
-        let is_recent = nanos(self.now).checked_sub(alive_at).is_some_and(|age| age <= nanos(self.config.grace));
+        let Some((header, writes)) = record.split_first_chunk::<HEADER_WORDS>() else {
+            return;
+        };
+        let [
+            standbys,
+            primary,
+            flushing,
+            epoch,
+            incarnation,
+            durable,
+            writing,
+            alive_at,
+        ] = *header;
+        let is_recent = nanos(self.now)
+            .checked_sub(alive_at)
+            .is_some_and(|age| age <= nanos(self.config.grace));
         let is_current = Epoch(epoch) == self.superblock.min_epoch
             && incarnation == self.superblock.history.starts.now()
             && [durable, writing].contains(&self.newest());
-        if writes.len() != WRITES_MAX || !(is_recent && is_current || is_disabled(VolumeFault::StaleRecordUsed)) {
+        if writes.len() != WRITES_MAX
+            || !(is_recent && is_current || is_disabled(VolumeFault::StaleRecordUsed))
+        {
             return;
         }
         let block = self.shape.block;
-        let decode = |word: &u64| Range { at: (word >> LENGTH_BITS) * block, len: word % (1 << LENGTH_BITS) * block };
-        let writes = writes.iter().map(decode).filter(|range| range.len > 0).collect();
+        let decode = |word: &u64| Range {
+            at: (word >> LENGTH_BITS) * block,
+            len: word % (1 << LENGTH_BITS) * block,
+        };
+        let writes = writes
+            .iter()
+            .map(decode)
+            .filter(|range| range.len > 0)
+            .collect();
         self.recovery.epoch = self.superblock.min_epoch;
-        self.recovery.inherited =
-            Inherited { peers: IntactPeers { standbys, primary }, was_flushing: flushing != 0, writes };
+        self.recovery.inherited = Inherited {
+            peers: IntactPeers { standbys, primary },
+            was_flushing: flushing != 0,
+            writes,
+        };
     }
 
     /// Updates the record's header ahead of the other commands of this input. The masks come first, so that a crash
     /// between two words never leaves a pair intact that is not.
     pub(crate) fn record_header(&mut self) {
-        if std::mem::replace(&mut self.recovery.epoch, self.superblock.min_epoch) != self.superblock.min_epoch {
+        if std::mem::replace(&mut self.recovery.epoch, self.superblock.min_epoch)
+            != self.superblock.min_epoch
+        {
             self.recovery.forget_all();
         }
         let header = [
@@ -155,33 +185,59 @@ impl Volume {
             self.recovery.alive_at,
         ];
         let former = std::mem::replace(&mut self.recovery.header, header);
-        for index in (0..HEADER_WORDS).rev().filter(|index| header[*index] != former[*index]) {
-            self.out.insert(0, Command::Record { index, value: header[index] });
+        for index in (0..HEADER_WORDS)
+            .rev()
+            .filter(|index| header[*index] != former[*index])
+        {
+            self.out.insert(
+                0,
+                Command::Record {
+                    index,
+                    value: header[index],
+                },
+            );
         }
     }
 
     /// Records write `number` before it is sent anywhere. If it does not fit, no pair is intact until it is flushed.
     pub(crate) fn record_write(&mut self, number: u64, range: Range) {
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         let first = range.at / self.shape.block;
         let blocks = range.end().div_ceil(self.shape.block) - first;
-        let wraps = primary.writes.first_key_value().is_some_and(|(oldest, _)| number - oldest >= WRITES_MAX as u64);
+        let wraps = primary
+            .writes
+            .first_key_value()
+            .is_some_and(|(oldest, _)| number - oldest >= WRITES_MAX as u64);
         if wraps || blocks >= 1 << LENGTH_BITS {
             primary.last_unrecorded = number;
             self.recovery.forget_all();
         } else {
-            self.out.push(Command::Record { index: write_index(number), value: first << LENGTH_BITS | blocks });
+            self.out.push(Command::Record {
+                index: write_index(number),
+                value: first << LENGTH_BITS | blocks,
+            });
         }
     }
 
     /// Removes a write from the record once the local disk and all required peers have it.
     pub(crate) fn record_completion(&mut self, number: u64) {
-        self.out.push(Command::Record { index: write_index(number), value: 0 });
+        self.out.push(Command::Record {
+            index: write_index(number),
+            value: 0,
+        });
     }
 
     /// Ends the intact pairs with all peers that writes do not wait for.
     pub(crate) fn forget_unrequired(&mut self, required: &[NodeId]) {
-        for (slot, node) in self.superblock.peers.iter().enumerate().take(self.superblock.peer_count()) {
+        for (slot, node) in self
+            .superblock
+            .peers
+            .iter()
+            .enumerate()
+            .take(self.superblock.peer_count())
+        {
             if !required.contains(node) && !is_disabled(VolumeFault::IntactAfterRemoval) {
                 self.recovery.forget_standby(slot);
             }
@@ -190,12 +246,15 @@ impl Volume {
 
     /// Starts an intact pair with each synchronous peer, once both sides have flushed the writes that did not wait for it.
     pub(crate) fn find_intact_standbys(&mut self) {
-        let Role::Primary(primary) = &self.role else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
         if primary.sealed || primary.disk_failed {
             return;
         }
         for (node, peer) in &primary.peers {
-            let flushed = primary.durable.min(peer.durable) >= Some(peer.joined_at.max(primary.last_unrecorded));
+            let flushed = primary.durable.min(peer.durable)
+                >= Some(peer.joined_at.max(primary.last_unrecorded));
             let is_intact = peer.step == PeerState::Joined
                 && peer.has_history
                 && !peer.asynchronous
@@ -209,7 +268,10 @@ impl Volume {
     /// Starts an intact pair with the primary that this standby has joined. The first release is excluded, because it
     /// can write without changing the superblock, which would leave a stale record valid.
     pub(crate) fn set_intact_primary(&mut self, peer: NodeId) {
-        if let Some(slot) = self.slot(peer).filter(|_| !self.legacy_peers.contains(&peer)) {
+        if let Some(slot) = self
+            .slot(peer)
+            .filter(|_| !self.legacy_peers.contains(&peer))
+        {
             self.recovery.peers.primary = 1 << slot;
         }
     }
@@ -219,31 +281,51 @@ impl Volume {
         let retained = self.recovery.retained(|peers| peers.primary & 1 << slot);
         self.recovery.forget_all();
         match retained {
-            Retained::Unknown => is_disabled(VolumeFault::UnknownIsIntact).then_some(ToPrimary::Retained { all: true }),
+            Retained::Unknown => is_disabled(VolumeFault::UnknownIsIntact)
+                .then_some(ToPrimary::Retained { all: true }),
             Retained::Flushed => Some(ToPrimary::Retained { all: false }),
-            Retained::All => Some(ToPrimary::Retained { all: self.recovery.flushes.is_empty() }),
+            Retained::All => Some(ToPrimary::Retained {
+                all: self.recovery.flushes.is_empty(),
+            }),
         }
     }
 
     /// Returns the blocks that can differ if the pair with the standby in `slot` is intact, and ends that pair. `theirs`
     /// is the standby's bitmap, which must not be merged yet.
-    pub(crate) fn take_suspects(&mut self, slot: usize, reported: Retained, theirs: &[u64]) -> Option<Vec<u64>> {
-        let retained = self.recovery.retained(|peers| peers.standbys & 1 << slot).min(reported);
+    pub(crate) fn take_suspects(
+        &mut self,
+        slot: usize,
+        reported: Retained,
+        theirs: &[u64],
+    ) -> Option<Vec<u64>> {
+        let retained = self
+            .recovery
+            .retained(|peers| peers.standbys & 1 << slot)
+            .min(reported);
         let is_inherited = self.recovery.inherited.peers.standbys & 1 << slot != 0;
         self.recovery.forget_standby(slot);
-        let Role::Primary(primary) = &self.role else { return None };
+        let Role::Primary(primary) = &self.role else {
+            return None;
+        };
         let mut suspects = self.bits.for_peer(slot).to_vec();
         match retained {
             Retained::Unknown => return None,
             // Both sides mark a completed write until both have flushed it. The survivor's marks are exact.
-            Retained::Flushed => suspects.iter_mut().zip(theirs).for_each(|(word, theirs)| *word &= theirs),
+            Retained::Flushed => suspects
+                .iter_mut()
+                .zip(theirs)
+                .for_each(|(word, theirs)| *word &= theirs),
             Retained::All => suspects.fill(0),
         }
         let own = primary.writes.values().map(|write| write.request.range);
         let own = own.filter(|_| !is_disabled(VolumeFault::IncompleteWritesSkipped));
         let inherited = self.recovery.inherited.writes.iter().copied();
-        let inherited = inherited.filter(|_| is_inherited && !is_disabled(VolumeFault::RecordedWritesSkipped));
-        for (extent, mask) in own.chain(inherited).flat_map(|range| self.shape.touched(range)) {
+        let inherited =
+            inherited.filter(|_| is_inherited && !is_disabled(VolumeFault::RecordedWritesSkipped));
+        for (extent, mask) in own
+            .chain(inherited)
+            .flat_map(|range| self.shape.touched(range))
+        {
             *suspects.get_mut(extent)? |= mask;
         }
         Some(suspects)

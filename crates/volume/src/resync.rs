@@ -21,31 +21,50 @@ const COMPARE_EVERY: u64 = 16;
 impl Volume {
     /// Resyncs dirty blocks a few at a time, and requests a flush once all are copied.
     pub(crate) fn resync_blocks(&mut self) {
-        let Role::Primary(primary) = &self.role else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
         if primary.sealed {
             return;
         }
-        let busy = |(node, peer): (&NodeId, &Peer)| (peer.step == PeerState::Resyncing).then_some(*node);
+        let busy =
+            |(node, peer): (&NodeId, &Peer)| (peer.step == PeerState::Resyncing).then_some(*node);
         for node in primary.peers.iter().filter_map(busy).collect::<Vec<_>>() {
             while self.resync_next_block(node) {}
-            let Role::Primary(primary) = &mut self.role else { return };
+            let Role::Primary(primary) = &mut self.role else {
+                return;
+            };
             let (sent, next) = (primary.number, primary.next + 1);
-            let Some(peer) = primary.peers.get_mut(&node) else { continue };
+            let Some(peer) = primary.peers.get_mut(&node) else {
+                continue;
+            };
             let zeroing = peer.covers(sent) < peer.zeroed_by;
             let left = peer.resync_queue.left() > 0 || !peer.copies.is_empty() || zeroing;
             if left && !is_disabled(VolumeFault::JoinsTooEarly) {
                 continue;
             }
-            if self.superblock.history.starts.enter(self.config.incarnation) {
+            if self
+                .superblock
+                .history
+                .starts
+                .enter(self.config.incarnation)
+            {
                 self.incarnation_sequence = self.save();
             }
             if !self.saved(self.incarnation_sequence) {
                 continue; // The incarnation must be durable before the peer learns of it.
             }
-            let Role::Primary(primary) = &mut self.role else { return };
-            let Some(peer) = primary.peers.get_mut(&node) else { continue };
+            let Role::Primary(primary) = &mut self.role else {
+                return;
+            };
+            let Some(peer) = primary.peers.get_mut(&node) else {
+                continue;
+            };
             primary.next = next;
-            peer.step = PeerState::Flushing { flush: next, at: peer.covers(sent) };
+            peer.step = PeerState::Flushing {
+                flush: next,
+                at: peer.covers(sent),
+            };
             if is_disabled(VolumeFault::JoinsWithoutFlush) {
                 self.send_join(node);
             } else {
@@ -56,26 +75,62 @@ impl Volume {
 
     fn resync_next_block(&mut self, node: NodeId) -> bool {
         let (now, common) = (self.now, self.common().size);
-        let Role::Primary(primary) = &mut self.role else { return false };
+        let Role::Primary(primary) = &mut self.role else {
+            return false;
+        };
         let copy = primary.next + 1;
         let busy = now.saturating_sub(primary.last_request_at) < BUSY_FOR;
-        let most = if busy { RESYNC_DEPTH_BUSY } else { RESYNC_DEPTH };
-        let Some(peer) = primary.peers.get_mut(&node).filter(|peer| peer.copies.len() < most) else { return false };
+        let most = if busy {
+            RESYNC_DEPTH_BUSY
+        } else {
+            RESYNC_DEPTH
+        };
+        let Some(peer) = primary
+            .peers
+            .get_mut(&node)
+            .filter(|peer| peer.copies.len() < most)
+        else {
+            return false;
+        };
         // Copy the volume's last block whole, as far as both capacities allow, because its bit covers all of it.
-        let both = Geometry { size: self.shape.size.min(peer.room).max(common), ..self.shape };
+        let both = Geometry {
+            size: self.shape.size.min(peer.room).max(common),
+            ..self.shape
+        };
         // From now on, writes to the range are replicated.
         let (range, method) = if let Some(run) = peer.resync_queue.take_run() {
-            let (at, end) = (both.block_range(run.start, 0).at, both.block_range(run.end - 1, u64::BITS - 1).end());
+            let (at, end) = (
+                both.block_range(run.start, 0).at,
+                both.block_range(run.end - 1, u64::BITS - 1).end(),
+            );
             (Range { at, len: end - at }, ResyncMethod::FindHole)
         } else {
-            let Some((extent, block)) = peer.resync_queue.take() else { return false };
+            let Some((extent, block)) = peer.resync_queue.take() else {
+                return false;
+            };
             // After a match, the next block probably matches too. Otherwise, compare only occasionally.
             let compare = peer.last_matched || copy.is_multiple_of(COMPARE_EVERY);
-            (both.block_range(extent, block), if compare { ResyncMethod::Compare } else { ResyncMethod::Copy })
+            (
+                both.block_range(extent, block),
+                if compare {
+                    ResyncMethod::Compare
+                } else {
+                    ResyncMethod::Copy
+                },
+            )
         };
         primary.next = copy;
-        peer.copies.insert(copy, ResyncBlock { range, since: now, method });
-        if primary.locks.take(LockOwner::Copy(node, copy), range) || is_disabled(VolumeFault::CopyWithoutLock) {
+        peer.copies.insert(
+            copy,
+            ResyncBlock {
+                range,
+                since: now,
+                method,
+            },
+        );
+        if primary.locks.take(LockOwner::Copy(node, copy), range)
+            || is_disabled(VolumeFault::CopyWithoutLock)
+        {
             self.read_copy(node, copy);
         }
         true
@@ -83,13 +138,24 @@ impl Volume {
 
     /// Reads or hashes a resync block once its lock is held.
     pub(crate) fn read_copy(&mut self, node: NodeId, copy: u64) {
-        let Role::Primary(primary) = &self.role else { return };
-        let Some(copying) = primary.peers.get(&node).and_then(|peer| peer.copies.get(&copy)) else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
+        let Some(copying) = primary
+            .peers
+            .get(&node)
+            .and_then(|peer| peer.copies.get(&copy))
+        else {
+            return;
+        };
         let range = copying.range;
         let digest = PendingIo::CopyDigest { peer: node, copy };
         match copying.method {
             ResyncMethod::Copy => {
-                self.start(PendingIo::CopyRead { peer: node, copy }, DiskTask::Read { range, tag: None });
+                self.start(
+                    PendingIo::CopyRead { peer: node, copy },
+                    DiskTask::Read { range, tag: None },
+                );
             }
             ResyncMethod::Compare => self.start(digest, DiskTask::Digest { range }),
             ResyncMethod::FindHole => self.start(digest, DiskTask::FindHole { range }),
@@ -98,14 +164,29 @@ impl Volume {
 
     /// Sends the digest of a resync block. Later writes to the block follow it on the same connection.
     pub(crate) fn on_copy_digest(&mut self, node: NodeId, copy: u64, digest: Option<Digest>) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(peer) = primary.peers.get_mut(&node) else { return };
-        let Some(copying) = peer.copies.get_mut(&copy) else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(peer) = primary.peers.get_mut(&node) else {
+            return;
+        };
+        let Some(copying) = peer.copies.get_mut(&copy) else {
+            return;
+        };
         copying.since = self.now;
         let (session, range) = (peer.session, copying.range);
         if let Some(digest) = digest {
-            let message = ToReplica::Check { check: copy, range, digest };
-            self.out.push(Command::ToReplica { peer: node, session, message, bytes: None });
+            let message = ToReplica::Check {
+                check: copy,
+                range,
+                digest,
+            };
+            self.out.push(Command::ToReplica {
+                peer: node,
+                session,
+                message,
+                bytes: None,
+            });
         } else if copying.method == ResyncMethod::FindHole {
             peer.copies.remove(&copy);
             peer.resync_queue.end_run(false);
@@ -119,13 +200,20 @@ impl Volume {
     /// Handles the comparison result for a resync block. Returns false if the ID is not part of the resync.
     pub(crate) fn on_resync_compared(&mut self, node: NodeId, copy: u64, same: bool) -> bool {
         let now = self.now;
-        let Role::Primary(primary) = &mut self.role else { return false };
-        let Some(peer) = primary.peers.get_mut(&node) else { return false };
-        let Some(copying) = peer.copies.get_mut(&copy) else { return false };
+        let Role::Primary(primary) = &mut self.role else {
+            return false;
+        };
+        let Some(peer) = primary.peers.get_mut(&node) else {
+            return false;
+        };
+        let Some(copying) = peer.copies.get_mut(&copy) else {
+            return false;
+        };
         let range = copying.range;
         if copying.method == ResyncMethod::FindHole {
             peer.copies.remove(&copy);
-            peer.resync_queue.end_run(same || is_disabled(VolumeFault::HoleOnOneSide));
+            peer.resync_queue
+                .end_run(same || is_disabled(VolumeFault::HoleOnOneSide));
             return true;
         }
         peer.last_matched = same;
@@ -133,7 +221,11 @@ impl Volume {
             peer.copies.remove(&copy);
             return true;
         }
-        *copying = ResyncBlock { range, since: now, method: ResyncMethod::Copy };
+        *copying = ResyncBlock {
+            range,
+            since: now,
+            method: ResyncMethod::Copy,
+        };
         if primary.locks.take(LockOwner::Copy(node, copy), range) {
             self.read_copy(node, copy);
         }
@@ -141,14 +233,29 @@ impl Volume {
     }
 
     pub(crate) fn on_copy_read(&mut self, node: NodeId, copy: u64, id: u64, ok: bool) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(peer) = primary.peers.get_mut(&node) else { return };
-        let Some(copying) = peer.copies.get_mut(&copy) else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(peer) = primary.peers.get_mut(&node) else {
+            return;
+        };
+        let Some(copying) = peer.copies.get_mut(&copy) else {
+            return;
+        };
         copying.since = self.now;
         let (session, last) = (peer.session, primary.number);
         if ok {
-            let message = ToReplica::Copy { copy, last, range: copying.range };
-            self.out.push(Command::ToReplica { peer: node, session, message, bytes: Some(BufferId::Read(id)) });
+            let message = ToReplica::Copy {
+                copy,
+                last,
+                range: copying.range,
+            };
+            self.out.push(Command::ToReplica {
+                peer: node,
+                session,
+                message,
+                bytes: Some(BufferId::Read(id)),
+            });
         } else {
             return self.close(node, session); // The next session retries from the bitmap.
         }
@@ -158,10 +265,14 @@ impl Volume {
 
     /// Cancels the resync reads for `peer` and releases their locks.
     pub(crate) fn cancel_resync(&mut self, peer: NodeId) {
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         let of_peer = |pending_io: &PendingIo| matches!(pending_io, PendingIo::CopyRead { peer: other, .. } | PendingIo::CopyDigest { peer: other, .. } if *other == peer);
         self.pending_io.retain(|_, pending_io| !of_peer(pending_io));
-        let granted = primary.locks.release_all(|key| matches!(key, LockOwner::Copy(other, _) if *other == peer));
+        let granted = primary
+            .locks
+            .release_all(|key| matches!(key, LockOwner::Copy(other, _) if *other == peer));
         self.granted(granted);
     }
 }

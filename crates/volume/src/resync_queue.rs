@@ -29,7 +29,12 @@ impl ResyncQueue {
     /// Creates a queue of the blocks that are set in `words`.
     pub fn new(words: Vec<u64>) -> ResyncQueue {
         let left = words.iter().map(|word| u64::from(word.count_ones())).sum();
-        ResyncQueue { words, left, run_length: 1, ..ResyncQueue::default() }
+        ResyncQueue {
+            words,
+            left,
+            run_length: 1,
+            ..ResyncQueue::default()
+        }
     }
 
     /// Advances to the first extent with queued blocks.
@@ -53,7 +58,11 @@ impl ResyncQueue {
     /// Removes the next extents if they are queued whole and may be holes. Finish with [`ResyncQueue::end_run`].
     pub fn take_run(&mut self) -> Option<Range<usize>> {
         let first = self.first().filter(|first| *first >= self.data_until)?;
-        let length = self.words[first..].iter().take(self.run_length).take_while(|word| **word == u64::MAX).count();
+        let length = self.words[first..]
+            .iter()
+            .take(self.run_length)
+            .take_while(|word| **word == u64::MAX)
+            .count();
         self.words[first..first + length].fill(0);
         self.left -= length as u64 * EXTENT_BLOCKS;
         self.run = (length > 0).then_some(first..first + length);
@@ -79,7 +88,9 @@ impl ResyncQueue {
     pub fn remove(&mut self, blocks: impl Iterator<Item = (usize, u64)>) -> bool {
         let before = self.left;
         for (extent, mask) in blocks {
-            let Some(word) = self.words.get_mut(extent) else { break };
+            let Some(word) = self.words.get_mut(extent) else {
+                break;
+            };
             self.left -= u64::from((*word & mask).count_ones());
             *word &= !mask;
         }
@@ -88,7 +99,9 @@ impl ResyncQueue {
 
     /// Whether all blocks of `mask` are still queued.
     pub fn has(&self, extent: usize, mask: u64) -> bool {
-        self.words.get(extent).is_some_and(|word| word & mask == mask)
+        self.words
+            .get(extent)
+            .is_some_and(|word| word & mask == mask)
     }
 
     pub fn left(&self) -> u64 {
@@ -107,32 +120,47 @@ mod tests {
         assert!(queue.has(1, 0b101) && !queue.has(1, 0b111) && !queue.has(9, 1));
         assert_eq!(queue.take(), Some((1, 0)));
         assert!(!queue.has(1, 1) && queue.has(1, 0b100));
-        assert_eq!([queue.take(), queue.take(), queue.take(), queue.take()], [Some((1, 2)), Some((3, 63)), None, None]);
+        assert_eq!(
+            [queue.take(), queue.take(), queue.take(), queue.take()],
+            [Some((1, 2)), Some((3, 63)), None, None]
+        );
         assert_eq!((queue.left(), ResyncQueue::default().take()), (0, None));
     }
 
     #[test]
     fn removed_blocks_are_not_taken() {
         let mut queue = ResyncQueue::new(vec![0b110, 0b1]);
-        assert!(queue.remove([(0, 0b11), (1, 0b1), (2, 0b1)].into_iter()) && !queue.remove([(0, 0b11)].into_iter()));
-        assert_eq!((queue.left(), queue.take(), queue.take()), (1, Some((0, 2)), None));
+        assert!(
+            queue.remove([(0, 0b11), (1, 0b1), (2, 0b1)].into_iter())
+                && !queue.remove([(0, 0b11)].into_iter())
+        );
+        assert_eq!(
+            (queue.left(), queue.take(), queue.take()),
+            (1, Some((0, 2)), None)
+        );
     }
 
     #[test]
     fn holes_are_skipped_in_few_steps_and_all_data_is_taken() {
         let data = [0, 1, 777, 500_000, 999_999];
-        let (mut queue, mut runs, mut taken) = (ResyncQueue::new(vec![u64::MAX; 1_000_000]), 0, Vec::new());
+        let (mut queue, mut runs, mut taken) =
+            (ResyncQueue::new(vec![u64::MAX; 1_000_000]), 0, Vec::new());
         while queue.left() > 0 {
             match queue.take_run() {
                 Some(run) => {
-                    assert!(queue.take().is_none() && !queue.has(run.start, 1), "writes to a run are replicated");
+                    assert!(
+                        queue.take().is_none() && !queue.has(run.start, 1),
+                        "writes to a run are replicated"
+                    );
                     queue.end_run(!data.iter().any(|extent| run.contains(extent)));
                     runs += 1;
                 }
                 None => taken.push(queue.take().unwrap()),
             }
         }
-        let expected = data.into_iter().flat_map(|extent| (0..64).map(move |block| (extent, block)));
+        let expected = data
+            .into_iter()
+            .flat_map(|extent| (0..64).map(move |block| (extent, block)));
         assert_eq!(taken, expected.collect::<Vec<_>>());
         assert!(runs < 400, "{runs} runs");
     }

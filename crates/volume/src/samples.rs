@@ -52,14 +52,25 @@ impl Sample {
     pub fn word(&self, shape: &Geometry, page: usize) -> u64 {
         let sectors = (self.range.at - beginning(shape, page)) / SECTOR;
         let place = u32::try_from(sectors * 8 + self.range.len / SECTOR).unwrap_or(0);
-        if place == 0 { 0 } else { u64::from(place) << 32 | u64::from(self.sum) }
+        if place == 0 {
+            0
+        } else {
+            u64::from(place) << 32 | u64::from(self.sum)
+        }
     }
 
     #[must_use]
     pub fn of_word(word: u64, shape: &Geometry, page: usize) -> Option<Sample> {
         let (place, sum) = ((word >> 32).checked_sub(1)?, word & u64::from(u32::MAX));
-        let range = Range { at: beginning(shape, page) + place / 8 * SECTOR, len: (place % 8 + 1) * SECTOR };
-        Some(Sample { range, sum: u32::try_from(sum).expect("four bytes") }).filter(|_| shape.holds(range))
+        let range = Range {
+            at: beginning(shape, page) + place / 8 * SECTOR,
+            len: (place % 8 + 1) * SECTOR,
+        };
+        Some(Sample {
+            range,
+            sum: u32::try_from(sum).expect("four bytes"),
+        })
+        .filter(|_| shape.holds(range))
     }
 }
 
@@ -104,13 +115,18 @@ impl Samples {
     pub fn begin(&mut self, found: Vec<(usize, Sample)>) {
         (self.on, self.all) = (true, found);
         let pages: BTreeSet<usize> = self.all.iter().map(|(page, _)| *page).collect();
-        self.on_disk = pages.into_iter().map(|page| (page, vec![self.for_page(page)])).collect();
+        self.on_disk = pages
+            .into_iter()
+            .map(|page| (page, vec![self.for_page(page)]))
+            .collect();
     }
 
     /// Drops the pending sample if a write to `range` overlaps it.
     pub fn cancel_pending(&mut self, range: Range) {
-        if let Some(spoilt) =
-            self.pending.take_if(|pending| pending.range.overlaps(&range)).filter(|spoilt| !spoilt.busy)
+        if let Some(spoilt) = self
+            .pending
+            .take_if(|pending| pending.range.overlaps(&range))
+            .filter(|spoilt| !spoilt.busy)
         {
             self.busy.push_front(spoilt.range);
             self.busy.truncate(BUSY_MAX);
@@ -124,9 +140,15 @@ impl Samples {
             return (false, false);
         }
         let before = self.all.len();
-        self.all.retain(|(of, sample)| *of != page || !sample.range.overlaps(&range));
-        let on_disk =
-            self.on_disk.get(&page).into_iter().flatten().flatten().any(|sample| sample.range.overlaps(&range));
+        self.all
+            .retain(|(of, sample)| *of != page || !sample.range.overlaps(&range));
+        let on_disk = self
+            .on_disk
+            .get(&page)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|sample| sample.range.overlaps(&range));
         (self.all.len() < before, on_disk)
     }
 
@@ -134,16 +156,31 @@ impl Samples {
     pub fn write_completed(&mut self, range: Range, now: Duration, shape: &Geometry) {
         if self.on && self.pending.is_none_or(|pending| pending.busy) {
             let block = shape.block - range.at % shape.block; // Stay within one extent and page.
-            let range = Range { at: range.at, len: range.len.min(LENGTH).min(block) };
-            let step =
-                if is_disabled(VolumeFault::SampledUnflushed) { SampleStage::Flushed } else { SampleStage::Landed };
+            let range = Range {
+                at: range.at,
+                len: range.len.min(LENGTH).min(block),
+            };
+            let step = if is_disabled(VolumeFault::SampledUnflushed) {
+                SampleStage::Flushed
+            } else {
+                SampleStage::Landed
+            };
             let busy = self.busy.iter().any(|busy| busy.overlaps(&range));
-            self.pending = self.pending.filter(|_| busy).or(Some(PendingSample { range, written_at: now, busy, step }));
+            self.pending = self.pending.filter(|_| busy).or(Some(PendingSample {
+                range,
+                written_at: now,
+                busy,
+                step,
+            }));
         }
     }
 
     pub fn flush_begins(&mut self, id: u64) {
-        if let Some(pending) = self.pending.as_mut().filter(|pending| pending.step == SampleStage::Landed) {
+        if let Some(pending) = self
+            .pending
+            .as_mut()
+            .filter(|pending| pending.step == SampleStage::Landed)
+        {
             pending.step = SampleStage::Flushing(id);
         }
     }
@@ -151,8 +188,13 @@ impl Samples {
     /// Handles the completion of a disk task.
     pub fn ended(&mut self, id: u64, ok: bool) {
         match &mut self.pending {
-            Some(pending) if pending.step == SampleStage::Flushing(id) && ok => pending.step = SampleStage::Flushed,
-            Some(pending) if [SampleStage::Flushing(id), SampleStage::Reading(id)].contains(&pending.step) => {
+            Some(pending) if pending.step == SampleStage::Flushing(id) && ok => {
+                pending.step = SampleStage::Flushed
+            }
+            Some(pending)
+                if [SampleStage::Flushing(id), SampleStage::Reading(id)]
+                    .contains(&pending.step) =>
+            {
                 self.pending = None
             }
             _ => {}
@@ -162,30 +204,52 @@ impl Samples {
     /// Returns the next task for a pending sample that has been idle since `before`. It flushes first if nothing else
     /// has.
     fn due(&self, before: Duration) -> Option<DiskTask> {
-        let pending = self.pending.filter(|pending| pending.written_at <= before)?;
+        let pending = self
+            .pending
+            .filter(|pending| pending.written_at <= before)?;
         match pending.step {
             SampleStage::Landed => Some(DiskTask::Flush),
-            SampleStage::Flushed => Some(DiskTask::Digest { range: pending.range }),
+            SampleStage::Flushed => Some(DiskTask::Digest {
+                range: pending.range,
+            }),
             SampleStage::Flushing(_) | SampleStage::Reading(_) => None,
         }
     }
 
     /// Records that disk task `id` hashes the pending sample.
     pub fn read(&mut self, id: u64) {
-        self.pending.iter_mut().for_each(|pending| pending.step = SampleStage::Reading(id));
+        self.pending
+            .iter_mut()
+            .for_each(|pending| pending.step = SampleStage::Reading(id));
     }
 
     /// Stores the pending sample and returns the pages that changed.
     pub fn take(&mut self, id: u64, digest: &Digest, shape: &Geometry) -> Vec<usize> {
-        let Some(pending) = self.pending.take_if(|pending| pending.step == SampleStage::Reading(id)) else {
+        let Some(pending) = self
+            .pending
+            .take_if(|pending| pending.step == SampleStage::Reading(id))
+        else {
             return Vec::new();
         };
-        let (extent, _) = shape.touched(pending.range).next().expect("the range is not empty");
+        let (extent, _) = shape
+            .touched(pending.range)
+            .next()
+            .expect("the range is not empty");
         let page = extent / shape.page_extents;
-        self.all.push((page, Sample { range: pending.range, sum: sum(digest) }));
+        self.all.push((
+            page,
+            Sample {
+                range: pending.range,
+                sum: sum(digest),
+            },
+        ));
         let mut changed = vec![page];
         if self.for_page(page).len() > layout::spare_words(shape, page) {
-            let oldest = self.all.iter().position(|(of, _)| *of == page).expect("the page has samples");
+            let oldest = self
+                .all
+                .iter()
+                .position(|(of, _)| *of == page)
+                .expect("the page has samples");
             self.all.remove(oldest);
         }
         if self.all.len() > SAMPLES_MAX {
@@ -212,7 +276,11 @@ impl Samples {
     /// Returns the samples of a page.
     #[must_use]
     pub fn for_page(&self, page: usize) -> Vec<Sample> {
-        self.all.iter().filter(|(of, _)| *of == page).map(|(_, sample)| *sample).collect()
+        self.all
+            .iter()
+            .filter(|(of, _)| *of == page)
+            .map(|(_, sample)| *sample)
+            .collect()
     }
 
     /// Whether a sample is pending.
@@ -225,8 +293,14 @@ impl Samples {
 impl Volume {
     /// Advances the pending sample when it is due, or immediately when quiescing.
     pub(crate) fn take_sample(&mut self) {
-        let quiet = if self.quiesce == QuiesceState::Cooled { Duration::ZERO } else { self.config.cool_after };
-        let Some(before) = self.now.checked_sub(quiet) else { return };
+        let quiet = if self.quiesce == QuiesceState::Cooled {
+            Duration::ZERO
+        } else {
+            self.config.cool_after
+        };
+        let Some(before) = self.now.checked_sub(quiet) else {
+            return;
+        };
         if let Some(task) = self.bits.samples.due(before) {
             self.start(PendingIo::Sample, task);
         }

@@ -17,13 +17,20 @@ pub struct SectorSizes {
 /// The sizes that are assumed for a file, and those of a volume that the first release created.
 impl Default for SectorSizes {
     fn default() -> SectorSizes {
-        SectorSizes { logical: 512, physical: 4096 }
+        SectorSizes {
+            logical: 512,
+            physical: 4096,
+        }
     }
 }
 
 impl fmt::Display for SectorSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sectors of {} bytes ({} physical)", self.logical, self.physical)
+        write!(
+            f,
+            "sectors of {} bytes ({} physical)",
+            self.logical, self.physical
+        )
     }
 }
 
@@ -31,7 +38,8 @@ impl SectorSizes {
     /// Creates sector sizes from byte counts. Returns `None` if they are unsupported.
     #[must_use]
     pub fn new(logical: u32, physical: u32) -> Option<SectorSizes> {
-        let sane = |bytes: u32| bytes.is_power_of_two() && (SECTOR..BLOCK).contains(&u64::from(bytes));
+        let sane =
+            |bytes: u32| bytes.is_power_of_two() && (SECTOR..BLOCK).contains(&u64::from(bytes));
         let ordered = logical <= physical.min(LOGICAL_MAX);
         (sane(logical) && sane(physical) && ordered).then_some(SectorSizes { logical, physical })
     }
@@ -51,7 +59,10 @@ impl SectorSizes {
     /// Returns these sizes with the physical size reduced to the logical one.
     #[must_use]
     pub fn logical_only(self) -> SectorSizes {
-        SectorSizes { physical: self.logical, ..self }
+        SectorSizes {
+            physical: self.logical,
+            ..self
+        }
     }
 
     /// Returns the base-2 logarithms of both sizes, as they are stored and sent.
@@ -61,7 +72,10 @@ impl SectorSizes {
     }
 
     pub(crate) fn of_shifts([logical, physical]: [u8; 2]) -> Option<SectorSizes> {
-        SectorSizes::new(1_u32.checked_shl(logical.into())?, 1_u32.checked_shl(physical.into())?)
+        SectorSizes::new(
+            1_u32.checked_shl(logical.into())?,
+            1_u32.checked_shl(physical.into())?,
+        )
     }
 }
 
@@ -73,7 +87,10 @@ mod tests {
     fn only_supported_sector_sizes_are_decoded() {
         for shifts @ [logical, physical] in (0..=u16::MAX).map(u16::to_be_bytes) {
             let possible = (9..=12).contains(&logical) && (logical..16).contains(&physical);
-            assert_eq!(SectorSizes::of_shifts(shifts).map(SectorSizes::shifts), possible.then_some(shifts));
+            assert_eq!(
+                SectorSizes::of_shifts(shifts).map(SectorSizes::shifts),
+                possible.then_some(shifts)
+            );
         }
         assert_eq!(SectorSizes::new(520, 4160), None);
     }

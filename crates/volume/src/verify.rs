@@ -42,7 +42,9 @@ pub(crate) struct Verification {
 impl Volume {
     /// Starts verifying all up-to-date replicas, unless a verification is running.
     pub(crate) fn on_verify(&mut self) {
-        let Role::Primary(primary) = &mut self.role else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
         if primary.serving && !primary.sealed && primary.verify.is_none() {
             primary.verify = Some(Verification::default());
             self.journal(Event::VerifyBegins);
@@ -52,16 +54,25 @@ impl Volume {
     /// Returns the number of blocks started and the total number.
     #[must_use]
     pub fn verifying(&self) -> Option<(u64, u64)> {
-        let Role::Primary(primary) = &self.role else { return None };
-        primary.verify.as_ref().map(|verify| (verify.next, self.exposed().blocks()))
+        let Role::Primary(primary) = &self.role else {
+            return None;
+        };
+        primary
+            .verify
+            .as_ref()
+            .map(|verify| (verify.next, self.exposed().blocks()))
     }
 
     pub(crate) fn verify_blocks(&mut self) {
         loop {
             let exposed = self.exposed();
             let blocks = exposed.blocks();
-            let Role::Primary(primary) = &mut self.role else { return };
-            let Some(verify) = primary.verify.as_mut().filter(|_| !primary.sealed) else { return };
+            let Role::Primary(primary) = &mut self.role else {
+                return;
+            };
+            let Some(verify) = primary.verify.as_mut().filter(|_| !primary.sealed) else {
+                return;
+            };
             let enough = verify.differ.len() >= DIFFERENCES_MAX;
             if verify.next == blocks || enough {
                 if verify.checks.is_empty() {
@@ -77,7 +88,9 @@ impl Volume {
             primary.next += 1;
             let check = primary.next;
             verify.checks.insert(check, (range, None));
-            if primary.locks.take(LockOwner::Check(check), range) || is_disabled(VolumeFault::VerifyWithoutLock) {
+            if primary.locks.take(LockOwner::Check(check), range)
+                || is_disabled(VolumeFault::VerifyWithoutLock)
+            {
                 self.digest_own(check);
             }
         }
@@ -85,21 +98,40 @@ impl Volume {
 
     /// Hashes a local block once its lock is held.
     pub(crate) fn digest_own(&mut self, check: u64) {
-        let Role::Primary(primary) = &self.role else { return };
-        let Some((range, _)) = primary.verify.as_ref().and_then(|verify| verify.checks.get(&check)) else { return };
+        let Role::Primary(primary) = &self.role else {
+            return;
+        };
+        let Some((range, _)) = primary
+            .verify
+            .as_ref()
+            .and_then(|verify| verify.checks.get(&check))
+        else {
+            return;
+        };
         let range = *range;
         self.start(PendingIo::DigestOwn(check), DiskTask::Digest { range });
     }
 
     /// Sends the digest to the peers. It is `None` if the block is unreadable.
     pub(crate) fn on_own_digest(&mut self, check: u64, digest: Option<Digest>) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(verify) = primary.verify.as_mut() else { return };
-        let Some((range, asked)) = verify.checks.get_mut(&check) else { return };
-        let joined = primary.peers.iter().filter(|(_, peer)| peer.step == PeerState::Joined && digest.is_some());
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(verify) = primary.verify.as_mut() else {
+            return;
+        };
+        let Some((range, asked)) = verify.checks.get_mut(&check) else {
+            return;
+        };
+        let joined = primary
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.step == PeerState::Joined && digest.is_some());
         let joined: Vec<(NodeId, u64)> = joined.map(|(node, peer)| (*node, peer.session)).collect();
         let asks = |other: &&NodeId| joined.iter().any(|(node, _)| node == *other);
-        verify.missed.extend(self.config.others.iter().filter(|other| !asks(other)));
+        verify
+            .missed
+            .extend(self.config.others.iter().filter(|other| !asks(other)));
         *asked = Some(joined.iter().map(|(node, _)| *node).collect());
         for (peer, session) in &joined {
             let message = ToReplica::Check {
@@ -107,7 +139,12 @@ impl Volume {
                 range: *range,
                 digest: digest.expect("peers are only asked if there is a digest"),
             };
-            self.out.push(Command::ToReplica { peer: *peer, session: *session, message, bytes: None });
+            self.out.push(Command::ToReplica {
+                peer: *peer,
+                session: *session,
+                message,
+                bytes: None,
+            });
         }
         if joined.is_empty() {
             verify.checks.remove(&check); // There is no peer to compare with.
@@ -120,9 +157,15 @@ impl Volume {
     }
 
     pub(crate) fn on_checked(&mut self, node: NodeId, check: u64, same: bool) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(verify) = primary.verify.as_mut() else { return };
-        let Some((range, Some(asked))) = verify.checks.get_mut(&check) else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(verify) = primary.verify.as_mut() else {
+            return;
+        };
+        let Some((range, Some(asked))) = verify.checks.get_mut(&check) else {
+            return;
+        };
         if !asked.remove(&node) {
             return;
         }
@@ -133,14 +176,22 @@ impl Volume {
         }
         if !same {
             verify.differ.push((node, range));
-            self.journal(Event::Differs { peer: node, at: range.at, len: range.len });
+            self.journal(Event::Differs {
+                peer: node,
+                at: range.at,
+                len: range.len,
+            });
         }
     }
 
     /// Stops waiting for a peer whose session has ended.
     pub(crate) fn verify_without(&mut self, node: NodeId) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(verify) = primary.verify.as_mut() else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(verify) = primary.verify.as_mut() else {
+            return;
+        };
         let mut missed = false;
         verify.checks.retain(|_, (_, asked)| match asked {
             None => true,
@@ -154,10 +205,19 @@ impl Volume {
 
     /// Finishes the verification and resyncs the differing blocks.
     fn verified(&mut self) {
-        let Role::Primary(primary) = &mut self.role else { return };
-        let Some(verify) = primary.verify.take() else { return };
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        let Some(verify) = primary.verify.take() else {
+            return;
+        };
         let number = primary.number;
-        let joined = |node: &NodeId| primary.peers.get(node).filter(|peer| peer.step == PeerState::Joined);
+        let joined = |node: &NodeId| {
+            primary
+                .peers
+                .get(node)
+                .filter(|peer| peer.step == PeerState::Joined)
+        };
         let mut again: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut marks = Vec::new();
         for (node, range) in &verify.differ {
@@ -171,8 +231,13 @@ impl Volume {
                 self.recovery.forget_standby(slot);
             }
         }
-        let missed = NodeSet::from_nodes(verify.missed).expect("the configuration limits the number of replicas");
-        self.journal(Event::Verified { compared: verify.compared, differ: verify.differ.len() as u64, missed });
+        let missed = NodeSet::from_nodes(verify.missed)
+            .expect("the configuration limits the number of replicas");
+        self.journal(Event::Verified {
+            compared: verify.compared,
+            differ: verify.differ.len() as u64,
+            missed,
+        });
         for (peer, session) in again {
             self.close(peer, session);
         }

@@ -18,10 +18,21 @@ impl WriteThrough {
     /// Records a request, and returns the operation to perform for it.
     pub fn apply(&mut self, op: Op) -> Op {
         match op {
-            Op::Flush if self.writes > 0 => *self = WriteThrough { writes: 0, expects_flush: self.writes == 1 },
-            Op::Write { what, durable: false } => {
+            Op::Flush if self.writes > 0 => {
+                *self = WriteThrough {
+                    writes: 0,
+                    expects_flush: self.writes == 1,
+                }
+            }
+            Op::Write {
+                what,
+                durable: false,
+            } => {
                 self.writes += 1;
-                return Op::Write { what, durable: self.expects_flush && self.writes == 1 && what == WriteKind::Data };
+                return Op::Write {
+                    what,
+                    durable: self.expects_flush && self.writes == 1 && what == WriteKind::Data,
+                };
             }
             _ => {}
         }
@@ -36,8 +47,15 @@ mod tests {
     /// Applies a sequence of flushes (`f`), writes (`w`) and FUA writes (`W`).
     fn applied(requests: &str) -> String {
         let mut write_through = WriteThrough::default();
-        let write = |durable| Op::Write { what: WriteKind::Data, durable };
-        let apply = |letter| match write_through.apply(if letter == 'f' { Op::Flush } else { write(letter == 'W') }) {
+        let write = |durable| Op::Write {
+            what: WriteKind::Data,
+            durable,
+        };
+        let apply = |letter| match write_through.apply(if letter == 'f' {
+            Op::Flush
+        } else {
+            write(letter == 'W')
+        }) {
             Op::Write { durable: true, .. } => 'W',
             Op::Write { durable: false, .. } => 'w',
             _ => 'f',

@@ -60,8 +60,14 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     body.u64(report.config);
     body.bool(report.primary);
     body.bool(report.serving);
-    body.option(report.stopping.as_ref(), |w, units| w.text(units, UNITS_TEXT_MAX));
-    let users = report.uids.iter().filter(|(name, _)| name.len() <= USER_NAME_MAX).take(USERS_MAX);
+    body.option(report.stopping.as_ref(), |w, units| {
+        w.text(units, UNITS_TEXT_MAX)
+    });
+    let users = report
+        .uids
+        .iter()
+        .filter(|(name, _)| name.len() <= USER_NAME_MAX)
+        .take(USERS_MAX);
     body.u8(u8::try_from(users.clone().count()).expect("bounded"));
     for (name, uid) in users {
         body.text(name, USER_NAME_MAX);
@@ -74,10 +80,14 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
         body.u64(*last_run);
     }
     let mut tail = Writer(Vec::new());
-    report.evidence.iter().for_each(|evidence| evidence::write(&mut tail, evidence));
+    report
+        .evidence
+        .iter()
+        .for_each(|evidence| evidence::write(&mut tail, evidence));
     // Older releases treat every reason as a fault, so the advisory ones follow the evidence, where they are ignored.
     let is_trailing = |reason: &&Reason| reason.is_advisory() && report.evidence.is_some();
-    let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) = report.reasons.iter().partition(is_trailing);
+    let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) =
+        report.reasons.iter().partition(is_trailing);
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
     write_reasons(&mut body, &reasons, tail.0.len() + 2 + size_of::<u64>());
@@ -136,7 +146,11 @@ fn read_reasons(r: &mut Reader, reasons: &mut Vec<Reason>) -> Result<(), Malform
             1 => EligibilityImpact::LastResort,
             _ => EligibilityImpact::Ineligible,
         };
-        reasons.push(Reason { cause, effect, text: r.text()? });
+        reasons.push(Reason {
+            cause,
+            effect,
+            text: r.text()?,
+        });
     }
     Ok(())
 }
@@ -151,7 +165,9 @@ mod tests {
     fn frames(count: u8, text: &str) -> [Frame; 1] {
         let report = CandidateReport {
             evidence: (count > 0).then(|| Evidence {
-                votes: (0..count).map(|n| (NodeId(n.into()), VoteEvidence::Written { ms: n.into() })).collect(),
+                votes: (0..count)
+                    .map(|n| (NodeId(n.into()), VoteEvidence::Written { ms: n.into() }))
+                    .collect(),
                 fence: Some(FenceEvidence::Failed),
             }),
             config: 7,
@@ -162,9 +178,14 @@ mod tests {
             stopping: Some(text.into()),
             timers: (0..count).map(|n| (n.into(), 1 << 50)).collect(),
             uids: (0..count).map(|n| (format!("{n:032}"), n.into())).collect(),
-            reasons: (0..count).map(|n| Reason::new(Cause::from_code(9 + n), text)).collect(),
+            reasons: (0..count)
+                .map(|n| Reason::new(Cause::from_code(9 + n), text))
+                .collect(),
         };
-        [Frame { group: GroupId(9), body: FrameBody::Candidate(Box::new(report)) }]
+        [Frame {
+            group: GroupId(9),
+            body: FrameBody::Candidate(Box::new(report)),
+        }]
     }
 
     #[test]
@@ -174,8 +195,12 @@ mod tests {
             frames(0, ""),
             [Frame::disk_test(VoteEvidence::WriteFailed { errno: 30 })],
             [Frame::disk_test(VoteEvidence::Distant { ms: 200 })],
-            [Frame::disk_test(VoteEvidence::NotRenewing { refuses: false })],
-            [Frame::disk_test(VoteEvidence::NotRenewing { refuses: true })],
+            [Frame::disk_test(VoteEvidence::NotRenewing {
+                refuses: false,
+            })],
+            [Frame::disk_test(VoteEvidence::NotRenewing {
+                refuses: true,
+            })],
             [Frame::echo(std::time::Duration::from_secs(7))],
         ] {
             assert_eq!(decode(&encode(&sent)).unwrap(), sent);
@@ -184,10 +209,20 @@ mod tests {
 
     #[test]
     fn advisory_reasons_are_not_in_the_released_list() {
-        let evidence = Some(Evidence { votes: Default::default(), fence: None });
+        let evidence = Some(Evidence {
+            votes: Default::default(),
+            fence: None,
+        });
         let reasons = vec![Reason::new(Cause::NearMiss, "late")];
-        let report = CandidateReport { evidence, reasons, ..CandidateReport::default() };
-        let sent = [Frame { group: GroupId(9), body: FrameBody::Candidate(Box::new(report)) }];
+        let report = CandidateReport {
+            evidence,
+            reasons,
+            ..CandidateReport::default()
+        };
+        let sent = [Frame {
+            group: GroupId(9),
+            body: FrameBody::Candidate(Box::new(report)),
+        }];
         let bytes = encode(&sent);
         assert_eq!(decode(&bytes).unwrap(), sent);
         // Two fragment headers, the length and 21 bytes of fields precede the number of reasons.

@@ -66,27 +66,48 @@ impl Frame {
     #[must_use]
     pub fn voter_report(config: u64, settings: u64, reasons: Vec<Reason>) -> Frame {
         // The digest of the settings is encoded after the evidence.
-        let evidence = Some(Evidence { votes: Default::default(), fence: None });
-        let report = CandidateReport { config, settings: Some(settings), reasons, evidence, ..Default::default() };
-        Frame { group: NO_GROUP, body: FrameBody::Candidate(Box::new(report)) }
+        let evidence = Some(Evidence {
+            votes: Default::default(),
+            fence: None,
+        });
+        let report = CandidateReport {
+            config,
+            settings: Some(settings),
+            reasons,
+            evidence,
+            ..Default::default()
+        };
+        Frame {
+            group: NO_GROUP,
+            body: FrameBody::Candidate(Box::new(report)),
+        }
     }
 
     /// Returns the frame with a voter's latest disk test.
     #[must_use]
     pub fn disk_test(result: VoteEvidence) -> Frame {
-        Frame { group: evidence::MESSAGE_ID, body: FrameBody::DiskTest(result) }
+        Frame {
+            group: evidence::MESSAGE_ID,
+            body: FrameBody::DiskTest(result),
+        }
     }
 
     /// Returns the frame that measures the round trip to a voter.
     #[must_use]
     pub fn echo(sent: std::time::Duration) -> Frame {
-        Frame { group: evidence::ECHO_ID, body: FrameBody::Echo(sent) }
+        Frame {
+            group: evidence::ECHO_ID,
+            body: FrameBody::Echo(sent),
+        }
     }
 
     /// Returns the frame that announces the sender's voter list.
     #[must_use]
     pub fn voters(digest: u64) -> Frame {
-        Frame { group: NO_GROUP, body: FrameBody::Voters(digest) }
+        Frame {
+            group: NO_GROUP,
+            body: FrameBody::Voters(digest),
+        }
     }
 }
 
@@ -194,7 +215,12 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             tag @ 16..=21 => FrameBody::FromVoter(read_from_voter(&mut r, tag)?),
             33 if group == NO_GROUP => match (r.u64()?, r.u64()?) {
                 (digest, 0) => FrameBody::Voters(digest),
-                _ => return Err(Malformed::Unknown { what: "voter list", value: 33 }),
+                _ => {
+                    return Err(Malformed::Unknown {
+                        what: "voter list",
+                        value: 33,
+                    });
+                }
             },
             fragments::KIND if group == report::MESSAGE_ID => {
                 reported.extend(r.take::<16>()?);
@@ -223,40 +249,70 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             fragments::KIND if group == evidence::MESSAGE_ID => {
                 FrameBody::DiskTest(evidence::read_vote(&mut Reader(&r.take::<16>()?))?)
             }
-            fragments::KIND if group == evidence::ECHO_ID => FrameBody::Echo(Reader(&r.take::<16>()?).span()?),
+            fragments::KIND if group == evidence::ECHO_ID => {
+                FrameBody::Echo(Reader(&r.take::<16>()?).span()?)
+            }
             tag @ 32..=36 => FrameBody::Peer(read_peer(&mut r, tag)?),
-            48 => FrameBody::PeerVoter(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
+            48 => FrameBody::PeerVoter(VoterMessage::Recall {
+                round: r.u64()?,
+                boot: r.u64()?,
+            }),
             49 => FrameBody::PeerVoter(read_recalled(&mut r)?),
             64 => FrameBody::Start(StartMessage::Query),
             65 => FrameBody::Start(start::read_progress(&mut r)?),
-            value => return Err(Malformed::Unknown { what: "message", value }),
+            value => {
+                return Err(Malformed::Unknown {
+                    what: "message",
+                    value,
+                });
+            }
         };
         frames.push(Frame { group, body });
     }
     if !eligibility.is_empty() {
         let (group, report) = candidate::read(&eligibility)?;
-        frames.push(Frame { group, body: FrameBody::Candidate(Box::new(report)) });
+        frames.push(Frame {
+            group,
+            body: FrameBody::Candidate(Box::new(report)),
+        });
     }
     if !reported.is_empty() {
         let (group, status) = report::read(&reported)?;
-        frames.push(Frame { group, body: FrameBody::Report(Box::new(status)) });
+        frames.push(Frame {
+            group,
+            body: FrameBody::Report(Box::new(status)),
+        });
     }
     if !observed.is_empty() {
         let (group, message) = reachability::read(&observed)?;
-        frames.push(Frame { group, body: FrameBody::Reachability(message) });
+        frames.push(Frame {
+            group,
+            body: FrameBody::Reachability(message),
+        });
     }
     if !connected.is_empty() {
         let (group, stretch) = connections::read(&connected)?;
-        frames.push(Frame { group, body: FrameBody::Connections(stretch) });
+        frames.push(Frame {
+            group,
+            body: FrameBody::Connections(stretch),
+        });
     }
-    frames.extend((!relayed.is_empty()).then(|| footprint::read(&relayed)).transpose()?);
+    frames.extend(
+        (!relayed.is_empty())
+            .then(|| footprint::read(&relayed))
+            .transpose()?,
+    );
     Ok(frames)
 }
 
 fn to_voter(w: &mut Writer, message: &ToVoter) {
     match *message {
         ToVoter::Read => w.u8(1),
-        ToVoter::Prepare { ballot, park, fenced } => {
+        ToVoter::Prepare {
+            ballot,
+            park,
+            fenced,
+        } => {
             w.u8(2);
             w.ballot(ballot);
             w.bool(park);
@@ -270,7 +326,11 @@ fn to_voter(w: &mut Writer, message: &ToVoter) {
             w.ballot(ballot);
             w.value(value);
         }
-        ToVoter::Renew { epoch, incarnation, round } => {
+        ToVoter::Renew {
+            epoch,
+            incarnation,
+            round,
+        } => {
             w.u8(4);
             w.u64(epoch.0);
             w.incarnation(incarnation);
@@ -287,16 +347,35 @@ fn to_voter(w: &mut Writer, message: &ToVoter) {
 fn read_to_voter(r: &mut Reader, tag: u8) -> Result<ToVoter, Malformed> {
     Ok(match tag {
         1 => ToVoter::Read,
-        2 => ToVoter::Prepare { ballot: r.ballot()?, park: r.bool()?, fenced: r.option(Reader::fenced)? },
-        3 => ToVoter::Accept { ballot: r.ballot()?, value: r.value()? },
-        4 => ToVoter::Renew { epoch: r.epoch()?, incarnation: r.incarnation()?, round: r.u64()? },
-        _ => ToVoter::Release { epoch: r.epoch()?, incarnation: r.incarnation()? },
+        2 => ToVoter::Prepare {
+            ballot: r.ballot()?,
+            park: r.bool()?,
+            fenced: r.option(Reader::fenced)?,
+        },
+        3 => ToVoter::Accept {
+            ballot: r.ballot()?,
+            value: r.value()?,
+        },
+        4 => ToVoter::Renew {
+            epoch: r.epoch()?,
+            incarnation: r.incarnation()?,
+            round: r.u64()?,
+        },
+        _ => ToVoter::Release {
+            epoch: r.epoch()?,
+            incarnation: r.incarnation()?,
+        },
     })
 }
 
 fn from_voter(w: &mut Writer, message: &FromVoter) {
     match *message {
-        FromVoter::State { promised, accepted, live, peer_voter } => {
+        FromVoter::State {
+            promised,
+            accepted,
+            live,
+            peer_voter,
+        } => {
             // The peer voter's boot ID is only sent in two-voter clusters.
             w.u8(if peer_voter.is_some() { 21 } else { 16 });
             w.ballot(promised);
@@ -306,26 +385,45 @@ fn from_voter(w: &mut Writer, message: &FromVoter) {
                 w.u64(boot);
             }
         }
-        FromVoter::Promise { ballot, accepted, credit } => {
+        FromVoter::Promise {
+            ballot,
+            accepted,
+            credit,
+        } => {
             w.u8(17);
             w.ballot(ballot);
             w.accepted(accepted);
             w.bool(credit);
         }
-        FromVoter::Refused { ballot, promised, why, live } => {
+        FromVoter::Refused {
+            ballot,
+            promised,
+            why,
+            live,
+        } => {
             w.u8(18);
             w.ballot(ballot);
             w.ballot(promised);
             w.u8(refusal_byte(why));
             w.live(live);
         }
-        FromVoter::Accepted { ballot, lease, credit } => {
+        FromVoter::Accepted {
+            ballot,
+            lease,
+            credit,
+        } => {
             w.u8(19);
             w.ballot(ballot);
             w.span(lease);
             w.bool(credit);
         }
-        FromVoter::Renewed { round, lease, granted, promised, credit } => {
+        FromVoter::Renewed {
+            round,
+            lease,
+            granted,
+            promised,
+            credit,
+        } => {
             w.u8(20);
             w.u64(round);
             w.span(lease);
@@ -338,19 +436,37 @@ fn from_voter(w: &mut Writer, message: &FromVoter) {
 
 fn read_from_voter(r: &mut Reader, tag: u8) -> Result<FromVoter, Malformed> {
     Ok(match tag {
-        16 => FromVoter::State { promised: r.ballot()?, accepted: r.accepted()?, live: r.live()?, peer_voter: None },
+        16 => FromVoter::State {
+            promised: r.ballot()?,
+            accepted: r.accepted()?,
+            live: r.live()?,
+            peer_voter: None,
+        },
         21 => {
             let (promised, accepted, live) = (r.ballot()?, r.accepted()?, r.live()?);
-            FromVoter::State { promised, accepted, live, peer_voter: Some(r.u64()?) }
+            FromVoter::State {
+                promised,
+                accepted,
+                live,
+                peer_voter: Some(r.u64()?),
+            }
         }
-        17 => FromVoter::Promise { ballot: r.ballot()?, accepted: r.accepted()?, credit: r.bool()? },
+        17 => FromVoter::Promise {
+            ballot: r.ballot()?,
+            accepted: r.accepted()?,
+            credit: r.bool()?,
+        },
         18 => FromVoter::Refused {
             ballot: r.ballot()?,
             promised: r.ballot()?,
             why: refusal_of(r.u8()?)?,
             live: r.live()?,
         },
-        19 => FromVoter::Accepted { ballot: r.ballot()?, lease: r.span()?, credit: r.bool()? },
+        19 => FromVoter::Accepted {
+            ballot: r.ballot()?,
+            lease: r.span()?,
+            credit: r.bool()?,
+        },
         _ => FromVoter::Renewed {
             round: r.u64()?,
             lease: r.span()?,
@@ -368,7 +484,12 @@ fn peer_voter(w: &mut Writer, message: &VoterMessage) {
             w.u64(round);
             w.u64(boot);
         }
-        VoterMessage::Recalled { round, stage, register, boot } => {
+        VoterMessage::Recalled {
+            round,
+            stage,
+            register,
+            boot,
+        } => {
             w.u8(49);
             w.u64(round);
             w.u8(stage_byte(stage));
@@ -381,13 +502,27 @@ fn peer_voter(w: &mut Writer, message: &VoterMessage) {
 
 fn read_recalled(r: &mut Reader) -> Result<VoterMessage, Malformed> {
     let (round, stage) = (r.u64()?, stage_of(r.u8()?)?);
-    let register = Register { promised: r.ballot()?, accepted: r.accepted()? };
-    Ok(VoterMessage::Recalled { round, stage, register, boot: r.u64()? })
+    let register = Register {
+        promised: r.ballot()?,
+        accepted: r.accepted()?,
+    };
+    Ok(VoterMessage::Recalled {
+        round,
+        stage,
+        register,
+        boot: r.u64()?,
+    })
 }
 
 fn peer(w: &mut Writer, message: &PeerMessage) {
     match *message {
-        PeerMessage::Hello { ready, holding, yielding, pause, sent } => {
+        PeerMessage::Hello {
+            ready,
+            holding,
+            yielding,
+            pause,
+            sent,
+        } => {
             w.u8(32);
             w.option(ready, Writer::incarnation);
             w.option(holding, |w, epoch| w.u64(epoch.0));
@@ -412,9 +547,15 @@ fn peer(w: &mut Writer, message: &PeerMessage) {
             w.u64(epoch.0);
             w.incarnation(incarnation);
         }
-        PeerMessage::Pin { pin, wish, effective } => {
+        PeerMessage::Pin {
+            pin,
+            wish,
+            effective,
+        } => {
             w.u8(36);
-            [pin.epoch.0, pin.version, pin.holder.0, wish].into_iter().for_each(|word| w.u64(word));
+            [pin.epoch.0, pin.version, pin.holder.0, wish]
+                .into_iter()
+                .for_each(|word| w.u64(word));
             w.bool(effective);
         }
     }
@@ -425,16 +566,45 @@ fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
         32 => {
             let (ready, holding) = (r.option(Reader::incarnation)?, r.option(Reader::epoch)?);
             let yielding = r.option(Reader::node)?;
-            let pause = Pause { version: r.u64()?, on: r.bool()? };
-            PeerMessage::Hello { ready, holding, yielding, pause, sent: SendTime { boot: r.u64()?, at: r.u64()? } }
+            let pause = Pause {
+                version: r.u64()?,
+                on: r.bool()?,
+            };
+            PeerMessage::Hello {
+                ready,
+                holding,
+                yielding,
+                pause,
+                sent: SendTime {
+                    boot: r.u64()?,
+                    at: r.u64()?,
+                },
+            }
         }
-        33 => PeerMessage::Ask { request: r.u64()?, to: r.node()? },
-        34 => PeerMessage::Answer { request: r.u64()?, verdict: answer_of(r.u8()?)? },
+        33 => PeerMessage::Ask {
+            request: r.u64()?,
+            to: r.node()?,
+        },
+        34 => PeerMessage::Answer {
+            request: r.u64()?,
+            verdict: answer_of(r.u8()?)?,
+        },
         36 => {
-            let pin = Pin { epoch: r.epoch()?, version: r.u64()?, holder: r.node()? };
-            PeerMessage::Pin { pin, wish: r.u64()?, effective: r.bool()? }
+            let pin = Pin {
+                epoch: r.epoch()?,
+                version: r.u64()?,
+                holder: r.node()?,
+            };
+            PeerMessage::Pin {
+                pin,
+                wish: r.u64()?,
+                effective: r.bool()?,
+            }
         }
-        _ => PeerMessage::Handed { epoch: r.epoch()?, incarnation: r.incarnation()? },
+        _ => PeerMessage::Handed {
+            epoch: r.epoch()?,
+            incarnation: r.incarnation()?,
+        },
     })
 }
 

@@ -38,7 +38,11 @@ pub fn split_into_ranges(list: &[Connection]) -> Vec<ConnectionRange> {
             left.is_some()
         };
         let (these, others) = rest.split_at(rest.iter().take_while(fits).count());
-        all.push(ConnectionRange { after: behind, is_last: others.is_empty(), connections: these.to_vec() });
+        all.push(ConnectionRange {
+            after: behind,
+            is_last: others.is_empty(),
+            connections: these.to_vec(),
+        });
         if others.is_empty() {
             return all;
         }
@@ -51,7 +55,10 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &ConnectionRange) {
     body.u64(group.0);
     body.option(stretch.after, write_one);
     body.bool(stretch.is_last);
-    stretch.connections.iter().for_each(|connection| write_one(&mut body, *connection));
+    stretch
+        .connections
+        .iter()
+        .for_each(|connection| write_one(&mut body, *connection));
     fragments::write(w, MESSAGE_ID, &body.0);
 }
 
@@ -63,15 +70,30 @@ pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, ConnectionRange), Malfo
     let mut connections = Vec::new();
     while !r.0.is_empty() {
         let next = read_one(&mut r)?;
-        if connections.last().copied().or(behind).is_some_and(|before| before >= next) {
-            return Err(Malformed::Unknown { what: "connection order", value: 0 });
+        if connections
+            .last()
+            .copied()
+            .or(behind)
+            .is_some_and(|before| before >= next)
+        {
+            return Err(Malformed::Unknown {
+                what: "connection order",
+                value: 0,
+            });
         }
         connections.push(next);
     }
     if connections.is_empty() && !is_last {
         return Err(Malformed::Short(1)); // The range has no end.
     }
-    Ok((group, ConnectionRange { after: behind, is_last, connections }))
+    Ok((
+        group,
+        ConnectionRange {
+            after: behind,
+            is_last,
+            connections,
+        },
+    ))
 }
 
 fn write_one(w: &mut Writer, (local, client): Connection) {
@@ -89,7 +111,12 @@ fn read_one(r: &mut Reader) -> Result<Connection, Malformed> {
     let end: fn(&mut Reader) -> Result<SocketAddr, Malformed> = match r.u8()? {
         4 => |r| Ok((r.take::<4>()?, u16::from_be_bytes(r.take()?)).into()),
         6 => |r| Ok((r.take::<16>()?, u16::from_be_bytes(r.take()?)).into()),
-        value => return Err(Malformed::Unknown { what: "address family", value }),
+        value => {
+            return Err(Malformed::Unknown {
+                what: "address family",
+                value,
+            });
+        }
     };
     Ok((end(r)?, end(r)?))
 }

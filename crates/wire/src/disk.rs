@@ -64,12 +64,24 @@ pub fn beat_block(place: usize) -> u64 {
 }
 
 fn block(kind: &[u8; 8], cluster: u64, words: &[u64], list: Option<&[NodeId]>) -> Vec<u8> {
-    let mut bytes = [kind.as_slice(), &VERSION.to_le_bytes(), &cluster.to_le_bytes()].concat();
-    words.iter().for_each(|word| bytes.extend(word.to_le_bytes()));
+    let mut bytes = [
+        kind.as_slice(),
+        &VERSION.to_le_bytes(),
+        &cluster.to_le_bytes(),
+    ]
+    .concat();
+    words
+        .iter()
+        .for_each(|word| bytes.extend(word.to_le_bytes()));
     if let Some(list) = list {
         assert!(list.len() <= SLOTS_MAX, "more nodes than slots");
-        bytes.extend(u16::try_from(list.len()).expect("checked above").to_le_bytes());
-        list.iter().for_each(|node| bytes.extend(node.0.to_le_bytes()));
+        bytes.extend(
+            u16::try_from(list.len())
+                .expect("checked above")
+                .to_le_bytes(),
+        );
+        list.iter()
+            .for_each(|node| bytes.extend(node.0.to_le_bytes()));
     }
     bytes.resize(BLOCK - 4, 0);
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
@@ -77,12 +89,21 @@ fn block(kind: &[u8; 8], cluster: u64, words: &[u64], list: Option<&[NodeId]>) -
 }
 
 /// Validates a block and returns its fixed fields and node list.
-fn read<const N: usize>(kind: &[u8; 8], cluster: u64, bytes: &[u8]) -> Result<([u64; N], Vec<NodeId>), BlockError> {
-    let (body, sum) = bytes.split_at_checked(BLOCK - 4).filter(|(_, sum)| sum.len() == 4).ok_or(BlockError::Damaged)?;
+fn read<const N: usize>(
+    kind: &[u8; 8],
+    cluster: u64,
+    bytes: &[u8],
+) -> Result<([u64; N], Vec<NodeId>), BlockError> {
+    let (body, sum) = bytes
+        .split_at_checked(BLOCK - 4)
+        .filter(|(_, sum)| sum.len() == 4)
+        .ok_or(BlockError::Damaged)?;
     if bytes.iter().all(|byte| *byte == 0) {
         return Err(BlockError::Blank);
     }
-    let word = |at: usize| u64::from_le_bytes(*body[at..].first_chunk().expect("the slice is long enough"));
+    let word = |at: usize| {
+        u64::from_le_bytes(*body[at..].first_chunk().expect("the slice is long enough"))
+    };
     if !body.starts_with(kind) || sum != crc32c::crc32c(body).to_le_bytes() {
         return Err(BlockError::Damaged);
     }
@@ -95,11 +116,18 @@ fn read<const N: usize>(kind: &[u8; 8], cluster: u64, bytes: &[u8]) -> Result<([
     }
     let words = std::array::from_fn(|n| word(20 + 8 * n));
     let list = 20 + 8 * N;
-    let count = usize::from(u16::from_le_bytes(*body[list..].first_chunk().expect("the slice is long enough")));
+    let count = usize::from(u16::from_le_bytes(
+        *body[list..]
+            .first_chunk()
+            .expect("the slice is long enough"),
+    ));
     if count > SLOTS_MAX {
         return Err(BlockError::Damaged);
     }
-    Ok((words, (0..count).map(|n| NodeId(word(list + 2 + 8 * n))).collect()))
+    Ok((
+        words,
+        (0..count).map(|n| NodeId(word(list + 2 + 8 * n))).collect(),
+    ))
 }
 
 /// Encodes the slot table.
@@ -126,7 +154,13 @@ pub fn encode_disk_beat(cluster: u64, beat: &DiskHeartbeat) -> Vec<u8> {
 /// Fails if the block is not a heartbeat of this cluster.
 pub fn decode_disk_beat(cluster: u64, bytes: &[u8]) -> Result<DiskHeartbeat, BlockError> {
     let ([node, boot, sequence, config], hears) = read(BEAT, cluster, bytes)?;
-    Ok(DiskHeartbeat { node: NodeId(node), boot, sequence, config, hears })
+    Ok(DiskHeartbeat {
+        node: NodeId(node),
+        boot,
+        sequence,
+        config,
+        hears,
+    })
 }
 
 #[must_use]
@@ -138,7 +172,11 @@ pub fn encode_pill(cluster: u64, pill: PoisonPill) -> Vec<u8> {
 /// Fails if the block is not a pill of this cluster.
 pub fn decode_pill(cluster: u64, bytes: &[u8]) -> Result<PoisonPill, BlockError> {
     let ([node, boot, by], _) = read(PILL, cluster, bytes)?;
-    Ok(PoisonPill { node: NodeId(node), boot, by: NodeId(by) })
+    Ok(PoisonPill {
+        node: NodeId(node),
+        boot,
+        by: NodeId(by),
+    })
 }
 
 #[cfg(test)]
@@ -190,6 +228,9 @@ mod tests {
         let mut newer = places[..BLOCK - 4].to_vec();
         newer[8] = 2;
         newer.extend(crc32c::crc32c(&newer).to_le_bytes());
-        assert_eq!(decode_slot_table(7, &newer), Err(BlockError::OtherVersion(2)));
+        assert_eq!(
+            decode_slot_table(7, &newer),
+            Err(BlockError::OtherVersion(2))
+        );
     }
 }

@@ -36,7 +36,9 @@ pub(crate) fn read_vote(r: &mut Reader) -> Result<VoteEvidence, Malformed> {
         (5, _) => VoteEvidence::Stalled,
         (6, _) => VoteEvidence::Refuses,
         (7, ms) => VoteEvidence::Distant { ms },
-        (8, refuses) => VoteEvidence::NotRenewing { refuses: refuses != 0 },
+        (8, refuses) => VoteEvidence::NotRenewing {
+            refuses: refuses != 0,
+        },
         _ => VoteEvidence::Untested,
     })
 }
@@ -82,5 +84,8 @@ pub(crate) fn read(r: &mut Reader) -> Result<Evidence, Malformed> {
         _ => Some(FenceEvidence::Untested),
     };
     let votes = (0..r.u8()?).map(|_| Ok((r.node()?, read_vote(r)?)));
-    Ok(Evidence { votes: votes.collect::<Result<_, Malformed>>()?, fence })
+    Ok(Evidence {
+        votes: votes.collect::<Result<_, Malformed>>()?,
+        fence,
+    })
 }

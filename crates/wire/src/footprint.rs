@@ -20,7 +20,10 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, message: &[u8]) {
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Frame, Malformed> {
     let mut r = Reader(fragments::read(bytes)?);
-    Ok(Frame { group: GroupId(r.u64()?), body: FrameBody::Footprint(r.0.to_vec()) })
+    Ok(Frame {
+        group: GroupId(r.u64()?),
+        body: FrameBody::Footprint(r.0.to_vec()),
+    })
 }
 
 #[cfg(test)]
@@ -31,10 +34,17 @@ mod tests {
     #[test]
     fn a_message_fits_in_a_datagram_of_requests_for_an_unknown_group() {
         for length in [0, MESSAGE_MAX] {
-            let sent = [Frame { group: GroupId(9), body: FrameBody::Footprint(vec![7; length]) }];
+            let sent = [Frame {
+                group: GroupId(9),
+                body: FrameBody::Footprint(vec![7; length]),
+            }];
             let bytes = encode(&sent);
             assert!(bytes.len() + 64 <= DATAGRAM_MAX);
-            assert!(bytes.chunks(25).all(|request| request[..8] == MESSAGE_ID.0.to_be_bytes() && request[8] == 33));
+            assert!(
+                bytes
+                    .chunks(25)
+                    .all(|request| request[..8] == MESSAGE_ID.0.to_be_bytes() && request[8] == 33)
+            );
             assert_eq!(decode(&bytes).unwrap(), sent);
         }
     }

@@ -23,11 +23,15 @@ pub(crate) fn write(w: &mut Writer, of: GroupId, body: &[u8]) {
 /// Returns the first body in the concatenated fragments of a datagram.
 pub(crate) fn read(fragments: &[u8]) -> Result<&[u8], Malformed> {
     let length = usize::from(u16::from_be_bytes(Reader(fragments).take()?));
-    fragments.get(2..length).ok_or(Malformed::Short(length.saturating_sub(fragments.len())))
+    fragments
+        .get(2..length)
+        .ok_or(Malformed::Short(length.saturating_sub(fragments.len())))
 }
 
 /// Returns the fragments after the first body. A message is extended by appending a body, which older releases skip.
 pub(crate) fn next(fragments: &[u8]) -> Option<&[u8]> {
     let first = 2 + read(fragments).ok()?.len();
-    fragments.get(first.next_multiple_of(FRAGMENT)..).filter(|rest| !rest.is_empty())
+    fragments
+        .get(first.next_multiple_of(FRAGMENT)..)
+        .filter(|rest| !rest.is_empty())
 }

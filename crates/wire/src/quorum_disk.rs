@@ -31,7 +31,11 @@ pub struct Header {
 /// Appends the checksum and pads to `size`.
 fn seal(mut w: Writer, size: usize) -> Vec<u8> {
     w.u64(fnv1a(&w.0));
-    assert!(w.0.len() <= size, "{} bytes do not fit into a sector", w.0.len());
+    assert!(
+        w.0.len() <= size,
+        "{} bytes do not fit into a sector",
+        w.0.len()
+    );
     w.0.resize(size, 0);
     w.0
 }
@@ -58,15 +62,33 @@ pub fn decode_header(block: &[u8]) -> Result<Option<Header>, Malformed> {
     }
     match r.u8()? {
         VERSION => {}
-        value => return Err(Malformed::Unknown { what: "format version", value }),
+        value => {
+            return Err(Malformed::Unknown {
+                what: "format version",
+                value,
+            });
+        }
     }
-    let header = Header { identifier: r.u64()?, name: r.text()?, cluster: r.text()? };
-    if encode_header(&header, block.len()) == block { Ok(Some(header)) } else { Err(Malformed::Sum) }
+    let header = Header {
+        identifier: r.u64()?,
+        name: r.text()?,
+        cluster: r.text()?,
+    };
+    if encode_header(&header, block.len()) == block {
+        Ok(Some(header))
+    } else {
+        Err(Malformed::Sum)
+    }
 }
 
 fn write_sector(sector: &Sector) -> Writer {
     let mut w = Writer(Vec::new());
-    for word in [sector.group.0, sector.sequence, sector.writer, sector.grants] {
+    for word in [
+        sector.group.0,
+        sector.sequence,
+        sector.writer,
+        sector.grants,
+    ] {
         w.u64(word);
     }
     let stored = sector.stored;
@@ -100,14 +122,38 @@ pub fn decode_sector(block: &[u8]) -> Result<Option<Sector>, Malformed> {
     let (group, sequence, writer, grants) = (GroupId(r.u64()?), r.u64()?, r.u64()?, r.u64()?);
     let (lease, stage, era) = (r.span()?, stage_of(r.u8()?)?, u32::from_be_bytes(r.take()?));
     let voters = Some(r.u64()?).filter(|digest| *digest != 0);
-    let register = Register { promised: r.ballot()?, accepted: r.accepted()? };
+    let register = Register {
+        promised: r.ballot()?,
+        accepted: r.accepted()?,
+    };
     let released = r.option(Reader::value)?;
-    let resources = (0..r.u8()?).map(|_| r.take().map(u32::from_be_bytes)).collect::<Result<_, _>>()?;
+    let resources = (0..r.u8()?)
+        .map(|_| r.take().map(u32::from_be_bytes))
+        .collect::<Result<_, _>>()?;
     r.u64()?; // The checksum is compared below.
-    let stored = StoredRegister { register, boot: 0, lease, stage, era, voters };
-    let sector = Sector { group, sequence, writer, grants, stored, released, resources };
+    let stored = StoredRegister {
+        register,
+        boot: 0,
+        lease,
+        stage,
+        era,
+        voters,
+    };
+    let sector = Sector {
+        group,
+        sequence,
+        writer,
+        grants,
+        stored,
+        released,
+        resources,
+    };
     let is_intact = lease <= LEASE_MAX && encode_sector(Some(&sector), block.len()) == block;
-    if is_intact { Ok(Some(sector)) } else { Err(Malformed::Sum) }
+    if is_intact {
+        Ok(Some(sector))
+    } else {
+        Err(Malformed::Sum)
+    }
 }
 
 #[cfg(test)]
@@ -121,14 +167,28 @@ mod tests {
     fn the_largest_sector_fits_and_any_changed_byte_is_detected() {
         let term = LeaseRecord::lease_term(Epoch(3), NodeId(1), Incarnation { boot: 4, nonce: 5 });
         let insync = NodeSet::from_nodes((1..=REPLICAS_MAX as u64).map(NodeId)).unwrap();
-        let value = LeaseRecord { copies: InSyncSet { generation: 1, rev: 2, insync }, ..term };
-        let register = Register { promised: Ballot::default(), accepted: Some((Ballot::default(), value)) };
+        let value = LeaseRecord {
+            copies: InSyncSet {
+                generation: 1,
+                rev: 2,
+                insync,
+            },
+            ..term
+        };
+        let register = Register {
+            promised: Ballot::default(),
+            accepted: Some((Ballot::default(), value)),
+        };
         let sector = Sector {
             group: GroupId(9),
             sequence: 8,
             writer: 7,
             grants: 6,
-            stored: StoredRegister { register, voters: Some(1), ..StoredRegister::default() },
+            stored: StoredRegister {
+                register,
+                voters: Some(1),
+                ..StoredRegister::default()
+            },
             released: Some(term),
             resources: (0..RESOURCES_MAX as u32).collect(),
         };
@@ -144,7 +204,11 @@ mod tests {
 
     #[test]
     fn the_header_has_a_fixed_layout() {
-        let header = Header { identifier: 1, name: "d".into(), cluster: "c".into() };
+        let header = Header {
+            identifier: 1,
+            name: "d".into(),
+            cluster: "c".into(),
+        };
         let mut block = encode_header(&header, 512);
         assert!(block.starts_with(b"hotspqrm\x01\0\0\0\0\0\0\0\x01\x01d\x01c"));
         assert_eq!(decode_header(&block), Ok(Some(header)));

@@ -95,7 +95,9 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
     }
     fragments::write(w, MESSAGE_ID, &body.0);
     if let Message::Observation(Observation { results, .. }) = message
-        && results.iter().any(|result| result.port != PortQuality::Unknown)
+        && results
+            .iter()
+            .any(|result| result.port != PortQuality::Unknown)
     {
         let ports: Vec<u8> = results.iter().map(|result| result.port as u8).collect();
         fragments::write(w, MESSAGE_ID, &ports);
@@ -109,7 +111,10 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
         0 => {
             let (primary, serving, isolated) = (r.option(Reader::node)?, r.bool()?, r.bool()?);
             let failing_for = r.option(Reader::span)?;
-            let ports = fragments::next(bytes).map(fragments::read).transpose()?.unwrap_or_default();
+            let ports = fragments::next(bytes)
+                .map(fragments::read)
+                .transpose()?
+                .unwrap_or_default();
             let mut results = Vec::new();
             while !r.0.is_empty() {
                 results.push(CheckResult {
@@ -125,11 +130,27 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
                     },
                 });
             }
-            Message::Observation(Observation { primary, serving, isolated, failing_for, results })
+            Message::Observation(Observation {
+                primary,
+                serving,
+                isolated,
+                failing_for,
+                results,
+            })
         }
-        1 => Message::EchoRequest { target: read_ip(r)?, reply_to: read_ip(r)? },
-        2 => Message::EchoReply { target: read_ip(r)? },
-        value => return Err(Malformed::Unknown { what: "reachability message", value }),
+        1 => Message::EchoRequest {
+            target: read_ip(r)?,
+            reply_to: read_ip(r)?,
+        },
+        2 => Message::EchoReply {
+            target: read_ip(r)?,
+        },
+        value => {
+            return Err(Malformed::Unknown {
+                what: "reachability message",
+                value,
+            });
+        }
     };
     r.end()?;
     Ok((group, message))
@@ -144,7 +165,11 @@ fn write_ip(w: &mut Writer, ip: IpAddr) {
 }
 
 fn read_ip(r: &mut Reader) -> Result<IpAddr, Malformed> {
-    Ok(if r.bool()? { r.take::<16>()?.into() } else { r.take::<4>()?.into() })
+    Ok(if r.bool()? {
+        r.take::<16>()?.into()
+    } else {
+        r.take::<4>()?.into()
+    })
 }
 
 #[cfg(test)]
@@ -156,9 +181,22 @@ mod tests {
     fn port_quality_is_appended_to_the_released_encoding() {
         let encoded = |port| {
             let address = "192.0.2.1".parse().unwrap();
-            let result = CheckResult { address, source: None, failures: 0, reached_ago: None, attached: None, port };
-            let message = Message::Observation(Observation { results: vec![result], ..Observation::default() });
-            encode(&[Frame { group: GroupId(5), body: FrameBody::Reachability(message) }])
+            let result = CheckResult {
+                address,
+                source: None,
+                failures: 0,
+                reached_ago: None,
+                attached: None,
+                port,
+            };
+            let message = Message::Observation(Observation {
+                results: vec![result],
+                ..Observation::default()
+            });
+            encode(&[Frame {
+                group: GroupId(5),
+                body: FrameBody::Reachability(message),
+            }])
         };
         let released = encoded(PortQuality::Unknown);
         assert_eq!(released.len(), 50, "two fragments");
@@ -187,10 +225,16 @@ mod tests {
                 failing_for: reached_ago,
                 results,
             }),
-            Message::EchoRequest { target: v4, reply_to: v6 },
+            Message::EchoRequest {
+                target: v4,
+                reply_to: v6,
+            },
             Message::EchoReply { target: v4 },
         ] {
-            let frames = [Frame { group: GroupId(5), body: FrameBody::Reachability(message) }];
+            let frames = [Frame {
+                group: GroupId(5),
+                body: FrameBody::Reachability(message),
+            }];
             let bytes = encode(&frames);
             assert!(bytes.len() + 64 <= DATAGRAM_MAX);
             assert_eq!(decode(&bytes).unwrap(), frames);

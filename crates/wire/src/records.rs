@@ -8,7 +8,9 @@
 
 use crate::stream::StreamError;
 use blake2::{Blake2s256, Digest};
-use ring::aead::{AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, Nonce, Tag, UnboundKey};
+use ring::aead::{
+    AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, Nonce, Tag, UnboundKey,
+};
 
 const TAG_BYTES: usize = 16;
 /// The maximum plaintext size of a record.
@@ -31,12 +33,16 @@ fn nonce(number: u64) -> Nonce {
 
 impl CipherState {
     fn new(algorithm: &'static Algorithm, secret: [u8; 32], next: u64) -> CipherState {
-        let key = LessSafeKey::new(UnboundKey::new(algorithm, &secret).expect("both ciphers take 32 bytes"));
+        let key = LessSafeKey::new(
+            UnboundKey::new(algorithm, &secret).expect("both ciphers take 32 bytes"),
+        );
         CipherState { secret, key, next }
     }
 
     fn seal(&self, number: u64, bytes: &mut [u8]) -> Tag {
-        self.key.seal_in_place_separate_tag(nonce(number), Aad::empty(), bytes).expect("a record is short")
+        self.key
+            .seal_in_place_separate_tag(nonce(number), Aad::empty(), bytes)
+            .expect("a record is short")
     }
 
     fn advance(&mut self) {
@@ -49,7 +55,9 @@ impl CipherState {
     }
 
     fn switch_to_aes(&mut self) {
-        let secret = Blake2s256::new_with_prefix("hotspare AES-256-GCM").chain_update(self.secret).finalize();
+        let secret = Blake2s256::new_with_prefix("hotspare AES-256-GCM")
+            .chain_update(self.secret)
+            .finalize();
         *self = CipherState::new(&AES_256_GCM, secret.into(), self.next);
     }
 }
@@ -85,7 +93,11 @@ impl Encryptor {
         out.reserve(left + left.div_ceil(RECORD_MAX) * (2 + TAG_BYTES));
         while left > 0 {
             let length = left.min(RECORD_MAX);
-            out.extend(u16::try_from(length + TAG_BYTES).expect("a record is short").to_be_bytes());
+            out.extend(
+                u16::try_from(length + TAG_BYTES)
+                    .expect("a record is short")
+                    .to_be_bytes(),
+            );
             let start = out.len();
             while out.len() < start + length {
                 if part.is_empty() {
@@ -109,7 +121,10 @@ impl Decryptor {
     /// # Errors
     /// Fails if the record was modified, reordered, replayed or forged.
     pub fn decrypt(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
-        assert!(out.len() >= record.len(), "the buffer must also fit the authentication tag");
+        assert!(
+            out.len() >= record.len(),
+            "the buffer must also fit the authentication tag"
+        );
         let out = &mut out[..record.len()];
         out.copy_from_slice(record);
         self.decrypt_within(out, 0)
@@ -120,7 +135,10 @@ impl Decryptor {
     /// # Errors
     /// As [`Decryptor::decrypt`]. The content of `bytes` is then unspecified.
     pub fn decrypt_within(&mut self, bytes: &mut [u8], start: usize) -> Result<usize, StreamError> {
-        let opened = self.0.key.open_within(nonce(self.0.next), Aad::empty(), bytes, start..);
+        let opened = self
+            .0
+            .key
+            .open_within(nonce(self.0.next), Aad::empty(), bytes, start..);
         let length = opened.map_err(|_| StreamError::Authentication)?.len();
         self.0.advance();
         Ok(length)

@@ -53,18 +53,28 @@ pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRe
     if bytes.len() != BYTES {
         return Err(InvalidRegister::Damaged("wrong file size"));
     }
-    let (first, second) = (read_slot(&bytes[..SLOT], owner)?, read_slot(&bytes[SLOT..], owner)?);
+    let (first, second) = (
+        read_slot(&bytes[..SLOT], owner)?,
+        read_slot(&bytes[SLOT..], owner)?,
+    );
     Ok(if first.0 > second.0 { first } else { second })
 }
 
 fn read_slot(slot: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRegister> {
-    let (one, other) = (read_copy(&slot[..SECTOR], owner)?, read_copy(&slot[SECTOR..], owner)?);
+    let (one, other) = (
+        read_copy(&slot[..SECTOR], owner)?,
+        read_copy(&slot[SECTOR..], owner)?,
+    );
     let copies = [one, other].into_iter().flatten();
     let newest = copies.clone().max_by_key(|(sequence, _)| *sequence);
     // A copy that was torn just before its voter list is still valid. If its twin is older, the write was never
     // acknowledged and can be ignored.
-    let chosen = newest.filter(|(_, kept)| kept.voters.is_some()).or(copies.min_by_key(|(sequence, _)| *sequence));
-    chosen.ok_or(InvalidRegister::Damaged("both copies in a slot have a bad checksum"))
+    let chosen = newest
+        .filter(|(_, kept)| kept.voters.is_some())
+        .or(copies.min_by_key(|(sequence, _)| *sequence));
+    chosen.ok_or(InvalidRegister::Damaged(
+        "both copies in a slot have a bad checksum",
+    ))
 }
 
 /// Returns `Ok(None)` if the copy fails its checksum.
@@ -92,7 +102,17 @@ fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, StoredRegister)>, I
     let era = u32::from_be_bytes(slot[47..51].try_into().expect("4 bytes"));
     let register = read_state(&slot[HEADER..end]).map_err(|_| damaged)?;
     let (boot, lease) = (word(28), Duration::from_nanos(word(36)));
-    Ok(Some((word(20), StoredRegister { register, boot, lease, stage, era, voters })))
+    Ok(Some((
+        word(20),
+        StoredRegister {
+            register,
+            boot,
+            lease,
+            stage,
+            era,
+            voters,
+        },
+    )))
 }
 
 /// A constant prefix. Like the trailing zero byte, it only exists for compatibility with the first release.
@@ -109,12 +129,21 @@ fn write_state(register: &Register) -> Vec<u8> {
 fn read_state(bytes: &[u8]) -> Result<Register, Malformed> {
     let mut r = Reader(bytes);
     if r.take()? != STATE_HEAD {
-        return Err(Malformed::Unknown { what: "state", value: bytes[8] });
+        return Err(Malformed::Unknown {
+            what: "state",
+            value: bytes[8],
+        });
     }
-    let register = Register { promised: r.ballot()?, accepted: r.accepted()? };
+    let register = Register {
+        promised: r.ballot()?,
+        accepted: r.accepted()?,
+    };
     match r.u8()? {
         0 => r.end().map(|()| register),
-        value => Err(Malformed::Unknown { what: "state terminator", value }),
+        value => Err(Malformed::Unknown {
+            what: "state terminator",
+            value,
+        }),
     }
 }
 
@@ -129,7 +158,11 @@ pub fn slot(sequence: u64, owner: u64, kept: &StoredRegister) -> (usize, [u8; SL
     slot.extend(sequence.to_be_bytes());
     slot.extend(kept.boot.to_be_bytes());
     slot.extend(hotspare_core::time::nanos(kept.lease).to_be_bytes());
-    slot.extend(u16::try_from(body.len()).expect("the state fits in a sector").to_be_bytes());
+    slot.extend(
+        u16::try_from(body.len())
+            .expect("the state fits in a sector")
+            .to_be_bytes(),
+    );
     slot.push(stage_byte(kept.stage));
     slot.extend(kept.era.to_be_bytes());
     slot.extend(body);

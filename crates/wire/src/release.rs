@@ -18,7 +18,9 @@ impl Release {
 
     /// Parses the beginning of `bytes`. A later release can append more.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Release> {
-        Some(Release(bytes.as_chunks().0.first_chunk()?.map(u16::from_be_bytes)))
+        Some(Release(
+            bytes.as_chunks().0.first_chunk()?.map(u16::from_be_bytes),
+        ))
     }
 }
 

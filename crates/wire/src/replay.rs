@@ -38,7 +38,10 @@ impl ReplayWindow {
 
     fn place(counter: u64) -> (usize, u64) {
         let slot = counter % Self::WIDTH;
-        (usize::try_from(slot / 64).expect("below 16"), 1 << (slot % 64))
+        (
+            usize::try_from(slot / 64).expect("below 16"),
+            1 << (slot % 64),
+        )
     }
 }
 

@@ -99,17 +99,49 @@ pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, GroupReport), Malformed
         3 => CandidateCondition::Primary,
         4 => CandidateCondition::Stopping,
         5 => CandidateCondition::Incomplete,
-        value => return Err(Malformed::Unknown { what: "condition", value }),
+        value => {
+            return Err(Malformed::Unknown {
+                what: "condition",
+                value,
+            });
+        }
     };
     let (paused, voters, state) = (r.bool()?, r.u64()?, r.text()?);
-    let failed = r.option(|r| Ok(FailureReport { what: r.text()?, ago: r.span()?, retry: r.span()? }))?;
-    let moved = r.option(|r| Ok(TakeoverReport { from: r.node()?, ago: r.span()?, out: r.span()? }))?;
+    let failed = r.option(|r| {
+        Ok(FailureReport {
+            what: r.text()?,
+            ago: r.span()?,
+            retry: r.span()?,
+        })
+    })?;
+    let moved = r.option(|r| {
+        Ok(TakeoverReport {
+            from: r.node()?,
+            ago: r.span()?,
+            out: r.span()?,
+        })
+    })?;
     r.end()?;
     let catching_up = fragments::next(fragments).map(catching_up).transpose()?;
-    Ok((group, GroupReport { condition, paused, voters, state, failed, moved, catching_up }))
+    Ok((
+        group,
+        GroupReport {
+            condition,
+            paused,
+            voters,
+            state,
+            failed,
+            moved,
+            catching_up,
+        },
+    ))
 }
 
 fn catching_up(fragments: &[u8]) -> Result<ResyncReport, Malformed> {
     let mut r = Reader(fragments::read(fragments)?);
-    Ok(ResyncReport { node: r.node()?, percent: r.u8()?, left: r.option(Reader::span)? })
+    Ok(ResyncReport {
+        node: r.node()?,
+        percent: r.u8()?,
+        left: r.option(Reader::span)?,
+    })
 }

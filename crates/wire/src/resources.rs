@@ -32,7 +32,10 @@ impl ResourceMessage {
     /// Addresses the message to `group`.
     #[must_use]
     pub fn frame(self, group: GroupId) -> Frame {
-        Frame { group, body: FrameBody::Resources(self) }
+        Frame {
+            group,
+            body: FrameBody::Resources(self),
+        }
     }
 }
 
@@ -70,9 +73,20 @@ mod tests {
     #[test]
     fn each_message_has_the_layout_of_a_released_request_for_an_unknown_group() {
         let seven = ResourceId(7);
-        for (message, id) in [(Covers(7), 0xd7), (Query(7), 0xd6), (Member(seven), 0xd5), (Reserved(seven), 0xd4)] {
+        for (message, id) in [
+            (Covers(7), 0xd7),
+            (Query(7), 0xd6),
+            (Member(seven), 0xd5),
+            (Reserved(seven), 0xd4),
+        ] {
             let frames = [message.frame(GroupId(9))];
-            let bytes = [&[0xff; 7][..], &[id, 33], &9_u64.to_be_bytes(), &7_u64.to_be_bytes()].concat();
+            let bytes = [
+                &[0xff; 7][..],
+                &[id, 33],
+                &9_u64.to_be_bytes(),
+                &7_u64.to_be_bytes(),
+            ]
+            .concat();
             assert_eq!(encode(&frames), bytes);
             assert_eq!(decode(&bytes).unwrap(), frames);
         }

@@ -66,8 +66,9 @@ impl Key {
     /// Generates a random key.
     #[must_use]
     pub fn generate() -> Key {
-        let pair =
-            Builder::new(PATTERN.parse().expect("a valid pattern")).generate_keypair().expect("the kernel has entropy");
+        let pair = Builder::new(PATTERN.parse().expect("a valid pattern"))
+            .generate_keypair()
+            .expect("the kernel has entropy");
         Key(pair.private.try_into().expect("32 bytes"))
     }
 
@@ -75,7 +76,9 @@ impl Key {
     #[must_use]
     pub fn public(&self) -> PublicKey {
         use snow::resolvers::{CryptoResolver, DefaultResolver};
-        let mut curve = DefaultResolver.resolve_dh(&snow::params::DHChoice::Curve25519).expect("built in");
+        let mut curve = DefaultResolver
+            .resolve_dh(&snow::params::DHChoice::Curve25519)
+            .expect("built in");
         curve.set(&self.0);
         curve.pubkey().try_into().expect("32 bytes")
     }
@@ -85,12 +88,21 @@ impl Key {
     #[must_use]
     pub fn shared_secret(&self, peer: &PublicKey, purpose: &str) -> Option<[u8; 32]> {
         use snow::resolvers::{CryptoResolver, DefaultResolver};
-        let mut curve = DefaultResolver.resolve_dh(&snow::params::DHChoice::Curve25519).expect("built in");
+        let mut curve = DefaultResolver
+            .resolve_dh(&snow::params::DHChoice::Curve25519)
+            .expect("built in");
         curve.set(&self.0);
         let mut shared = [0; 32];
-        curve.dh(peer, &mut shared).ok().filter(|()| shared != [0; 32])?;
+        curve
+            .dh(peer, &mut shared)
+            .ok()
+            .filter(|()| shared != [0; 32])?;
         let mut hash = Blake2s256::new();
-        for part in [b"hotspare shared secret\0".as_slice(), &shared, purpose.as_bytes()] {
+        for part in [
+            b"hotspare shared secret\0".as_slice(),
+            &shared,
+            purpose.as_bytes(),
+        ] {
             Digest::update(&mut hash, part);
         }
         Some(hash.finalize().into())
@@ -129,8 +141,13 @@ impl HandshakeParameters {
             }
             hash.finalize().into()
         };
-        let tag = *digest("hotspare cluster tag", &[]).first_chunk().expect("the slice is long enough");
-        HandshakeParameters { tag, psk: digest("hotspare psk", &[&era.to_be_bytes(), secret].concat()) }
+        let tag = *digest("hotspare cluster tag", &[])
+            .first_chunk()
+            .expect("the slice is long enough");
+        HandshakeParameters {
+            tag,
+            psk: digest("hotspare psk", &[&era.to_be_bytes(), secret].concat()),
+        }
     }
 
     pub(crate) fn tag(&self) -> &[u8; 8] {
@@ -251,7 +268,13 @@ impl Endpoint {
 
     /// Authorises `node` by its public key. Handshakes with other keys are ignored.
     pub fn add_peer(&mut self, node: NodeId, public: PublicKey) {
-        self.peers.insert(node, Peer { public, ..Peer::default() });
+        self.peers.insert(
+            node,
+            Peer {
+                public,
+                ..Peer::default()
+            },
+        );
     }
 
     /// Whether `datagram` is an initiation for this cluster and service.
@@ -268,14 +291,18 @@ impl Endpoint {
         if self.is_addressed(datagram) {
             return true;
         }
-        let Some(index) = datagram.get(2..6).map(|bytes| u32::from_be_bytes(bytes.try_into().expect("4 bytes"))) else {
+        let Some(index) = datagram
+            .get(2..6)
+            .map(|bytes| u32::from_be_bytes(bytes.try_into().expect("4 bytes")))
+        else {
             return false;
         };
         match datagram[1] {
-            2 => self
-                .peers
-                .values()
-                .any(|peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == index)),
+            2 => self.peers.values().any(|peer| {
+                peer.handshake
+                    .as_ref()
+                    .is_some_and(|handshake| handshake.local == index)
+            }),
             3 => self.sessions.contains_key(&index),
             _ => false,
         }
@@ -283,7 +310,10 @@ impl Endpoint {
 
     fn fresh_index(&mut self) -> u32 {
         loop {
-            self.next_index = self.next_index.wrapping_mul(0x9e37_79b1).wrapping_add(0x85eb_ca6b);
+            self.next_index = self
+                .next_index
+                .wrapping_mul(0x9e37_79b1)
+                .wrapping_add(0x85eb_ca6b);
             if !self.sessions.contains_key(&self.next_index) {
                 return self.next_index;
             }
@@ -291,7 +321,13 @@ impl Endpoint {
     }
 
     fn prologue(&self) -> Vec<u8> {
-        [b"hotspare".as_slice(), &[VERSION], &self.cluster.tag, &[self.service as u8]].concat()
+        [
+            b"hotspare".as_slice(),
+            &[VERSION],
+            &self.cluster.tag,
+            &[self.service as u8],
+        ]
+        .concat()
     }
 
     fn builder<'a>(&'a self, prologue: &'a [u8]) -> Builder<'a> {
@@ -305,8 +341,14 @@ impl Endpoint {
     /// Encrypts `message` for `to`, and returns the datagrams to send now: the message, an initiation, or both. Returns
     /// nothing for an unknown node.
     pub fn send(&mut self, now: Duration, to: NodeId, message: Vec<u8>) -> Vec<Vec<u8>> {
-        assert!(message.len() + 64 <= DATAGRAM_MAX, "a message of {} bytes does not fit a datagram", message.len());
-        let Some(peer) = self.peers.get_mut(&to) else { return Vec::new() };
+        assert!(
+            message.len() + 64 <= DATAGRAM_MAX,
+            "a message of {} bytes does not fit a datagram",
+            message.len()
+        );
+        let Some(peer) = self.peers.get_mut(&to) else {
+            return Vec::new();
+        };
         let waiting_since = *peer.unanswered_since.get_or_insert(now);
         let mut datagrams = Vec::new();
         match peer
@@ -341,8 +383,10 @@ impl Endpoint {
     /// Returns an initiation for `to`, unless one was sent recently.
     fn initiate(&mut self, now: Duration, to: NodeId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&to)?;
-        if let Some(handshake) =
-            peer.handshake.as_mut().filter(|handshake| now < handshake.created + HANDSHAKE_LIFETIME)
+        if let Some(handshake) = peer
+            .handshake
+            .as_mut()
+            .filter(|handshake| now < handshake.created + HANDSHAKE_LIFETIME)
         {
             if now < handshake.sent + RETRY {
                 return None;
@@ -353,26 +397,55 @@ impl Endpoint {
         let local = self.fresh_index();
         let public = self.peers[&to].public;
         let prologue = self.prologue();
-        let mut state = self.builder(&prologue).remote_public_key(&public).ok()?.build_initiator().ok()?;
+        let mut state = self
+            .builder(&prologue)
+            .remote_public_key(&public)
+            .ok()?
+            .build_initiator()
+            .ok()?;
         let mut noise = [0; 256];
-        let payload = [nanos(self.epoch + now).to_be_bytes().as_slice(), &self.introduce(now, local)].concat();
+        let payload = [
+            nanos(self.epoch + now).to_be_bytes().as_slice(),
+            &self.introduce(now, local),
+        ]
+        .concat();
         let length = state.write_message(&payload, &mut noise).ok()?;
-        let head = [&[VERSION, 1], self.cluster.tag.as_slice(), &[self.service as u8], &local.to_be_bytes()].concat();
+        let head = [
+            &[VERSION, 1],
+            self.cluster.tag.as_slice(),
+            &[self.service as u8],
+            &local.to_be_bytes(),
+        ]
+        .concat();
         let mut datagram = [&head, &noise[..length]].concat();
         datagram.extend(initiation_mac(&public, &datagram));
-        let handshake = PendingHandshake { state, local, datagram: datagram.clone(), created: now, sent: now };
+        let handshake = PendingHandshake {
+            state,
+            local,
+            datagram: datagram.clone(),
+            created: now,
+            sent: now,
+        };
         self.peers.get_mut(&to)?.handshake = Some(handshake);
         Some(datagram)
     }
 
     /// Processes a datagram whose source address is unknown.
     pub fn receive(&mut self, now: Duration, datagram: &[u8]) -> ReceiveResult {
-        self.receive_from(now, datagram, &|_| Source { address: [0; 4].into(), is_link: false })
+        self.receive_from(now, datagram, &|_| Source {
+            address: [0; 4].into(),
+            is_link: false,
+        })
     }
 
     /// Processes a datagram. It has no effect if it fails authentication or comes from a second machine with a peer's
     /// key. `source` describes its origin, given the node that sent it.
-    pub fn receive_from(&mut self, now: Duration, datagram: &[u8], source: &dyn Fn(NodeId) -> Source) -> ReceiveResult {
+    pub fn receive_from(
+        &mut self,
+        now: Duration,
+        datagram: &[u8],
+        source: &dyn Fn(NodeId) -> Source,
+    ) -> ReceiveResult {
         if datagram.len() > DATAGRAM_MAX || datagram.first() != Some(&VERSION) {
             return ReceiveResult::default();
         }
@@ -394,30 +467,53 @@ impl Endpoint {
         let ephemeral: [u8; 32] = signed.get(15..47)?.try_into().ok()?;
         for (node, peer) in &self.peers {
             if let Some(answer) = peer.inbound.cached_response(&ephemeral) {
-                return Some(ReceiveResult { message: None, send: vec![(*node, answer.to_vec())] });
+                return Some(ReceiveResult {
+                    message: None,
+                    send: vec![(*node, answer.to_vec())],
+                });
             }
         }
         let prologue = self.prologue();
         let mut state = self.builder(&prologue).build_responder().ok()?;
         let mut payload = [0; 256];
         let length = state.read_message(signed.get(15..)?, &mut payload).ok()?;
-        let (timestamp, remote) = parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
+        let (timestamp, remote) =
+            parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
         let introduction = Introduction::parse(now, payload.get(12..length).unwrap_or_default());
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
         let local = self.fresh_index();
         let mut noise = [0; 256];
-        let length = state.write_message(&self.introduce(now, local), &mut noise).ok()?;
-        let answer = [&[VERSION, 2], remote.to_be_bytes().as_slice(), &local.to_be_bytes(), &noise[..length]].concat();
-        assert!(answer.len() <= datagram.len(), "a response must not be larger than its initiation");
+        let length = state
+            .write_message(&self.introduce(now, local), &mut noise)
+            .ok()?;
+        let answer = [
+            &[VERSION, 2],
+            remote.to_be_bytes().as_slice(),
+            &local.to_be_bytes(),
+            &noise[..length],
+        ]
+        .concat();
+        assert!(
+            answer.len() <= datagram.len(),
+            "a response must not be larger than its initiation"
+        );
         let session = new_session(state, remote, now, false, introduction)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
-        let gone = peer.inbound.insert(InboundSession { ephemeral, timestamp, answer: answer.clone(), local });
+        let gone = peer.inbound.insert(InboundSession {
+            ephemeral,
+            timestamp,
+            answer: answer.clone(),
+            local,
+        });
         if let Some(gone) = gone.filter(|gone| !peer.uses(*gone)) {
             self.sessions.remove(&gone);
         }
-        Some(ReceiveResult { message: None, send: vec![(node, answer)] })
+        Some(ReceiveResult {
+            message: None,
+            send: vec![(node, answer)],
+        })
     }
 
     fn on_respond(
@@ -428,15 +524,32 @@ impl Endpoint {
     ) -> Option<ReceiveResult> {
         let local = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let named = u32::from_be_bytes(datagram.get(6..10)?.try_into().ok()?);
-        let opens = |peer: &Peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == local);
+        let opens = |peer: &Peer| {
+            peer.handshake
+                .as_ref()
+                .is_some_and(|handshake| handshake.local == local)
+        };
         let (node, peer) = self.peers.iter_mut().find(|(_, peer)| opens(peer))?;
         let node = *node;
         let mut payload = [0; 256];
         // On a forged response, snow restores the handshake state, so the real one is still accepted.
-        let length = peer.handshake.as_mut()?.state.read_message(datagram.get(10..)?, &mut payload).ok()?;
-        let remote = payload[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
+        let length = peer
+            .handshake
+            .as_mut()?
+            .state
+            .read_message(datagram.get(10..)?, &mut payload)
+            .ok()?;
+        let remote = payload[..length]
+            .first_chunk()
+            .map_or(named, |index| u32::from_be_bytes(*index));
         let introduction = Introduction::parse(now, payload.get(4..length).unwrap_or_default());
-        let session = new_session(peer.handshake.take()?.state, remote, now, true, introduction)?;
+        let session = new_session(
+            peer.handshake.take()?.state,
+            remote,
+            now,
+            true,
+            introduction,
+        )?;
         peer.admit(now, introduction, source(node), self.reply_timeout)?;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
@@ -445,11 +558,22 @@ impl Endpoint {
             waiting.push(Vec::new()); // Confirms the session to the responder.
         }
         let session = &mut self.sessions.get_mut(&local)?.1;
-        let send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
-        Some(ReceiveResult { message: None, send })
+        let send = waiting
+            .iter()
+            .map(|message| (node, encrypt(session, message)))
+            .collect();
+        Some(ReceiveResult {
+            message: None,
+            send,
+        })
     }
 
-    fn on_data(&mut self, now: Duration, datagram: &[u8], source: &dyn Fn(NodeId) -> Source) -> Option<ReceiveResult> {
+    fn on_data(
+        &mut self,
+        now: Duration,
+        datagram: &[u8],
+        source: &dyn Fn(NodeId) -> Source,
+    ) -> Option<ReceiveResult> {
         let index = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let counter = u64::from_be_bytes(datagram.get(6..14)?.try_into().ok()?);
         let (node, session) = self.sessions.get_mut(&index)?;
@@ -458,7 +582,10 @@ impl Endpoint {
             return None;
         }
         let mut plain = vec![0; datagram.len()];
-        let length = session.transport.read_message(counter, datagram.get(14..)?, &mut plain).ok()?;
+        let length = session
+            .transport
+            .read_message(counter, datagram.get(14..)?, &mut plain)
+            .ok()?;
         if !session.replay.take(counter) {
             return None; // A duplicate from another link, or a replay.
         }
@@ -469,12 +596,16 @@ impl Endpoint {
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
-        let replaced = current.is_some_and(|(_, session)| !session.is_initiator && session.created > created);
+        let replaced =
+            current.is_some_and(|(_, session)| !session.is_initiator && session.created > created);
         if !peer.uses(index) && !replaced {
             self.promote(node, index);
             let waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
             let session = &mut self.sessions.get_mut(&index)?.1;
-            send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
+            send = waiting
+                .iter()
+                .map(|message| (node, encrypt(session, message)))
+                .collect();
         }
         let message = (!plain.is_empty()).then_some((node, plain));
         Some(ReceiveResult { message, send })
@@ -482,7 +613,9 @@ impl Endpoint {
 
     /// Makes `index` the current session. The previous one stays valid for packets in flight.
     fn promote(&mut self, node: NodeId, index: u32) {
-        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return;
+        };
         if peer.current == Some(index) {
             return;
         }
@@ -509,7 +642,10 @@ impl Endpoint {
 /// Parses the payload of an initiation into its timestamp and the sender's session index.
 fn parse_initiation_payload(payload: &[u8]) -> Option<(u64, u32)> {
     let (timestamp, rest) = payload.split_first_chunk()?;
-    Some((u64::from_be_bytes(*timestamp), u32::from_be_bytes(*rest.first_chunk()?)))
+    Some((
+        u64::from_be_bytes(*timestamp),
+        u32::from_be_bytes(*rest.first_chunk()?),
+    ))
 }
 
 fn new_session(
@@ -538,7 +674,10 @@ fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {
     datagram[..2].copy_from_slice(&[VERSION, 3]);
     datagram[2..6].copy_from_slice(&session.remote.to_be_bytes());
     datagram[6..14].copy_from_slice(&counter.to_be_bytes());
-    let length = session.transport.write_message(counter, message, &mut datagram[14..]).expect("the buffer fits");
+    let length = session
+        .transport
+        .write_message(counter, message, &mut datagram[14..])
+        .expect("the buffer fits");
     datagram.truncate(14 + length);
     datagram
 }

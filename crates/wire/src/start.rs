@@ -55,7 +55,16 @@ pub(crate) fn read_progress(r: &mut Reader) -> Result<StartMessage, Malformed> {
         0 => StartState::Starting,
         1 => StartState::Up,
         2 => StartState::Failed,
-        value => return Err(Malformed::Unknown { what: "start state", value }),
+        value => {
+            return Err(Malformed::Unknown {
+                what: "start state",
+                value,
+            });
+        }
     };
-    Ok(StartMessage::Progress(StartProgress { epoch, state, units: r.text()? }))
+    Ok(StartMessage::Progress(StartProgress {
+        epoch,
+        state,
+        units: r.text()?,
+    }))
 }

@@ -40,7 +40,13 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(1 | 2 | Self::HOLES | Self::RETAINED | Self::NO_CHECKSUMS | if aes { Self::AES } else { 0 })
+        PeerFeatures(
+            1 | 2
+                | Self::HOLES
+                | Self::RETAINED
+                | Self::NO_CHECKSUMS
+                | if aes { Self::AES } else { 0 },
+        )
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -96,7 +102,9 @@ pub enum StreamError {
     OtherVersion(u8),
     #[error("the peer belongs to another cluster or volume")]
     Foreign,
-    #[error("authentication failed: the peer's key or the cluster secret does not match, or the data was modified")]
+    #[error(
+        "authentication failed: the peer's key or the cluster secret does not match, or the data was modified"
+    )]
     Authentication,
 }
 
@@ -112,7 +120,12 @@ fn builder<'a>(key: &'a Key, cluster: &'a HandshakeParameters, prologue: &'a [u8
 }
 
 fn head(cluster: &HandshakeParameters, volume: u64) -> Vec<u8> {
-    [&[VERSION, KIND], cluster.tag().as_slice(), &volume.to_be_bytes()].concat()
+    [
+        &[VERSION, KIND],
+        cluster.tag().as_slice(),
+        &volume.to_be_bytes(),
+    ]
+    .concat()
 }
 
 fn with_length(noise: &[u8]) -> Vec<u8> {
@@ -131,11 +144,18 @@ pub fn initiate(
     volume: u64,
 ) -> Result<(Initiator, Vec<u8>), StreamError> {
     let head = head(cluster, volume);
-    let state = builder(key, cluster, &head).remote_public_key(peer).and_then(Builder::build_initiator);
+    let state = builder(key, cluster, &head)
+        .remote_public_key(peer)
+        .and_then(Builder::build_initiator);
     let mut state = state.map_err(|_| StreamError::Authentication)?;
     let mut noise = [0; 256];
-    let length = state.write_message(&[], &mut noise).map_err(|_| StreamError::Authentication)?;
-    Ok((Initiator(state), [head, with_length(&noise[..length])].concat()))
+    let length = state
+        .write_message(&[], &mut noise)
+        .map_err(|_| StreamError::Authentication)?;
+    Ok((
+        Initiator(state),
+        [head, with_length(&noise[..length])].concat(),
+    ))
 }
 
 impl Initiator {
@@ -143,9 +163,15 @@ impl Initiator {
     ///
     /// # Errors
     /// Fails if the response is not from the intended peer.
-    pub fn finish(mut self, noise: &[u8]) -> Result<(Encryptor, Decryptor, PeerFeatures), StreamError> {
+    pub fn finish(
+        mut self,
+        noise: &[u8],
+    ) -> Result<(Encryptor, Decryptor, PeerFeatures), StreamError> {
         let mut payload = [0; 256];
-        let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::Authentication)?;
+        let length = self
+            .0
+            .read_message(noise, &mut payload)
+            .map_err(|_| StreamError::Authentication)?;
         let protocol_features = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
         let (seal, unseal) = halves(self.0);
         Ok((seal, unseal, protocol_features))
@@ -156,7 +182,10 @@ impl Initiator {
 ///
 /// # Errors
 /// Fails if the version or cluster does not match.
-pub fn parse_header(cluster: &HandshakeParameters, head: &[u8; HEADER_BYTES]) -> Result<(u64, usize), StreamError> {
+pub fn parse_header(
+    cluster: &HandshakeParameters,
+    head: &[u8; HEADER_BYTES],
+) -> Result<(u64, usize), StreamError> {
     if head[0] != VERSION {
         return Err(StreamError::OtherVersion(head[0]));
     }
@@ -164,7 +193,10 @@ pub fn parse_header(cluster: &HandshakeParameters, head: &[u8; HEADER_BYTES]) ->
         return Err(StreamError::Foreign);
     }
     let volume = u64::from_be_bytes(head[10..18].try_into().expect("8 bytes"));
-    Ok((volume, usize::from(u16::from_be_bytes([head[18], head[19]]))))
+    Ok((
+        volume,
+        usize::from(u16::from_be_bytes([head[18], head[19]])),
+    ))
 }
 
 /// Responds to an initiation. Returns the initiator's public key, the bytes to send and both halves of the stream.
@@ -178,20 +210,35 @@ pub fn respond(
     noise: &[u8],
 ) -> Result<(PublicKey, Vec<u8>, Encryptor, Decryptor), StreamError> {
     let head = head(cluster, volume);
-    let mut state = builder(key, cluster, &head).build_responder().map_err(|_| StreamError::Authentication)?;
-    state.read_message(noise, &mut [0; 256]).map_err(|_| StreamError::Authentication)?;
-    let peer = state.get_remote_static().and_then(|key| key.try_into().ok()).ok_or(StreamError::Authentication)?;
+    let mut state = builder(key, cluster, &head)
+        .build_responder()
+        .map_err(|_| StreamError::Authentication)?;
+    state
+        .read_message(noise, &mut [0; 256])
+        .map_err(|_| StreamError::Authentication)?;
+    let peer = state
+        .get_remote_static()
+        .and_then(|key| key.try_into().ok())
+        .ok_or(StreamError::Authentication)?;
     let mut noise = [0; 256];
-    let length =
-        state.write_message(&[PeerFeatures::local().0], &mut noise).map_err(|_| StreamError::Authentication)?;
+    let length = state
+        .write_message(&[PeerFeatures::local().0], &mut noise)
+        .map_err(|_| StreamError::Authentication)?;
     let (seal, unseal) = halves(state);
     Ok((peer, with_length(&noise[..length]), seal, unseal))
 }
 
 fn halves(mut state: HandshakeState) -> (Encryptor, Decryptor) {
-    assert!(state.is_handshake_finished(), "the pattern has two messages");
+    assert!(
+        state.is_handshake_finished(),
+        "the pattern has two messages"
+    );
     let (first, second) = state.dangerously_get_raw_split();
-    if state.is_initiator() { records::halves(first, second) } else { records::halves(second, first) }
+    if state.is_initiator() {
+        records::halves(first, second)
+    } else {
+        records::halves(second, first)
+    }
 }
 
 #[cfg(test)]
@@ -204,16 +251,27 @@ mod tests {
         let head: &[u8; HEADER_BYTES] = first.first_chunk().unwrap();
         let (volume, length) = parse_header(cluster, head).unwrap();
         assert_eq!((volume, length), (7, first.len() - HEADER_BYTES));
-        let (who, second, seal, unseal) = respond(&b, cluster, volume, &first[HEADER_BYTES..]).unwrap();
+        let (who, second, seal, unseal) =
+            respond(&b, cluster, volume, &first[HEADER_BYTES..]).unwrap();
         assert_eq!(who, a.public());
         let (ours, theirs, protocol_features) = call.finish(&second[2..]).unwrap();
         assert!(
             protocol_features.has_history()
-                && PeerFeatures::from_record(&protocol_features.first_record()) == protocol_features
+                && PeerFeatures::from_record(&protocol_features.first_record())
+                    == protocol_features
         );
-        assert!(!PeerFeatures::from_record(&[0]).has_history(), "older releases announce no features");
-        assert!(protocol_features.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
-        assert!(!protocol_features.needs_checksums() && PeerFeatures::from_record(&[0, 15]).needs_checksums());
+        assert!(
+            !PeerFeatures::from_record(&[0]).has_history(),
+            "older releases announce no features"
+        );
+        assert!(
+            protocol_features.has_sector_size()
+                && !PeerFeatures::from_record(&[0, 1]).has_sector_size()
+        );
+        assert!(
+            !protocol_features.needs_checksums()
+                && PeerFeatures::from_record(&[0, 15]).needs_checksums()
+        );
         assert!(protocol_features.accepts_retained_report());
         assert!(!PeerFeatures::from_record(&[0, !16]).accepts_retained_report());
         ((ours, theirs), (seal, unseal))
@@ -244,13 +302,26 @@ mod tests {
         seal.encrypt(&plain, &mut out);
         let all = records(&out);
         assert_eq!(all.len(), 4);
-        assert_eq!(opened(&mut unseal, &all[1]), Err(StreamError::Authentication), "skipped record");
+        assert_eq!(
+            opened(&mut unseal, &all[1]),
+            Err(StreamError::Authentication),
+            "skipped record"
+        );
         let mut came = opened(&mut unseal, &all[0]).unwrap();
-        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::Authentication), "repeated record");
+        assert_eq!(
+            opened(&mut unseal, &all[0]),
+            Err(StreamError::Authentication),
+            "repeated record"
+        );
         let mut changed = all[1].clone();
         changed[100] ^= 1;
-        assert_eq!(opened(&mut unseal, &changed), Err(StreamError::Authentication));
-        all[1..].iter().for_each(|record| came.extend(opened(&mut unseal, record).unwrap()));
+        assert_eq!(
+            opened(&mut unseal, &changed),
+            Err(StreamError::Authentication)
+        );
+        all[1..]
+            .iter()
+            .for_each(|record| came.extend(opened(&mut unseal, record).unwrap()));
         assert_eq!(came, plain);
     }
 
@@ -276,23 +347,37 @@ mod tests {
         pass(&mut answers, &mut back, REKEY);
         // The current key cannot decrypt earlier traffic.
         unseal.rewind();
-        assert_eq!(opened(&mut unseal, &first[2..]), Err(StreamError::Authentication));
+        assert_eq!(
+            opened(&mut unseal, &first[2..]),
+            Err(StreamError::Authentication)
+        );
     }
 
     #[test]
     fn records_without_aes_are_the_noise_transport_messages_of_earlier_releases() {
-        let (cluster, a, b) = (HandshakeParameters::new("c", b"", 0), Key::generate(), Key::generate());
+        let (cluster, a, b) = (
+            HandshakeParameters::new("c", b"", 0),
+            Key::generate(),
+            Key::generate(),
+        );
         let (Initiator(mut old), first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
-        let (_, second, mut seal, mut unseal) = respond(&b, &cluster, 7, &first[HEADER_BYTES..]).unwrap();
+        let (_, second, mut seal, mut unseal) =
+            respond(&b, &cluster, 7, &first[HEADER_BYTES..]).unwrap();
         old.read_message(&second[2..], &mut [0; 256]).unwrap();
         let mut old = old.into_transport_mode().unwrap();
         PeerFeatures::from_record(&[0, 3]).negotiate_cipher(&mut seal, &mut unseal);
         for n in 1..=REKEY + 1 {
             let (mut buffer, mut out) = ([0; 32], Vec::new());
             let length = old.write_message(&n.to_be_bytes(), &mut buffer).unwrap();
-            assert_eq!(opened(&mut unseal, &buffer[..length]), Ok(n.to_be_bytes().to_vec()));
+            assert_eq!(
+                opened(&mut unseal, &buffer[..length]),
+                Ok(n.to_be_bytes().to_vec())
+            );
             seal.encrypt(&n.to_be_bytes(), &mut out);
-            assert_eq!((old.read_message(&out[2..], &mut buffer), &buffer[..8]), (Ok(8), &n.to_be_bytes()[..]));
+            assert_eq!(
+                (old.read_message(&out[2..], &mut buffer), &buffer[..8]),
+                (Ok(8), &n.to_be_bytes()[..])
+            );
             if n == REKEY {
                 old.rekey_incoming();
                 old.rekey_outgoing();
@@ -302,15 +387,25 @@ mod tests {
 
     #[test]
     fn aes_records_need_both_ends_to_switch_and_survive_a_rekey() {
-        let ((mut seal, mut back), (mut answers, mut unseal)) = pair(&HandshakeParameters::new("c", b"", 0));
+        let ((mut seal, mut back), (mut answers, mut unseal)) =
+            pair(&HandshakeParameters::new("c", b"", 0));
         records::switch_to_aes(&mut seal, &mut back);
         let (payload, mut out) = (vec![7; RECORD_MAX], Vec::new());
         seal.encrypt_parts(&[b"head", &[], &payload], &mut out);
         let all = records(&out);
-        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::Authentication));
+        assert_eq!(
+            opened(&mut unseal, &all[0]),
+            Err(StreamError::Authentication)
+        );
         records::switch_to_aes(&mut answers, &mut unseal);
-        let plain: Vec<u8> = all.iter().flat_map(|record| opened(&mut unseal, record).unwrap()).collect();
-        assert_eq!((all.len(), plain), (2, [b"head".as_slice(), &payload].concat()));
+        let plain: Vec<u8> = all
+            .iter()
+            .flat_map(|record| opened(&mut unseal, record).unwrap())
+            .collect();
+        assert_eq!(
+            (all.len(), plain),
+            (2, [b"head".as_slice(), &payload].concat())
+        );
         for n in 0..=REKEY {
             out.clear();
             answers.encrypt(&n.to_be_bytes(), &mut out);
@@ -320,24 +415,40 @@ mod tests {
 
     #[test]
     fn wrong_keys_clusters_and_volumes_are_rejected() {
-        let (cluster, other) = (HandshakeParameters::new("c", b"", 0), HandshakeParameters::new("d", b"", 0));
+        let (cluster, other) = (
+            HandshakeParameters::new("c", b"", 0),
+            HandshakeParameters::new("d", b"", 0),
+        );
         let (a, b, c) = (Key::generate(), Key::generate(), Key::generate());
         let (_, first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
         let head: &[u8; HEADER_BYTES] = first.first_chunk().unwrap();
         assert_eq!(parse_header(&other, head), Err(StreamError::Foreign));
         let mut newer = *head;
         newer[0] = 99;
-        assert_eq!(parse_header(&cluster, &newer), Err(StreamError::OtherVersion(99)));
+        assert_eq!(
+            parse_header(&cluster, &newer),
+            Err(StreamError::OtherVersion(99))
+        );
         let noise = &first[HEADER_BYTES..];
         assert!(respond(&b, &cluster, 8, noise).is_err(), "another volume");
-        assert!(respond(&c, &cluster, 7, noise).is_err(), "another recipient");
-        for other in [HandshakeParameters::new("c", b"secret", 0), HandshakeParameters::new("c", b"", 1)] {
+        assert!(
+            respond(&c, &cluster, 7, noise).is_err(),
+            "another recipient"
+        );
+        for other in [
+            HandshakeParameters::new("c", b"secret", 0),
+            HandshakeParameters::new("c", b"", 1),
+        ] {
             // The secret is mixed in by the response, so a mismatch is only detected from then on.
             let (call, first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
-            let (_, second, _, mut unseal) = respond(&b, &other, 7, &first[HEADER_BYTES..]).unwrap();
+            let (_, second, _, mut unseal) =
+                respond(&b, &other, 7, &first[HEADER_BYTES..]).unwrap();
             assert!(call.finish(&second[2..]).is_err());
             assert!(unseal.decrypt(&[0; 40], &mut [0; 40]).is_err());
         }
-        assert!(respond(&b, &cluster, 7, &noise[1..]).is_err() && respond(&b, &cluster, 7, &[]).is_err());
+        assert!(
+            respond(&b, &cluster, 7, &noise[1..]).is_err()
+                && respond(&b, &cluster, 7, &[]).is_err()
+        );
     }
 }

@@ -19,25 +19,52 @@ fn endpoint(key: u8, peer: u8, service: Service) -> Endpoint {
 /// Each datagram starts with the version, its type and its recipient. The rest is encrypted or random.
 #[test]
 fn datagrams() {
-    for (service, number) in
-        [(Service::Heartbeat, "01"), (Service::Lease, "02"), (Service::Vote, "03"), (Service::PeerVoter, "04")]
-    {
+    for (service, number) in [
+        (Service::Heartbeat, "01"),
+        (Service::Lease, "02"),
+        (Service::Vote, "03"),
+        (Service::PeerVoter, "04"),
+    ] {
         let (mut one, mut other) = (endpoint(1, 2, service), endpoint(2, 1, service));
-        let first = one.send(Duration::ZERO, NodeId(2), b"word".to_vec()).remove(0);
-        assert_eq!(hex(&first[..11]), format!("0101b19b786e4a1af6b0{number}"), "the cluster \"demo\"");
+        let first = one
+            .send(Duration::ZERO, NodeId(2), b"word".to_vec())
+            .remove(0);
+        assert_eq!(
+            hex(&first[..11]),
+            format!("0101b19b786e4a1af6b0{number}"),
+            "the cluster \"demo\""
+        );
         let answer = other.receive(Duration::ZERO, &first).send.remove(0).1;
         assert_eq!(hex(&answer[..6]), format!("0102{}", hex(&first[11..15])));
         let data = one.receive(Duration::ZERO, &answer).send.remove(0).1;
-        assert_eq!(hex(&data[..14]), format!("0103{}0000000000000000", hex(&answer[6..10])));
-        assert_eq!(data.len(), 14 + 4 + 16, "header, message and authentication tag");
-        assert_eq!(other.receive(Duration::ZERO, &data).message, Some((NodeId(1), b"word".to_vec())));
+        assert_eq!(
+            hex(&data[..14]),
+            format!("0103{}0000000000000000", hex(&answer[6..10]))
+        );
+        assert_eq!(
+            data.len(),
+            14 + 4 + 16,
+            "header, message and authentication tag"
+        );
+        assert_eq!(
+            other.receive(Duration::ZERO, &data).message,
+            Some((NodeId(1), b"word".to_vec()))
+        );
     }
 }
 
 #[test]
 fn an_initiation_from_the_first_release_is_accepted() {
     let first = unhex(include_str!("first-message.hex").trim());
-    let answer = endpoint(2, 1, Service::Vote).receive(Duration::ZERO, &first).send;
+    let answer = endpoint(2, 1, Service::Vote)
+        .receive(Duration::ZERO, &first)
+        .send;
     assert_eq!(answer.len(), 1, "the recorded key is still recognised");
-    assert!(endpoint(3, 1, Service::Vote).receive(Duration::ZERO, &first).send.is_empty(), "for another node");
+    assert!(
+        endpoint(3, 1, Service::Vote)
+            .receive(Duration::ZERO, &first)
+            .send
+            .is_empty(),
+        "for another node"
+    );
 }

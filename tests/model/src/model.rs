@@ -115,7 +115,10 @@ pub struct State {
 
 impl State {
     fn chosen(&self) -> impl Iterator<Item = Value> + '_ {
-        self.accepted_by.iter().filter(|(_, by)| by.len() >= MAJORITY).map(|((_, value), _)| *value)
+        self.accepted_by
+            .iter()
+            .filter(|(_, by)| by.len() >= MAJORITY)
+            .map(|((_, value), _)| *value)
     }
 
     fn ended(&self, value: Value, round: u8) -> bool {
@@ -171,11 +174,23 @@ pub struct Replace {
 }
 
 impl Replace {
-    pub const RIGHT: Replace = Replace { waits: true, words: 2, takes_value: true, promises_end: true };
+    pub const RIGHT: Replace = Replace {
+        waits: true,
+        words: 2,
+        takes_value: true,
+        promises_end: true,
+    };
 }
 
 fn held(value: Value, sure: u8) -> Phase {
-    Phase::Held { value, sure, round: sure, acks: BTreeSet::new(), refused: false, refresh: None }
+    Phase::Held {
+        value,
+        sure,
+        round: sure,
+        acks: BTreeSet::new(),
+        refused: false,
+        refresh: None,
+    }
 }
 
 impl Register {
@@ -203,14 +218,24 @@ impl Register {
                 own.promised = ballot;
                 own.accepted = Some((ballot, value));
                 if own.released != Some(value) {
-                    let round = own.lease.filter(|(old, _)| *old == value).map_or(0, |(_, round)| round);
+                    let round = own
+                        .lease
+                        .filter(|(old, _)| *old == value)
+                        .map_or(0, |(_, round)| round);
                     own.lease = Some((value, round));
                 }
-                state.accepted_by.entry((ballot, value)).or_default().insert(id);
+                state
+                    .accepted_by
+                    .entry((ballot, value))
+                    .or_default()
+                    .insert(id);
                 match &mut state.proposers[usize::from(ballot.1)].phase {
-                    Phase::Proposing { ballot: own, acks, .. } | Phase::Naming { ballot: own, acks, .. }
-                        if *own == ballot =>
-                    {
+                    Phase::Proposing {
+                        ballot: own, acks, ..
+                    }
+                    | Phase::Naming {
+                        ballot: own, acks, ..
+                    } if *own == ballot => {
                         acks.insert(id);
                     }
                     _ => {}
@@ -221,23 +246,36 @@ impl Register {
                 let ours = own.promised == ballot || own.promised.1 == value.1;
                 let granted = recorded == value && own.released != Some(value) && ours;
                 if granted {
-                    let known = own.lease.filter(|(old, _)| *old == value).map_or(0, |(_, known)| known);
+                    let known = own
+                        .lease
+                        .filter(|(old, _)| *old == value)
+                        .map_or(0, |(_, known)| known);
                     own.lease = Some((value, known.max(round)));
                     // One that took the value over when it joined has accepted it from here on.
-                    state.accepted_by.entry((ballot, value)).or_default().insert(id);
+                    state
+                        .accepted_by
+                        .entry((ballot, value))
+                        .or_default()
+                        .insert(id);
                 }
                 match &mut state.proposers[usize::from(value.1)].phase {
                     Phase::Confirming { value: own, acks } if *own == value && granted => {
                         acks.insert(id);
                     }
-                    Phase::Held { value: own, round: current, acks, .. }
-                        if *own == value && *current == round && granted =>
-                    {
+                    Phase::Held {
+                        value: own,
+                        round: current,
+                        acks,
+                        ..
+                    } if *own == value && *current == round && granted => {
                         acks.insert(id);
                     }
-                    Phase::Held { value: own, round: current, refused, .. } if *own == value && *current == round => {
-                        *refused = true
-                    }
+                    Phase::Held {
+                        value: own,
+                        round: current,
+                        refused,
+                        ..
+                    } if *own == value && *current == round => *refused = true,
                     _ => {}
                 }
             }
@@ -255,7 +293,10 @@ impl Register {
     fn build_on(&self, promises: &Promises, one: u8, other: u8) -> Option<Option<Value>> {
         let both = [*promises.get(&one)?, *promises.get(&other)?];
         let all = both.into_iter().flatten();
-        Some(all.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| value))
+        Some(
+            all.max_by_key(|(ballot, _)| *ballot)
+                .map(|(_, value)| value),
+        )
     }
 
     fn act(&self, state: &mut State, me: u8, one: u8, other: u8) -> Option<()> {
@@ -263,38 +304,86 @@ impl Register {
         let both = |acks: &BTreeSet<u8>| acks.contains(&one) && acks.contains(&other);
         match own.phase.clone() {
             Phase::Bidding { ballot, promises } => {
-                let epoch = self.build_on(&promises, one, other)?.map_or(0, |value| value.0) + 1;
+                let epoch = self
+                    .build_on(&promises, one, other)?
+                    .map_or(0, |value| value.0)
+                    + 1;
                 let value = Value(epoch, me, own.incarnation_id);
                 state.asked.insert(Request::Accept(ballot, value));
-                own.phase = Phase::Proposing { ballot, value, acks: BTreeSet::new() };
+                own.phase = Phase::Proposing {
+                    ballot,
+                    value,
+                    acks: BTreeSet::new(),
+                };
             }
             Phase::Proposing { value, acks, .. } if both(&acks) => {
-                own.phase = if state.ended(value, 0) { Phase::Idle } else { held(value, 0) };
+                own.phase = if state.ended(value, 0) {
+                    Phase::Idle
+                } else {
+                    held(value, 0)
+                };
             }
             Phase::Confirming { value, acks } if both(&acks) => {
-                own.phase = if state.ended(value, 1) { Phase::Idle } else { held(value, 1) };
+                own.phase = if state.ended(value, 1) {
+                    Phase::Idle
+                } else {
+                    held(value, 1)
+                };
             }
-            Phase::Held { value, round, acks, refused, refresh, sure } => match refresh {
+            Phase::Held {
+                value,
+                round,
+                acks,
+                refused,
+                refresh,
+                sure,
+            } => match refresh {
                 Some((ballot, promises)) if self.build_on(&promises, one, other).is_some() => {
                     if self.build_on(&promises, one, other)? != Some(value) {
                         own.phase = Phase::Idle; // deposed
                     } else {
                         state.asked.insert(Request::Accept(ballot, value));
-                        own.phase = Phase::Held { value, round, acks, refused: false, refresh: None, sure };
+                        own.phase = Phase::Held {
+                            value,
+                            round,
+                            acks,
+                            refused: false,
+                            refresh: None,
+                            sure,
+                        };
                     }
                 }
                 refresh if both(&acks) && round > sure && !state.ended(value, round) => {
-                    own.phase = Phase::Held { value, round, acks, refused, refresh, sure: round };
+                    own.phase = Phase::Held {
+                        value,
+                        round,
+                        acks,
+                        refused,
+                        refresh,
+                        sure: round,
+                    };
                 }
                 _ => return None,
             },
-            Phase::Handing { ballot, value, promises } => {
+            Phase::Handing {
+                ballot,
+                value,
+                promises,
+            } => {
                 if self.build_on(&promises, one, other)? != Some(value) {
                     own.phase = Phase::Idle;
                 } else {
-                    let next = Value(value.0 + 1, 1 - me, state.proposers[usize::from(1 - me)].incarnation_id);
+                    let next = Value(
+                        value.0 + 1,
+                        1 - me,
+                        state.proposers[usize::from(1 - me)].incarnation_id,
+                    );
                     state.asked.insert(Request::Accept(ballot, next));
-                    own.phase = Phase::Naming { ballot, value: next, acks: BTreeSet::new() };
+                    own.phase = Phase::Naming {
+                        ballot,
+                        value: next,
+                        acks: BTreeSet::new(),
+                    };
                 }
             }
             Phase::Naming { value, acks, .. } if both(&acks) => {
@@ -316,8 +405,15 @@ impl Register {
                 return None;
             }
             let active_grant = state.voters[REPLACED].lease;
-            let joining = VoterJoin { active_grant, waited: !rules.waits, reported: BTreeMap::new() };
-            state.voters[REPLACED] = Voter { joining: Some(joining), ..Voter::default() };
+            let joining = VoterJoin {
+                active_grant,
+                waited: !rules.waits,
+                reported: BTreeMap::new(),
+            };
+            state.voters[REPLACED] = Voter {
+                joining: Some(joining),
+                ..Voter::default()
+            };
             return Some(());
         }
         let mut joining = state.voters[REPLACED].joining.clone()?;
@@ -327,23 +423,45 @@ impl Register {
                 if let Some(lease) = joining.active_grant.take() {
                     end(state, lease)?;
                 }
-                state.proposers.iter_mut().for_each(|own| forget(&mut own.phase, rules.promises_end));
+                state
+                    .proposers
+                    .iter_mut()
+                    .for_each(|own| forget(&mut own.phase, rules.promises_end));
                 // The lost acceptances can no longer contribute to a majority.
                 let replaced = REPLACED as u8;
-                state.accepted_by.values_mut().filter(|by| by.len() < MAJORITY).for_each(|by| {
-                    by.remove(&replaced);
-                });
+                state
+                    .accepted_by
+                    .values_mut()
+                    .filter(|by| by.len() < MAJORITY)
+                    .for_each(|by| {
+                        by.remove(&replaced);
+                    });
                 joining.waited = true;
             }
             Action::PeerState(peer_voter) if joining.waited => {
                 let peer_knows = &state.voters[usize::from(*peer_voter)];
-                joining.reported.insert(*peer_voter, (peer_knows.promised, peer_knows.accepted));
+                joining
+                    .reported
+                    .insert(*peer_voter, (peer_knows.promised, peer_knows.accepted));
             }
             Action::Join if joining.reported.len() >= rules.words => {
-                let promised = joining.reported.values().map(|(promised, _)| *promised).max().unwrap_or_default();
-                let accepted = joining.reported.values().filter_map(|(_, accepted)| *accepted).max();
+                let promised = joining
+                    .reported
+                    .values()
+                    .map(|(promised, _)| *promised)
+                    .max()
+                    .unwrap_or_default();
+                let accepted = joining
+                    .reported
+                    .values()
+                    .filter_map(|(_, accepted)| *accepted)
+                    .max();
                 let accepted = accepted.filter(|_| rules.takes_value);
-                state.voters[REPLACED] = Voter { promised, accepted, ..Voter::default() };
+                state.voters[REPLACED] = Voter {
+                    promised,
+                    accepted,
+                    ..Voter::default()
+                };
                 return Some(());
             }
             _ => return None,
@@ -381,7 +499,9 @@ fn forget(phase: &mut Phase, promises_end: bool) {
         Phase::Bidding { promises, .. } | Phase::Handing { promises, .. } if promises_end => {
             promises.remove(&replaced);
         }
-        Phase::Proposing { acks, .. } | Phase::Naming { acks, .. } | Phase::Confirming { acks, .. } => {
+        Phase::Proposing { acks, .. }
+        | Phase::Naming { acks, .. }
+        | Phase::Confirming { acks, .. } => {
             acks.remove(&replaced);
         }
         Phase::Held { acks, refresh, .. } => {
@@ -399,10 +519,21 @@ fn promise(state: &mut State, id: u8, ballot: Ballot) {
     own.promised = own.promised.max(ballot);
     let accepted = own.accepted;
     match &mut state.proposers[usize::from(ballot.1)].phase {
-        Phase::Bidding { ballot: own, promises } | Phase::Handing { ballot: own, promises, .. } if *own == ballot => {
+        Phase::Bidding {
+            ballot: own,
+            promises,
+        }
+        | Phase::Handing {
+            ballot: own,
+            promises,
+            ..
+        } if *own == ballot => {
             promises.insert(id, accepted);
         }
-        Phase::Held { refresh: Some((own, promises)), .. } if *own == ballot => {
+        Phase::Held {
+            refresh: Some((own, promises)),
+            ..
+        } if *own == ballot => {
             promises.insert(id, accepted);
         }
         _ => {}
@@ -421,7 +552,11 @@ impl Model for Register {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let proposer = Proposer { phase: Phase::Idle, incarnation_id: 0, named: None };
+        let proposer = Proposer {
+            phase: Phase::Idle,
+            incarnation_id: 0,
+            named: None,
+        };
         vec![State {
             voters: vec![Voter::default(); VOTERS],
             proposers: vec![proposer; PROPOSERS],
@@ -434,12 +569,23 @@ impl Model for Register {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for voter in 0..3 {
-            actions.extend(state.asked.iter().map(|asked| Action::Deliver(voter, *asked)));
+            actions.extend(
+                state
+                    .asked
+                    .iter()
+                    .map(|asked| Action::Deliver(voter, *asked)),
+            );
             if state.voters[usize::from(voter)].lease.is_some() {
                 actions.push(Action::Expire(voter));
             }
         }
-        actions.extend([Action::Wipe, Action::Wait, Action::PeerState(1), Action::PeerState(2), Action::Join]);
+        actions.extend([
+            Action::Wipe,
+            Action::Wait,
+            Action::PeerState(1),
+            Action::PeerState(2),
+            Action::Join,
+        ]);
         for (me, own) in (0_u8..).zip(&state.proposers) {
             for (one, other) in [(0, 1), (0, 2), (1, 2)] {
                 actions.push(Action::Act(me, one, other));
@@ -449,7 +595,9 @@ impl Model for Register {
                     actions.push(Action::Bid(me));
                     actions.push(Action::Confirm(me));
                 }
-                Phase::Held { refused, refresh, .. } => {
+                Phase::Held {
+                    refused, refresh, ..
+                } => {
                     actions.push(Action::Renew(me));
                     if *refused && refresh.is_none() {
                         actions.push(Action::Refresh(me));
@@ -470,16 +618,28 @@ impl Model for Register {
             Action::Bid(me) => {
                 let ballot = self.ballot(&state, me)?;
                 state.asked.insert(Request::Prepare(ballot, true));
-                state.proposers[usize::from(me)].phase = Phase::Bidding { ballot, promises: BTreeMap::new() };
+                state.proposers[usize::from(me)].phase = Phase::Bidding {
+                    ballot,
+                    promises: BTreeMap::new(),
+                };
             }
             Action::Confirm(me) => {
                 let own = &mut state.proposers[usize::from(me)];
-                let value = own.named.take().filter(|value| value.2 == own.incarnation_id)?;
-                own.phase = Phase::Confirming { value, acks: BTreeSet::new() };
+                let value = own
+                    .named
+                    .take()
+                    .filter(|value| value.2 == own.incarnation_id)?;
+                own.phase = Phase::Confirming {
+                    value,
+                    acks: BTreeSet::new(),
+                };
                 state.asked.insert(Request::Renew(value, 1));
             }
             Action::Renew(me) => {
-                let Phase::Held { value, round, acks, .. } = &mut state.proposers[usize::from(me)].phase else {
+                let Phase::Held {
+                    value, round, acks, ..
+                } = &mut state.proposers[usize::from(me)].phase
+                else {
                     return None;
                 };
                 if *round >= self.rounds {
@@ -492,20 +652,31 @@ impl Model for Register {
             }
             Action::Refresh(me) => {
                 let ballot = self.ballot(&state, me)?;
-                let Phase::Held { refresh, .. } = &mut state.proposers[usize::from(me)].phase else { return None };
+                let Phase::Held { refresh, .. } = &mut state.proposers[usize::from(me)].phase
+                else {
+                    return None;
+                };
                 *refresh = Some((ballot, BTreeMap::new()));
                 state.asked.insert(Request::Prepare(ballot, false));
             }
             Action::HandOver(me) => {
                 let ballot = self.ballot(&state, me)?;
                 let own = &mut state.proposers[usize::from(me)];
-                let Phase::Held { value, .. } = own.phase else { return None };
-                own.phase = Phase::Handing { ballot, value, promises: BTreeMap::new() };
+                let Phase::Held { value, .. } = own.phase else {
+                    return None;
+                };
+                own.phase = Phase::Handing {
+                    ballot,
+                    value,
+                    promises: BTreeMap::new(),
+                };
                 state.asked.insert(Request::Prepare(ballot, false));
             }
             Action::Relinquish(me) => {
                 let own = &mut state.proposers[usize::from(me)];
-                let Phase::Held { value, .. } = own.phase else { return None };
+                let Phase::Held { value, .. } = own.phase else {
+                    return None;
+                };
                 own.phase = Phase::Idle;
                 own.incarnation_id += 1;
                 state.asked.insert(Request::Release(value));
@@ -522,13 +693,18 @@ impl Model for Register {
                 state.voters[usize::from(voter)].lease = None;
                 answer_parked(&mut state, voter);
             }
-            Action::Wipe | Action::Wait | Action::PeerState(_) | Action::Join => self.replace(&mut state, &action)?,
+            Action::Wipe | Action::Wait | Action::PeerState(_) | Action::Join => {
+                self.replace(&mut state, &action)?
+            }
         }
         (state != *before).then_some(state)
     }
 
     fn within_boundary(&self, state: &State) -> bool {
-        state.proposers.iter().all(|own| own.incarnation_id <= self.incarnations)
+        state
+            .proposers
+            .iter()
+            .all(|own| own.incarnation_id <= self.incarnations)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -537,11 +713,18 @@ impl Model for Register {
         }
         vec![
             Property::always("I3 one holder", |_, state: &State| {
-                state.proposers.iter().filter(|own| matches!(own.phase, Phase::Held { .. })).count() <= 1
+                state
+                    .proposers
+                    .iter()
+                    .filter(|own| matches!(own.phase, Phase::Held { .. }))
+                    .count()
+                    <= 1
             }),
             Property::always("I1 one value for an epoch, in order", |_, state: &State| {
                 let chosen: Vec<Value> = state.chosen().collect();
-                chosen.windows(2).all(|pair| pair[0] == pair[1] || pair[1].0 > pair[0].0)
+                chosen
+                    .windows(2)
+                    .all(|pair| pair[0] == pair[1] || pair[1].0 > pair[0].0)
             }),
             Property::always("I1 what is held was chosen", |_, state: &State| {
                 !holds(
@@ -551,28 +734,56 @@ impl Model for Register {
             }),
             Property::sometimes("the lease moves by expiry", |_, state: &State| {
                 !state.ended.is_empty()
-                    && holds(state, |phase| matches!(phase, Phase::Held { value: Value(2, ..), sure: 0, .. }))
+                    && holds(state, |phase| {
+                        matches!(
+                            phase,
+                            Phase::Held {
+                                value: Value(2, ..),
+                                sure: 0,
+                                ..
+                            }
+                        )
+                    })
             }),
             Property::sometimes("the lease is handed over", |_, state: &State| {
-                holds(state, |phase| matches!(phase, Phase::Held { value: Value(2, ..), sure: 1, round: 1, .. }))
-                    && state.ended.is_empty()
+                holds(state, |phase| {
+                    matches!(
+                        phase,
+                        Phase::Held {
+                            value: Value(2, ..),
+                            sure: 1,
+                            round: 1,
+                            ..
+                        }
+                    )
+                }) && state.ended.is_empty()
             }),
             Property::sometimes("a replaced voter makes a majority", |_, state: &State| {
                 let voter = &state.voters[REPLACED];
-                let renewed = voter
-                    .accepted
-                    .filter(|(_, value)| voter.lease.is_some_and(|(active_grant, _)| active_grant == *value));
+                let renewed = voter.accepted.filter(|(_, value)| {
+                    voter
+                        .lease
+                        .is_some_and(|(active_grant, _)| active_grant == *value)
+                });
                 state.wiped && voter.joining.is_none() && renewed.is_some()
             }),
             Property::sometimes("a parked bid waits behind a lease", |_, state: &State| {
-                state.voters.iter().any(|voter| voter.parked.is_some() && voter.lease.is_some())
-            }),
-            Property::sometimes("a voter is brought back in line (H8)", |_, state: &State| {
                 state
-                    .accepted_by
+                    .voters
                     .iter()
-                    .any(|((one, value), _)| state.accepted_by.keys().any(|(other, same)| same == value && other > one))
+                    .any(|voter| voter.parked.is_some() && voter.lease.is_some())
             }),
+            Property::sometimes(
+                "a voter is brought back in line (H8)",
+                |_, state: &State| {
+                    state.accepted_by.iter().any(|((one, value), _)| {
+                        state
+                            .accepted_by
+                            .keys()
+                            .any(|(other, same)| same == value && other > one)
+                    })
+                },
+            ),
         ]
     }
 }

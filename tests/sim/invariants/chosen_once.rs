@@ -16,11 +16,26 @@ pub struct Ledger {
 
 impl Ledger {
     /// Records that `voter` reported accepting `value` under `ballot`, in a vote among `list`.
-    pub fn note(&mut self, (voter, now): (usize, u64), ballot: Ballot, value: LeaseRecord, list: &[NodeId]) {
-        let (known, voters) = self.accepted.entry(ballot).or_insert_with(|| (value, BTreeSet::new()));
-        assert!(*known == value, "chosen_once: {ballot:?} carries {known:?} and {value:?}");
+    pub fn note(
+        &mut self,
+        (voter, now): (usize, u64),
+        ballot: Ballot,
+        value: LeaseRecord,
+        list: &[NodeId],
+    ) {
+        let (known, voters) = self
+            .accepted
+            .entry(ballot)
+            .or_insert_with(|| (value, BTreeSet::new()));
+        assert!(
+            *known == value,
+            "chosen_once: {ballot:?} carries {known:?} and {value:?}"
+        );
         voters.insert(voter);
-        let votes = voters.iter().filter(|voter| list.contains(&id(**voter))).count();
+        let votes = voters
+            .iter()
+            .filter(|voter| list.contains(&id(**voter)))
+            .count();
         if votes >= majority(list.len()) && self.chosen.insert(ballot, value).is_none() {
             self.when.push((now, value.copies));
             self.check();
@@ -28,28 +43,42 @@ impl Ledger {
     }
 
     fn check(&self) {
-        for ((one_ballot, one), (other_ballot, other)) in self.chosen.iter().zip(self.chosen.iter().skip(1)) {
+        for ((one_ballot, one), (other_ballot, other)) in
+            self.chosen.iter().zip(self.chosen.iter().skip(1))
+        {
             let later = other.is_same_term(one) && other.copies.rev > one.copies.rev;
             let follows = one == other || other.epoch > one.epoch || later;
-            assert!(follows, "chosen_once: {one:?} ({one_ballot:?}), then {other:?} ({other_ballot:?})");
+            assert!(
+                follows,
+                "chosen_once: {one:?} ({one_ballot:?}), then {other:?} ({other_ballot:?})"
+            );
         }
     }
 
     /// Whether the lease term of `value` has been chosen, under one ballot: a majority put together from two is none.
     #[must_use]
     pub fn is_chosen(&self, value: LeaseRecord) -> bool {
-        self.chosen.values().any(|chosen| chosen.is_same_term(&value))
+        self.chosen
+            .values()
+            .any(|chosen| chosen.is_same_term(&value))
     }
 
     /// Returns the in-sync sets that were current at any time after `since`.
     pub fn copies_since(&self, since: u64) -> impl Iterator<Item = &InSyncSet> {
-        let last_before = self.when.iter().rposition(|(when, _)| *when < since).unwrap_or(0);
+        let last_before = self
+            .when
+            .iter()
+            .rposition(|(when, _)| *when < since)
+            .unwrap_or(0);
         self.when[last_before..].iter().map(|(_, copies)| copies)
     }
 
     /// Checks that a held value was chosen.
     pub fn check_holds(&self, value: LeaseRecord) {
-        assert!(self.is_chosen(value), "chosen_once: {value:?} is held and was not chosen");
+        assert!(
+            self.is_chosen(value),
+            "chosen_once: {value:?} is held and was not chosen"
+        );
     }
 
     /// The value chosen under the highest ballot.

@@ -4,7 +4,9 @@ use crate::node::{GroupState, span};
 use hotspare_core::lease::{CLAIM_TIMEOUT, PhaseName};
 
 pub fn check(part: &mut GroupState, now: u64, claimed: bool) {
-    let Some(since) = part.untaken_since else { return };
+    let Some(since) = part.untaken_since else {
+        return;
+    };
     let holds = part.phase() == Some(PhaseName::Held);
     if claimed || !holds {
         part.untaken_since = None;

@@ -9,18 +9,29 @@ pub fn check(world: &World) {
         let can_start_generation = |value: hotspare_core::LeaseRecord| {
             world.profile.data && value.holder == world.nodes[group % world.profile.candidates].id
         };
-        let lacks = newest.filter(|value| can_start_generation(*value) && value.copies.generation == 0);
-        assert!(lacks.is_none(), "converges: {lacks:?} was primary without its data");
+        let lacks =
+            newest.filter(|value| can_start_generation(*value) && value.copies.generation == 0);
+        assert!(
+            lacks.is_none(),
+            "converges: {lacks:?} was primary without its data"
+        );
         if world.profile.data {
             continue; // a missed change of the set is repaired only when needed (H8)
         }
         for (node, state) in world.nodes.iter().enumerate() {
             let part = &state.parts[group];
-            let Some(voter) = part.voter.as_ref().filter(|_| state.voters.contains(&crate::cluster::id(node))) else {
+            let Some(voter) = part
+                .voter
+                .as_ref()
+                .filter(|_| state.voters.contains(&crate::cluster::id(node)))
+            else {
                 continue;
             };
             let has = voter.register().accepted.map(|(_, value)| value);
-            assert!(has == newest, "converges: voter {node} has {has:?}, chosen was {newest:?}");
+            assert!(
+                has == newest,
+                "converges: voter {node} has {has:?}, chosen was {newest:?}"
+            );
         }
     }
 }

@@ -11,7 +11,9 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
         return;
     }
     let holder = &world.nodes[node];
-    let end = lease_term.sent.plus(Timetable::new(lease_term.lease).holder_validity());
+    let end = lease_term
+        .sent
+        .plus(Timetable::new(lease_term.lease).holder_validity());
     // The first instant of real time at which either clock has reached the end, to a microsecond.
     let mut before = world.now;
     let mut after = world.now + 2 * crate::node::span(lease_term.lease);
@@ -23,17 +25,29 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
             before = middle;
         }
     }
-    let active_grant = |owes: Option<(_, u64)>| owes.is_some_and(|((to, _), until)| to == holder.id && until >= before);
+    let active_grant = |owes: Option<(_, u64)>| {
+        owes.is_some_and(|((to, _), until)| to == holder.id && until >= before)
+    };
     let grants = |voter: &&NodeId| active_grant(world.nodes[index(**voter)].parts[group].owes);
     if world.profile.fence_votes {
         // F3: in a fence pair, every majority includes the holder's voter unless the holder was fenced.
         let own = active_grant(holder.parts[group].owes);
-        assert!(own, "deadline_is_granted: node {node} claims a longer lease than its own voter granted");
+        assert!(
+            own,
+            "deadline_is_granted: node {node} claims a longer lease than its own voter granted"
+        );
         return;
     }
     // During a change, the deadline may stem from any of its lists.
-    let mut lists = world.changes.configs.iter().rev().take(4).map(|config| &config.voters);
-    let is_covered = lists.any(|list| list.iter().filter(grants).count() >= hotspare_core::majority(list.len()));
+    let mut lists = world
+        .changes
+        .configs
+        .iter()
+        .rev()
+        .take(4)
+        .map(|config| &config.voters);
+    let is_covered =
+        lists.any(|list| list.iter().filter(grants).count() >= hotspare_core::majority(list.len()));
     let left = (before - world.now) as f64 / 1e6;
     assert!(
         is_covered || left <= 0.001,

@@ -5,6 +5,9 @@ use hotspare_core::LeaseRecord;
 
 pub fn check(acquired: &[Acquired], new: LeaseRecord) {
     if let Some((_, last, _)) = acquired.last() {
-        assert!(new.epoch > last.epoch, "epochs_grow: {new:?} was acquired after {last:?}");
+        assert!(
+            new.epoch > last.epoch,
+            "epochs_grow: {new:?} was acquired after {last:?}"
+        );
     }
 }

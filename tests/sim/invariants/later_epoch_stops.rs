@@ -5,7 +5,13 @@ use crate::cluster::World;
 use hotspare_core::message::PeerMessage;
 
 pub fn check(world: &World, node: usize, group: usize, message: &PeerMessage) {
-    let PeerMessage::Hello { holding: Some(later), .. } = message else { return };
+    let PeerMessage::Hello {
+        holding: Some(later),
+        ..
+    } = message
+    else {
+        return;
+    };
     let state = &world.nodes[node];
     let now = world.now;
     if !state.runs(now) || now < state.stopped_until || state.parts[group].lease.is_none() {

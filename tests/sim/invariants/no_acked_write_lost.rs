@@ -22,7 +22,9 @@ pub fn on_ack(world: &mut World, node: usize, group: usize, length: usize) {
 
 /// Checks every replica in the last chosen set.
 pub fn check_copies(world: &World, group: usize) {
-    let Some(newest) = world.ledger[group].newest() else { return };
+    let Some(newest) = world.ledger[group].newest() else {
+        return;
+    };
     for member in newest.copies.insync.iter().map(index) {
         check_copy(world, member, group);
     }

@@ -9,8 +9,15 @@ const MOST: usize = 15;
 
 pub fn check(world: &World, group: usize) {
     let since = world.now.saturating_sub(span(world.profile.lease));
-    let recent = world.acquired[group].iter().rev().take_while(|(_, _, at)| *at > since).count();
-    assert!(recent <= MOST, "no_churn: group {group} was taken {recent} times within one lease");
+    let recent = world.acquired[group]
+        .iter()
+        .rev()
+        .take_while(|(_, _, at)| *at > since)
+        .count();
+    assert!(
+        recent <= MOST,
+        "no_churn: group {group} was taken {recent} times within one lease"
+    );
 }
 
 /// A lease acquisition: node, value and time.

@@ -7,7 +7,12 @@ const GRACE_PERIOD: u64 = 12_000_000_000;
 
 pub fn check(world: &mut World) {
     let (units, now) = (world.units.clone(), world.now);
-    for (number, node) in world.nodes.iter_mut().enumerate().filter(|(_, node)| node.candidate) {
+    for (number, node) in world
+        .nodes
+        .iter_mut()
+        .enumerate()
+        .filter(|(_, node)| node.candidate)
+    {
         for (group, part) in node.parts.iter_mut().enumerate() {
             let role = part.manager.is_active(units.primary) || part.manager.has_job(units.primary);
             if part.gate.is_none() || role {

@@ -12,7 +12,9 @@ use crate::Profile;
 use crate::cluster::{SimEvent, World, id, index};
 use crate::node::{ms, span};
 use hotspare_core::NodeId;
-use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, is_eligible, lease_causes, restriction};
+use hotspare_core::eligibility::{
+    CandidateCondition, Cause, Reason, is_eligible, lease_causes, restriction,
+};
 use hotspare_core::lease::{Input, PhaseName, Status};
 use hotspare_core::message::{FromVoter, ToVoter};
 use hotspare_core::takeover::{DISK_TEST_INTERVAL, Evidence, FenceEvidence, VoteEvidence};
@@ -80,7 +82,9 @@ pub fn trial(
         failed_check: Vec::new(),
         fence_is_broken: false,
         tested_at: 0,
-        rooms: (1..profile.candidates).filter_map(|node| Some((id(node), room?))).collect(),
+        rooms: (1..profile.candidates)
+            .filter_map(|node| Some((id(node), room?)))
+            .collect(),
         full: BTreeMap::new(),
     };
     let lease = span(profile.lease);
@@ -90,15 +94,27 @@ pub fn trial(
     let mut was_ok = vec![vec![true; profile.groups]; profile.voters];
     while cluster.world.now < detected {
         cluster.play(lease / 4);
-        for (node, groups) in was_ok.iter_mut().enumerate().filter(|(_, groups)| groups.contains(&true)) {
-            groups.iter_mut().zip(is_ok(&cluster.view(node))).for_each(|(so_far, now)| *so_far &= now);
+        for (node, groups) in was_ok
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, groups)| groups.contains(&true))
+        {
+            groups
+                .iter_mut()
+                .zip(is_ok(&cluster.view(node)))
+                .for_each(|(so_far, now)| *so_far &= now);
         }
     }
-    let Some(primary) = cluster.primary(0) else { return Vec::new() };
-    let groups: Vec<usize> = (0..profile.groups).filter(|group| cluster.primary(*group) == Some(primary)).collect();
+    let Some(primary) = cluster.primary(0) else {
+        return Vec::new();
+    };
+    let groups: Vec<usize> = (0..profile.groups)
+        .filter(|group| cluster.primary(*group) == Some(primary))
+        .collect();
     cluster.kill(primary);
     // The model's fence agent takes up to seven leases.
-    let deadline = cluster.world.now + lease * if profile.fence_votes { 10 } else { 3 } + ms(10_000);
+    let deadline =
+        cluster.world.now + lease * if profile.fence_votes { 10 } else { 3 } + ms(10_000);
     // With `room`, a group may move once more before the deadline.
     while (room.is_some() || groups.iter().any(|group| cluster.primary(*group).is_none()))
         && cluster.world.now < deadline
@@ -106,9 +122,12 @@ pub fn trial(
         cluster.play(lease / 4);
     }
     // The successor must also keep its lease.
-    let term =
-        |cluster: &LatentFaults, group: usize| Some((cluster.primary(group)?, cluster.world.acquired[group].len()));
-    let terms: Vec<_> = (0..profile.groups).map(|group| term(&cluster, group)).collect();
+    let term = |cluster: &LatentFaults, group: usize| {
+        Some((cluster.primary(group)?, cluster.world.acquired[group].len()))
+    };
+    let terms: Vec<_> = (0..profile.groups)
+        .map(|group| term(&cluster, group))
+        .collect();
     cluster.play(lease * 3);
     let trial = |group: usize| Trial {
         details: cluster.describe(group),
@@ -137,15 +156,27 @@ impl LatentFaults {
             13 | 14 => self.distant = Some((one, world.profile.lease / [24, 8, 8][other % 3])),
             15 => self.kill(one),
             // A candidate keeps its quorum, but only with the vote of the first node.
-            _ => (world.profile.candidates..world.nodes.len()).for_each(|voter| world.cut[one][voter] = true),
+            _ => (world.profile.candidates..world.nodes.len())
+                .for_each(|voter| world.cut[one][voter] = true),
         }
     }
 
     fn describe(&self, group: usize) -> String {
-        let LatentFaults { world, dead, read_only, distant, failed_check, .. } = self;
-        let pairs = (0..world.nodes.len()).flat_map(|from| (0..world.nodes.len()).map(move |to| (from, to)));
+        let LatentFaults {
+            world,
+            dead,
+            read_only,
+            distant,
+            failed_check,
+            ..
+        } = self;
+        let pairs = (0..world.nodes.len())
+            .flat_map(|from| (0..world.nodes.len()).map(move |to| (from, to)));
         let cut: Vec<_> = pairs.filter(|(from, to)| world.cut[*from][*to]).collect();
-        let holders: Vec<_> = world.acquired[group].iter().map(|(node, _, at)| (node, at / ms(1))).collect();
+        let holders: Vec<_> = world.acquired[group]
+            .iter()
+            .map(|(node, _, at)| (node, at / ms(1)))
+            .collect();
         format!(
             "group {group}: dead {dead:?}, read-only {read_only:?}, distant {distant:?}, failed check {failed_check:?}, \
              cut {cut:?}, acquired by node and at ms {holders:?}"
@@ -158,18 +189,31 @@ impl LatentFaults {
     }
 
     fn primary(&self, group: usize) -> Option<usize> {
-        (0..self.world.profile.candidates).find(|node| self.world.nodes[*node].serves(group, &self.world.units))
+        (0..self.world.profile.candidates)
+            .find(|node| self.world.nodes[*node].serves(group, &self.world.units))
     }
 
     /// Returns the reasons that do not follow from the lease.
     fn observed_reasons(&self, node: usize, group: usize) -> Vec<Reason> {
-        let failed = (group == 0 && self.failed_check.contains(&node)).then_some(Cause::CheckFailed);
-        let full = self.full.contains_key(&(node, group)).then_some(Cause::Full);
-        failed.into_iter().chain(full).map(|cause| Reason::new(cause, "")).collect()
+        let failed =
+            (group == 0 && self.failed_check.contains(&node)).then_some(Cause::CheckFailed);
+        let full = self
+            .full
+            .contains_key(&(node, group))
+            .then_some(Cause::Full);
+        failed
+            .into_iter()
+            .chain(full)
+            .map(|cause| Reason::new(cause, ""))
+            .collect()
     }
 
     fn restrict(&mut self, node: usize, group: usize) {
-        self.world.lease(node, group, Input::Restriction(restriction(&self.observed_reasons(node, group))));
+        self.world.lease(
+            node,
+            group,
+            Input::Restriction(restriction(&self.observed_reasons(node, group))),
+        );
     }
 
     fn candidate(&self, node: usize, group: usize) -> Option<CandidateView> {
@@ -179,23 +223,39 @@ impl LatentFaults {
         let condition = match status.phase {
             PhaseName::Held if status.role_up => CandidateCondition::Primary,
             PhaseName::Held | PhaseName::Confirming => CandidateCondition::Starting,
-            PhaseName::Watching | PhaseName::Bidding if is_eligible(&status, &reasons) => CandidateCondition::Ready,
+            PhaseName::Watching | PhaseName::Bidding if is_eligible(&status, &reasons) => {
+                CandidateCondition::Ready
+            }
             PhaseName::Watching | PhaseName::Bidding => CandidateCondition::Unready,
             _ => CandidateCondition::Stopping,
         };
-        Some(CandidateView { evidence: self.evidence(node, &status), status, condition, reasons })
+        Some(CandidateView {
+            evidence: self.evidence(node, &status),
+            status,
+            condition,
+            reasons,
+        })
     }
 
     fn view(&self, node: usize) -> NodeView {
         let World { profile, cut, .. } = &self.world;
-        let arrives = |from: usize| !self.dead.contains(&node) && (from == node || !cut[from][node]);
-        let reports =
-            |group| (0..profile.candidates).map(|from| self.candidate(from, group).filter(|_| arrives(from))).collect();
-        NodeView { node, groups: (0..profile.groups).map(reports).collect() }
+        let arrives =
+            |from: usize| !self.dead.contains(&node) && (from == node || !cut[from][node]);
+        let reports = |group| {
+            (0..profile.candidates)
+                .map(|from| self.candidate(from, group).filter(|_| arrives(from)))
+                .collect()
+        };
+        NodeView {
+            node,
+            groups: (0..profile.groups).map(reports).collect(),
+        }
     }
 
     fn delay(&self, from: usize, to: usize) -> Duration {
-        self.distant.filter(|(node, _)| *node == from && from != to).map_or(Duration::ZERO, |(_, delay)| delay)
+        self.distant
+            .filter(|(node, _)| *node == from && from != to)
+            .map_or(Duration::ZERO, |(_, delay)| delay)
     }
 
     fn evidence(&self, node: usize, status: &Status) -> Evidence {
@@ -208,9 +268,19 @@ impl LatentFaults {
             let round_trip = self.delay(node, index(voter)) + self.delay(index(voter), node);
             disk(voter).with_round_trip(round_trip, self.world.timetable(node))
         };
-        let votes = status.voters.iter().map(|voter| (voter.node, VoteEvidence::of(voter, Some(vote(voter.node)))));
-        let fence = if is_tested && self.fence_is_broken { FenceEvidence::Failed } else { FenceEvidence::Passed };
-        Evidence { votes: votes.collect(), fence: Some(fence) }
+        let votes = status
+            .voters
+            .iter()
+            .map(|voter| (voter.node, VoteEvidence::of(voter, Some(vote(voter.node)))));
+        let fence = if is_tested && self.fence_is_broken {
+            FenceEvidence::Failed
+        } else {
+            FenceEvidence::Passed
+        };
+        Evidence {
+            votes: votes.collect(),
+            fence: Some(fence),
+        }
     }
 
     fn play(&mut self, duration: u64) {
@@ -226,16 +296,21 @@ impl LatentFaults {
         while let Some(mut event) = self.world.advance(end) {
             match &mut event {
                 SimEvent::PowerOn(node) if self.dead.contains(node) => continue,
-                SimEvent::Deliver { from, to, packet, .. } if self.needs_read_only_disk(*from, *to, packet) => continue,
+                SimEvent::Deliver {
+                    from, to, packet, ..
+                } if self.needs_read_only_disk(*from, *to, packet) => continue,
                 SimEvent::Deliver { from, to, .. }
-                    if !self.delay(*from, *to).is_zero() && !self.delayed.contains(&self.world.now) =>
+                    if !self.delay(*from, *to).is_zero()
+                        && !self.delayed.contains(&self.world.now) =>
                 {
                     let arrival = self.world.now + span(self.delay(*from, *to));
                     self.delayed.insert(arrival);
                     self.world.at(arrival, event);
                     continue;
                 }
-                SimEvent::FenceAction { outcome, .. } => *outcome = if self.fence_is_broken { 0 } else { 2 },
+                SimEvent::FenceAction { outcome, .. } => {
+                    *outcome = if self.fence_is_broken { 0 } else { 2 }
+                }
                 _ => {}
             }
             self.world.apply(event);
@@ -246,10 +321,13 @@ impl LatentFaults {
 
     /// A voter that cannot write still renews leases, but neither promises nor accepts.
     fn needs_read_only_disk(&self, from: usize, to: usize, packet: &[u8]) -> bool {
-        decode(packet).expect("the packet is valid").iter().any(|frame| match frame.body {
-            FrameBody::FromVoter(FromVoter::Promise { .. }) => self.read_only.contains(&from),
-            FrameBody::ToVoter(ToVoter::Accept { .. }) => self.read_only.contains(&to),
-            _ => false,
-        })
+        decode(packet)
+            .expect("the packet is valid")
+            .iter()
+            .any(|frame| match frame.body {
+                FrameBody::FromVoter(FromVoter::Promise { .. }) => self.read_only.contains(&from),
+                FrameBody::ToVoter(ToVoter::Accept { .. }) => self.read_only.contains(&to),
+                _ => false,
+            })
     }
 }

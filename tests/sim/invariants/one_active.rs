@@ -7,8 +7,15 @@ pub fn check(world: &World) {
     // A suspended machine is inactive, and is checked again when it resumes.
     let awake = |node: &&Node| node.powered && world.now > node.asleep_until;
     for group in 0..world.profile.groups {
-        let active = world.nodes.iter().filter(awake).filter(|node| node.parts[group].acts());
+        let active = world
+            .nodes
+            .iter()
+            .filter(awake)
+            .filter(|node| node.parts[group].acts());
         let active: Vec<_> = active.map(|node| node.id).collect();
-        assert!(active.len() <= 1, "one_active: group {group} runs on {active:?}");
+        assert!(
+            active.len() <= 1,
+            "one_active: group {group} runs on {active:?}"
+        );
     }
 }

@@ -6,8 +6,16 @@ use crate::cluster::World;
 
 pub fn check(world: &World) {
     for group in 0..world.profile.groups {
-        let awake = world.nodes.iter().filter(|node| world.now > node.asleep_until);
-        let believers: Vec<_> = awake.filter_map(|node| Some((node.id, node.believes(group, world.now)?))).collect();
-        assert!(believers.len() <= 1, "one_holder: {believers:?} all claim the lease of group {group}");
+        let awake = world
+            .nodes
+            .iter()
+            .filter(|node| world.now > node.asleep_until);
+        let believers: Vec<_> = awake
+            .filter_map(|node| Some((node.id, node.believes(group, world.now)?)))
+            .collect();
+        assert!(
+            believers.len() <= 1,
+            "one_holder: {believers:?} all claim the lease of group {group}"
+        );
     }
 }

@@ -5,7 +5,10 @@ use crate::cluster::World;
 pub fn check(world: &World) {
     for (number, node) in world.nodes.iter().enumerate() {
         for (group, part) in node.parts.iter().enumerate() {
-            assert!(!(part.keeper_runs && part.acts()), "one_role: both roles of group {group} run on node {number}");
+            assert!(
+                !(part.keeper_runs && part.acts()),
+                "one_role: both roles of group {group} run on node {number}"
+            );
         }
     }
 }

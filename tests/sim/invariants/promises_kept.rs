@@ -11,7 +11,11 @@ use hotspare_core::{Ballot, LeaseRecord, NodeId};
 /// Checks a reply that a voter has decided on. Call this before its register is written, which replaces the lease.
 pub fn check(world: &World, node: usize, group: usize, asked: Option<ToVoter>, reply: FromVoter) {
     if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = reply {
-        let value = if let Some(ToVoter::Accept { value, .. }) = asked { Some(value) } else { None };
+        let value = if let Some(ToVoter::Accept { value, .. }) = asked {
+            Some(value)
+        } else {
+            None
+        };
         check_vote(world, node, group, ballot, value);
     }
 }
@@ -27,7 +31,13 @@ pub fn check_transfer(world: &World, node: usize, group: usize, new: &Register) 
     }
 }
 
-fn check_vote(world: &World, node: usize, group: usize, ballot: Ballot, value: Option<LeaseRecord>) {
+fn check_vote(
+    world: &World,
+    node: usize,
+    group: usize,
+    ballot: Ballot,
+    value: Option<LeaseRecord>,
+) {
     let is_fenced = |(node, incarnation)| world.proofs.contains(&FenceProof { node, incarnation });
     // A holder may repeat the accept that names its successor.
     let is_repeated = |owed| value.is_some_and(|value| (value.holder, value.incarnation) == owed);
@@ -41,7 +51,14 @@ fn check_vote(world: &World, node: usize, group: usize, ballot: Ballot, value: O
 }
 
 /// Records the lease that a voter has granted with its reply.
-pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, reply: FromVoter) {
+pub fn note(
+    world: &mut World,
+    node: usize,
+    group: usize,
+    to: NodeId,
+    asked: Option<ToVoter>,
+    reply: FromVoter,
+) {
     let now = world.now;
     let spread = world.profile.clock_spread_ppm;
     let part = &mut world.nodes[node].parts[group];
@@ -51,15 +68,27 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Opt
         let least = u128::from(span(lease)) * 1_000_000 / u128::from(1_000_000 + spread);
         let until = now + u64::try_from(least).expect("fits");
         // A shorter grant to the same incarnation does not shorten the lease.
-        let before = part.owes.filter(|(known, _)| *known == incarnation_id).map_or(0, |(_, until)| until);
+        let before = part
+            .owes
+            .filter(|(known, _)| *known == incarnation_id)
+            .map_or(0, |(_, until)| until);
         part.owes = Some((incarnation_id, until.max(before)));
     };
     match (asked, reply) {
         // A late accept of a lease term that is over grants nothing.
-        (Some(ToVoter::Accept { value, .. }), FromVoter::Accepted { lease, .. }) if !is_released(&value) => {
+        (Some(ToVoter::Accept { value, .. }), FromVoter::Accepted { lease, .. })
+            if !is_released(&value) =>
+        {
             grant((value.holder, value.incarnation), lease);
         }
-        (Some(ToVoter::Renew { incarnation, .. }), FromVoter::Renewed { granted: true, lease, .. }) => {
+        (
+            Some(ToVoter::Renew { incarnation, .. }),
+            FromVoter::Renewed {
+                granted: true,
+                lease,
+                ..
+            },
+        ) => {
             grant((to, incarnation), lease);
         }
         _ => {}
@@ -68,10 +97,16 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Opt
 
 /// A release that the holder itself sent, for the lease term that is recorded.
 pub fn release(world: &mut World, node: usize, group: usize, from: NodeId, message: &ToVoter) {
-    let ToVoter::Release { epoch, incarnation } = *message else { return };
+    let ToVoter::Release { epoch, incarnation } = *message else {
+        return;
+    };
     let part = &mut world.nodes[node].parts[group];
     let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
-    if part.register.accepted.is_some_and(|(_, value)| value.is_same_term(&lease_term)) {
+    if part
+        .register
+        .accepted
+        .is_some_and(|(_, value)| value.is_same_term(&lease_term))
+    {
         part.owes = None;
     }
 }

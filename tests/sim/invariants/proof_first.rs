@@ -11,5 +11,8 @@ pub fn check(world: &World, node: usize, group: usize, message: &ToVoter) {
         ToVoter::Accept { value, .. } => value.holder != world.nodes[node].id,
         _ => false,
     };
-    assert!(!gives_up || !part.acts(), "proof_first: node {node} releases group {group} while it runs there");
+    assert!(
+        !gives_up || !part.acts(),
+        "proof_first: node {node} releases group {group} while it runs there"
+    );
 }

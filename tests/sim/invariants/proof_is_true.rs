@@ -4,5 +4,8 @@ use crate::cluster::World;
 
 pub fn check(world: &World, node: usize, group: usize) {
     let part = &world.nodes[node].parts[group];
-    assert!(!part.acts(), "proof_is_true: node {node} proved group {group} empty, and it is not");
+    assert!(
+        !part.acts(),
+        "proof_is_true: node {node} proved group {group} empty, and it is not"
+    );
 }

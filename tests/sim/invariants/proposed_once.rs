@@ -11,8 +11,16 @@ pub struct Proposals(BTreeMap<(u64, u64, u64, u64), Ballot>);
 impl Proposals {
     /// Notes that `value` is proposed under `ballot`; `chosen`: it was chosen before.
     pub fn note(&mut self, ballot: Ballot, value: LeaseRecord, chosen: bool) {
-        let key = (value.epoch.0, value.holder.0, value.incarnation.boot, value.incarnation.nonce);
+        let key = (
+            value.epoch.0,
+            value.holder.0,
+            value.incarnation.boot,
+            value.incarnation.nonce,
+        );
         let first = *self.0.entry(key).or_insert(ballot);
-        assert!(first == ballot || chosen, "proposed_once: {value:?} under {first:?}, and under {ballot:?}");
+        assert!(
+            first == ballot || chosen,
+            "proposed_once: {value:?} under {first:?}, and under {ballot:?}"
+        );
     }
 }

@@ -7,7 +7,14 @@ use hotspare_core::lease::GateOutcome;
 pub fn check(world: &World, node: usize, group: usize, how: GateOutcome) {
     let part = &world.nodes[node].parts[group];
     if how == GateOutcome::Stopped && !part.started_by_operator {
-        let left: Vec<_> = part.populated.iter().map(|unit| world.units.graph.names[*unit].as_str()).collect();
-        assert!(left.is_empty(), "stops_in_order: node {node}.{group}: the gate was stopped, and {left:?} still runs");
+        let left: Vec<_> = part
+            .populated
+            .iter()
+            .map(|unit| world.units.graph.names[*unit].as_str())
+            .collect();
+        assert!(
+            left.is_empty(),
+            "stops_in_order: node {node}.{group}: the gate was stopped, and {left:?} still runs"
+        );
     }
 }

@@ -6,7 +6,8 @@ use super::world::{Event, LEASE, World};
 use crate::cluster::{id, index};
 use crate::seeded::{ModelFault, is_seeded};
 use hotspare_core::lease::{
-    Command, FenceConfig, GateOutcome, GuardEvidence, Input, Lease, LeaseConfig, PhaseName, ReplicaState, Request,
+    Command, FenceConfig, GateOutcome, GuardEvidence, Input, Lease, LeaseConfig, PhaseName,
+    ReplicaState, Request,
 };
 use hotspare_core::message::FenceProof;
 use hotspare_core::{Epoch, Incarnation, NodeSet, Timetable};
@@ -47,13 +48,21 @@ impl World {
             prepares: false,
             epoch_floor: Epoch(u64::from(config.forced.count) << 32),
             moves_per_hour: 0,
-            data: self.has_data.then_some(ReplicaState { is_initial, promotable: !self.has_replica_unit }),
-            abandoned: config.abandoned.map(|(generation, to)| (generation, to == node)),
+            data: self.has_data.then_some(ReplicaState {
+                is_initial,
+                promotable: !self.has_replica_unit,
+            }),
+            abandoned: config
+                .abandoned
+                .map(|(generation, to)| (generation, to == node)),
             fence: self.has_fences.then(|| FenceConfig {
                 silence: lease / if votes { 4 } else { 2 },
                 delay: lease * u32::try_from(node).expect("small") / 8,
                 votes,
-                devices: NodeSet::from_nodes((0..self.candidates).filter(|other| *other != node).map(id)).expect("few"),
+                devices: NodeSet::from_nodes(
+                    (0..self.candidates).filter(|other| *other != node).map(id),
+                )
+                .expect("few"),
             }),
         }
     }
@@ -66,39 +75,70 @@ impl World {
         let process = self.unique();
         let config = self.lease_config(index);
         let machine = &mut self.machines[index];
-        let lease = Lease::new(config, machine.clock(self.now), machine.live.boot, self.rng.bits())
-            .with_pause(machine.pause)
-            .with_manual_failover(self.scenario == Scenario::ManualPair)
-            .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
+        let lease = Lease::new(
+            config,
+            machine.clock(self.now),
+            machine.live.boot,
+            self.rng.bits(),
+        )
+        .with_pause(machine.pause)
+        .with_manual_failover(self.scenario == Scenario::ManualPair)
+        .with_pin(machine.live.cached_pin.unwrap_or(machine.pin), false);
         let live = &mut machine.live;
         let claimed = live.running.is_some() && !self.is_lock;
         let mut lease = match live.page {
-            Some(page) if is_seeded(ModelFault::ReloadReleasesLock) => lease.readopt(page, !claimed),
-            page => lease.resume(page, GuardEvidence { claimed, proof: live.proof }),
+            Some(page) if is_seeded(ModelFault::ReloadReleasesLock) => {
+                lease.readopt(page, !claimed)
+            }
+            page => lease.resume(
+                page,
+                GuardEvidence {
+                    claimed,
+                    proof: live.proof,
+                },
+            ),
         };
         if claimed && live.loaded != machine.config.resources(machine.group) {
             lease.end_regrouped_term();
         }
-        live.client =
-            Some(Client { process, wake: self.now, lease, list: machine.config.list().digest(), replica: None });
+        live.client = Some(Client {
+            process,
+            wake: self.now,
+            lease,
+            list: machine.config.list().digest(),
+            replica: None,
+        });
         let is_idle = live.running.is_none();
         let unclaimed = live.page.filter(|_| is_idle && self.is_lock);
         self.input(index, Input::Standby(is_idle && !self.is_lock));
         if let Some(page) = unclaimed {
-            self.input(index, Input::StopProof { incarnation: page.value.incarnation, how: GateOutcome::Died });
+            self.input(
+                index,
+                Input::StopProof {
+                    incarnation: page.value.incarnation,
+                    how: GateOutcome::Died,
+                },
+            );
         }
     }
 
     pub fn input(&mut self, index: usize, input: Input) {
         let machine = &mut self.machines[index];
         let now = machine.clock(self.now);
-        let Some(client) = &mut machine.live.client else { return };
+        let Some(client) = &mut machine.live.client else {
+            return;
+        };
         let commands = client.lease.handle(now, input);
         let Client { list, process, .. } = *client;
         let wake = client.lease.wake_at();
         let awaited = client.lease.ack_set();
-        let is_loaded = machine.live.running.is_some() || client.lease.phase() == PhaseName::HandingOver;
-        let resources = if is_loaded { machine.live.loaded } else { machine.config.resources(machine.group) };
+        let is_loaded =
+            machine.live.running.is_some() || client.lease.phase() == PhaseName::HandingOver;
+        let resources = if is_loaded {
+            machine.live.loaded
+        } else {
+            machine.config.resources(machine.group)
+        };
         machine.live.awaited = awaited.or(machine.live.awaited);
         machine.live.client.as_mut().expect("it is running").wake = machine.real_time(wake);
         for command in commands {
@@ -114,7 +154,11 @@ impl World {
                     }
                 }
                 Command::StartPrimary => {
-                    let term = self.machines[index].live.page.expect("it was published").value;
+                    let term = self.machines[index]
+                        .live
+                        .page
+                        .expect("it was published")
+                        .value;
                     self.machines[index].live.awaited = awaited;
                     self.check_promotion(index, term.epoch);
                     let after = if self.rng.one_in(4) { self.delay() } else { 0 };
@@ -123,10 +167,23 @@ impl World {
                 Command::StartStandby => self.stop(index, GateOutcome::Stopped),
                 Command::Fence(target) => {
                     let fails = self.faults.is_some() && self.rng.one_in(4);
-                    let step =
-                        if fails { FenceStep::Reports { target, proven: false } } else { FenceStep::PowersOff(target) };
+                    let step = if fails {
+                        FenceStep::Reports {
+                            target,
+                            proven: false,
+                        }
+                    } else {
+                        FenceStep::PowersOff(target)
+                    };
                     let after = self.delay() / 4;
-                    self.schedule(after, Event::Fence { by: index, process, step });
+                    self.schedule(
+                        after,
+                        Event::Fence {
+                            by: index,
+                            process,
+                            step,
+                        },
+                    );
                 }
                 Command::PersistPause(pause) => self.machines[index].pause = pause,
                 Command::PersistPin(record) => self.store_pin(index, process, record),
@@ -143,12 +200,17 @@ impl World {
     /// decides whether it may start a new one.
     fn poll_replica_unit(&mut self, index: usize) {
         let machine = &mut self.machines[index];
-        let Some(client) = &mut machine.live.client else { return };
+        let Some(client) = &mut machine.live.client else {
+            return;
+        };
         let is_initial = match client.lease.status().data.and_then(|data| data.copies) {
             Some(recorded) => machine.config.abandoned == Some((recorded.generation, machine.node)),
             None => machine.node == 0 && self.last_epoch[0] == Epoch(0),
         };
-        let state = ReplicaState { is_initial, promotable: !machine.unfit };
+        let state = ReplicaState {
+            is_initial,
+            promotable: !machine.unfit,
+        };
         if client.replica.replace(state) != Some(state) {
             self.input(index, Input::Data(state));
         }
@@ -157,7 +219,11 @@ impl World {
     /// Requests a switchover to `machine`, or starts a job there that waits for the lock.
     pub fn request(&mut self, machine: usize) {
         self.log(|| format!("machine {machine} is requested"));
-        let request = Request { id: self.unique(), to: None, ask: !self.is_lock };
+        let request = Request {
+            id: self.unique(),
+            to: None,
+            ask: !self.is_lock,
+        };
         if self.is_lock {
             self.input(machine, Input::GateWaiting(true));
         }
@@ -166,15 +232,28 @@ impl World {
 
     pub fn claim(&mut self, index: usize, term: Incarnation) {
         let now = self.machines[index].clock(self.now);
-        let resources = self.machines[index].config.resources(self.machines[index].group);
+        let resources = self.machines[index]
+            .config
+            .resources(self.machines[index].group);
         let live = &mut self.machines[index].live;
-        let Some(page) = live.page.filter(|page| page.held && page.value.incarnation == term) else { return };
-        if live.client.is_none() || now.any_past(page.sent.plus(Timetable::new(page.lease).begin_stop())) {
+        let Some(page) = live
+            .page
+            .filter(|page| page.held && page.value.incarnation == term)
+        else {
+            return;
+        };
+        if live.client.is_none()
+            || now.any_past(page.sent.plus(Timetable::new(page.lease).begin_stop()))
+        {
             return self.schedule(LEASE / 12, Event::Claim(index, term));
         }
         live.running = Some(term);
         live.loaded = resources;
-        for input in [Input::Standby(false), Input::Claimed(term), Input::RoleUp(term)] {
+        for input in [
+            Input::Standby(false),
+            Input::Claimed(term),
+            Input::RoleUp(term),
+        ] {
             self.input(index, input);
         }
         if self.is_lock {
@@ -185,9 +264,15 @@ impl World {
 
     pub fn stop(&mut self, machine: usize, how: GateOutcome) {
         let live = &mut self.machines[machine].live;
-        let Some(term) = live.running.filter(|_| !live.stopping) else { return };
+        let Some(term) = live.running.filter(|_| !live.stopping) else {
+            return;
+        };
         live.stopping = true;
-        let after = if how == GateOutcome::Stopped { self.delay() } else { self.rng.below(LEASE / 12) };
+        let after = if how == GateOutcome::Stopped {
+            self.delay()
+        } else {
+            self.rng.below(LEASE / 12)
+        };
         self.schedule(after, Event::Stopped(machine, term, how));
     }
 
@@ -207,10 +292,25 @@ impl World {
                 self.stats.fence_actions += 1;
                 self.power_off(index(target.node));
                 let after = self.delay() / 4;
-                self.schedule(after, Event::Fence { by, process, step: FenceStep::Reports { target, proven: true } });
+                self.schedule(
+                    after,
+                    Event::Fence {
+                        by,
+                        process,
+                        step: FenceStep::Reports {
+                            target,
+                            proven: true,
+                        },
+                    },
+                );
             }
             FenceStep::Reports { target, proven } => {
-                if self.machines[by].live.client.as_ref().is_some_and(|client| client.process == process) {
+                if self.machines[by]
+                    .live
+                    .client
+                    .as_ref()
+                    .is_some_and(|client| client.process == process)
+                {
                     self.input(by, Input::FenceEnded { target, proven });
                 }
             }
@@ -219,17 +319,32 @@ impl World {
 
     /// Makes the primary resync the running replicas, except `dropped`, and request them as the in-sync set.
     pub fn replicate(&mut self, dropped: Option<usize>) {
-        let Some(primary) = self.active().find(|machine| self.machines[*machine].live.running.is_some()) else {
+        let Some(primary) = self
+            .active()
+            .find(|machine| self.machines[*machine].live.running.is_some())
+        else {
             return;
         };
-        if self.machines[primary].live.client.as_ref().is_none_or(|client| client.lease.copies().is_none()) {
+        if self.machines[primary]
+            .live
+            .client
+            .as_ref()
+            .is_none_or(|client| client.lease.copies().is_none())
+        {
             return;
         }
-        let is_kept = |node: &usize| *node == primary || (self.machines[*node].is_on() && Some(*node) != dropped);
-        let set: Vec<usize> = (0..self.machines[primary].config.candidates).filter(is_kept).collect();
+        let is_kept = |node: &usize| {
+            *node == primary || (self.machines[*node].is_on() && Some(*node) != dropped)
+        };
+        let set: Vec<usize> = (0..self.machines[primary].config.candidates)
+            .filter(is_kept)
+            .collect();
         self.log(|| format!("machine {primary} wants {set:?} in sync"));
         self.stats.sets += 1;
         set.iter().for_each(|node| self.machines[*node].resync());
-        self.input(primary, Input::InSync(NodeSet::from_nodes(set.into_iter().map(id)).expect("few")));
+        self.input(
+            primary,
+            Input::InSync(NodeSet::from_nodes(set.into_iter().map(id)).expect("few")),
+        );
     }
 }

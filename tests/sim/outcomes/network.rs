@@ -63,7 +63,11 @@ impl Packet {
             Body::Peer(_) => 5,
             Body::PeerVoter(..) => BETWEEN_VOTERS,
         };
-        Path { from: self.from, to: self.to, kind }
+        Path {
+            from: self.from,
+            to: self.to,
+            kind,
+        }
     }
 }
 
@@ -87,18 +91,25 @@ pub struct Network {
 impl Network {
     pub fn heal(&mut self, path: Path) {
         self.outages.remove(&path);
-        self.in_flight.extend(self.delayed.extract_if(.., |packet| packet.path() == path));
+        self.in_flight
+            .extend(self.delayed.extract_if(.., |packet| packet.path() == path));
     }
 }
 
 impl World {
     fn recipient(&self, from: usize, machine: usize, body: &Body) -> Option<u64> {
         if self.is_disk(machine) {
-            return self.machines[self.machines[from].node].live.disk_process.as_ref().map(|it| it.process);
+            return self.machines[self.machines[from].node]
+                .live
+                .disk_process
+                .as_ref()
+                .map(|it| it.process);
         }
         let live = &self.machines[machine].live;
         match body {
-            Body::Request(..) | Body::PeerVoter(..) => live.arbiter.as_ref().map(|arbiter| arbiter.process),
+            Body::Request(..) | Body::PeerVoter(..) => {
+                live.arbiter.as_ref().map(|arbiter| arbiter.process)
+            }
             Body::Reply(_) | Body::Peer(_) => live.client.as_ref().map(|client| client.process),
         }
     }
@@ -106,12 +117,32 @@ impl World {
     pub fn send(&mut self, from: usize, to: NodeId, body: Body) {
         let sender = &self.machines[from];
         let node = index(to);
-        let learned = self.network.routes.get(&(from, node)).copied().filter(|it| self.machines[*it].is_on());
-        let to = if node == sender.node { from } else { learned.unwrap_or(sender.group * self.nodes + node) };
+        let learned = self
+            .network
+            .routes
+            .get(&(from, node))
+            .copied()
+            .filter(|it| self.machines[*it].is_on());
+        let to = if node == sender.node {
+            from
+        } else {
+            learned.unwrap_or(sender.group * self.nodes + node)
+        };
         let is_same_era = sender.config.forced.count == self.machines[to].config.forced.count;
-        let Some(process) = self.recipient(from, to, &body).filter(|_| is_same_era) else { return };
-        let boot = Boot { id: sender.live.boot, started: Duration::from_nanos(sender.live.booted_at) };
-        self.network.in_flight.push(Packet { from, to, body, boot, process });
+        let Some(process) = self.recipient(from, to, &body).filter(|_| is_same_era) else {
+            return;
+        };
+        let boot = Boot {
+            id: sender.live.boot,
+            started: Duration::from_nanos(sender.live.booted_at),
+        };
+        self.network.in_flight.push(Packet {
+            from,
+            to,
+            body,
+            boot,
+            process,
+        });
     }
 
     /// Handles one packet, and returns false if there is none.
@@ -140,13 +171,24 @@ impl World {
         if self.now < frozen_until {
             return self.schedule(frozen_until - self.now, Event::Resend(Box::new(packet)));
         }
-        let standing = if self.scenario == Scenario::ClonedMachine { self.admit(&packet) } else { Standing::Sole };
-        self.log(|| format!("  {} > {} {standing:?} {:?}", packet.from, packet.to, packet.body));
+        let standing = if self.scenario == Scenario::ClonedMachine {
+            self.admit(&packet)
+        } else {
+            Standing::Sole
+        };
+        self.log(|| {
+            format!(
+                "  {} > {} {standing:?} {:?}",
+                packet.from, packet.to, packet.body
+            )
+        });
         let from = id(self.machines[packet.from].node);
         let sender = self.machines[packet.from].node;
         // An arbiter relays the replies of the other node's voter to its instance of a quorum disk's voter.
-        if matches!(packet.body, Body::PeerVoter(VoterMessage::Recalled { .. }, _))
-            && self.scenario.has_disk()
+        if matches!(
+            packet.body,
+            Body::PeerVoter(VoterMessage::Recalled { .. }, _)
+        ) && self.scenario.has_disk()
             && !self.is_disk(packet.from)
             && !self.is_disk(packet.to)
         {
@@ -157,7 +199,9 @@ impl World {
             _ if self.is_disk(packet.to) => self.submit_to_disk(packet.from, sender, &packet.body),
             Body::Reply(message) => self.input(packet.to, Input::Voter { from, message }),
             Body::Peer(message) => self.input(packet.to, Input::Peer { from, message }),
-            Body::Request(message, scope) => self.on_request(packet.to, from, standing, message, scope),
+            Body::Request(message, scope) => {
+                self.on_request(packet.to, from, standing, message, scope)
+            }
             Body::PeerVoter(message, list) => self.on_peer_voter(packet.to, from, &message, list),
         }
     }
@@ -165,10 +209,21 @@ impl World {
     fn admit(&mut self, packet: &Packet) -> Standing {
         let node = self.machines[packet.from].node;
         let address = [192, 0, 2, u8::try_from(packet.from).expect("small")].into();
-        let source = Source { address, is_link: packet.from == node || packet.from == packet.to };
-        let machines = self.network.senders.entry((packet.process, node)).or_default();
-        let standing =
-            machines.admit(Duration::from_nanos(self.now), Some(packet.boot), source, Duration::from_nanos(LEASE));
+        let source = Source {
+            address,
+            is_link: packet.from == node || packet.from == packet.to,
+        };
+        let machines = self
+            .network
+            .senders
+            .entry((packet.process, node))
+            .or_default();
+        let standing = machines.admit(
+            Duration::from_nanos(self.now),
+            Some(packet.boot),
+            source,
+            Duration::from_nanos(LEASE),
+        );
         if standing != Standing::Refused {
             self.network.routes.insert((packet.to, node), packet.from);
         }

@@ -24,7 +24,9 @@ impl World {
             Scenario::ClonedMachine => Some(World::boot_clone),
             Scenario::GroupAddedAgain => Some(World::add_group_again),
             Scenario::FiveVoters | Scenario::Lock => Some(World::replace_node),
-            Scenario::Regrouping | Scenario::DiskRegrouping | Scenario::CandidateChange => Some(World::finish_edit),
+            Scenario::Regrouping | Scenario::DiskRegrouping | Scenario::CandidateChange => {
+                Some(World::finish_edit)
+            }
             Scenario::QuorumDisk => Some(World::exercise_disk),
             Scenario::Pin | Scenario::ManualPair => Some(World::exercise_pin),
             Scenario::ThreeVoters | Scenario::VoterChange => None,
@@ -33,9 +35,16 @@ impl World {
             self.hurry_voter_change();
         }
         let faults = [WITHOUT_RESTARTS, RESTARTS].concat();
-        let span =
-            self.rng.below(LEASE * if procedure.is_some() && self.scenario.faults().is_empty() { 12 } else { 36 });
-        let is_edited = self.scenario.has_two_groups() || self.scenario == Scenario::CandidateChange;
+        let span = self.rng.below(
+            LEASE
+                * if procedure.is_some() && self.scenario.faults().is_empty() {
+                    12
+                } else {
+                    36
+                },
+        );
+        let is_edited =
+            self.scenario.has_two_groups() || self.scenario == Scenario::CandidateChange;
         self.storm(span, &faults, is_edited.then_some(Fault::ConfigChanges));
         if let Some(procedure) = procedure {
             if !is_edited {
@@ -66,17 +75,24 @@ impl World {
     }
 
     pub fn kill(&mut self, machine: usize) {
-        self.host(machine).for_each(|part| self.machines[part].dead = true);
+        self.host(machine)
+            .for_each(|part| self.machines[part].dead = true);
         self.power_off(machine);
     }
 
     pub fn revive(&mut self, machine: usize) {
-        self.host(machine).for_each(|part| self.machines[part].dead = false);
+        self.host(machine)
+            .for_each(|part| self.machines[part].dead = false);
         self.boot(machine);
     }
 
     pub fn set_stage(&mut self, machine: usize, stage: ChangeStage) {
-        if let Some(change) = self.machines[machine].config.change.as_mut().filter(|change| change.stage != stage) {
+        if let Some(change) = self.machines[machine]
+            .config
+            .change
+            .as_mut()
+            .filter(|change| change.stage != stage)
+        {
             change.stage = stage;
             self.reload(machine);
         }
@@ -85,20 +101,31 @@ impl World {
     /// Deploys the last two stages together, without waiting for the voters. The last one reaches random nodes first, or
     /// the standbys, as in a rolling deployment.
     fn hurry_voter_change(&mut self) {
-        let primary = if self.rng.one_in(3) { None } else { self.active().next() };
+        let primary = if self.rng.one_in(3) {
+            None
+        } else {
+            self.active().next()
+        };
         for machine in 0..self.nodes {
             let is_ahead = match primary {
                 Some(primary) => machine < self.candidates && machine != primary,
                 None => self.rng.one_in(3),
             };
-            let stage = if is_ahead { ChangeStage::Done } else { ChangeStage::Joint };
+            let stage = if is_ahead {
+                ChangeStage::Done
+            } else {
+                ChangeStage::Joint
+            };
             self.set_stage(machine, stage);
         }
     }
 
     /// Draws an edit that regroups the resources, which can add or remove a group, or that adds or removes a candidate.
     pub fn draw_edit(&mut self) -> impl Fn(&mut Config) + use<> {
-        let regrouped = self.scenario.has_two_groups().then(|| self.rng.below(ALL_RESOURCES + 1));
+        let regrouped = self
+            .scenario
+            .has_two_groups()
+            .then(|| self.rng.below(ALL_RESOURCES + 1));
         let candidates = 2 + self.pick(2);
         move |config| match regrouped {
             Some(regrouped) => config.regrouped = regrouped,
@@ -169,7 +196,9 @@ impl World {
         lost.rotate_left(self.pick(2));
         lost.into_iter().for_each(|machine| self.kill(machine));
         let names = lost.map(|machine| machine.to_string());
-        self.roll_out(|config| config.forced = QuorumOverride::next(Some(&config.forced), &names, "fire"));
+        self.roll_out(|config| {
+            config.forced = QuorumOverride::next(Some(&config.forced), &names, "fire")
+        });
         self.expect_primary();
         let together = 1 + self.pick(2);
         for batch in lost.chunks(together) {
@@ -201,9 +230,13 @@ impl World {
         if self.rng.one_in(2) {
             self.kill(primary);
         }
-        outdated.into_iter().for_each(|machine| self.revive(machine));
+        outdated
+            .into_iter()
+            .for_each(|machine| self.revive(machine));
         self.run(LEASE * 4);
-        self.roll_out(|config| config.forced = QuorumOverride::next(Some(&config.forced), &names, "fire"));
+        self.roll_out(|config| {
+            config.forced = QuorumOverride::next(Some(&config.forced), &names, "fire")
+        });
         self.run(LEASE * 6);
         self.revive(primary);
         self.expect_voters();
@@ -214,10 +247,17 @@ impl World {
     /// unit was restored from a backup.
     fn force_data(&mut self) {
         self.settle();
-        let Some(primary) = self.active().next() else { return };
+        let Some(primary) = self.active().next() else {
+            return;
+        };
         self.replicate(Some(1 - primary));
         self.run(LEASE);
-        let recorded = self.machines[primary].disk.register.accepted.expect("there is a primary").1;
+        let recorded = self.machines[primary]
+            .disk
+            .register
+            .accepted
+            .expect("there is a primary")
+            .1;
         if self.has_replica_unit && self.rng.one_in(2) {
             self.machines[primary].unfit = true;
             self.stop(primary, GateOutcome::Died);
@@ -227,7 +267,8 @@ impl World {
         }
         self.machines[1 - primary].resync();
         self.roll_out(|config| {
-            config.forced = QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");
+            config.forced =
+                QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");
             config.abandoned = Some((recorded.copies.generation, 1 - primary));
         });
         self.machines[primary].unfit = false;
@@ -237,7 +278,9 @@ impl World {
 
     /// Restores the witness from a snapshot while the standby is away. The primary outlives that by a few leases.
     fn restore_witness(&mut self) {
-        let Some(primary) = self.active().next() else { return };
+        let Some(primary) = self.active().next() else {
+            return;
+        };
         let snapshot = self.machines[WITNESS].disk;
         self.kill(1 - primary);
         self.replicate(None);
@@ -254,7 +297,12 @@ impl World {
     /// Boots an image of a candidate's disk at another address. Links fail only after the others have seen both.
     fn boot_clone(&mut self) {
         let node = self.pick(self.candidates);
-        let Machine { config, disk, up_to_date, .. } = &self.machines[node];
+        let Machine {
+            config,
+            disk,
+            up_to_date,
+            ..
+        } = &self.machines[node];
         self.machines.push(Machine {
             node,
             config: config.clone(),

@@ -15,8 +15,13 @@ impl World {
         let is_active = |machine: &Machine| {
             machine.live.page.as_ref().is_some_and(|page| {
                 (page.held || machine.live.running.is_some())
-                    && machine.live.proof.is_none_or(|(stopped, _)| stopped != page.value.incarnation)
-                    && !machine.clock(self.now).any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
+                    && machine
+                        .live
+                        .proof
+                        .is_none_or(|(stopped, _)| stopped != page.value.incarnation)
+                    && !machine
+                        .clock(self.now)
+                        .any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
             })
         };
         (0..self.machines.len()).filter(move |machine| is_active(&self.machines[*machine]))
@@ -24,7 +29,10 @@ impl World {
 
     pub fn check_step(&mut self) {
         self.stats.events += 1;
-        assert!(self.stats.events < STEPS_MAX, "no_spin: timers or messages without end");
+        assert!(
+            self.stats.events < STEPS_MAX,
+            "no_spin: timers or messages without end"
+        );
         let mut active = [None; 2];
         for machine in self.active() {
             if let Some(other) = active[self.machines[machine].group].replace(machine) {
@@ -34,14 +42,26 @@ impl World {
         if let [Some(one), Some(other)] = active {
             let in_use = |live: &Volatile| live.running.map_or(0, |_| live.loaded);
             let shared = in_use(&self.machines[one].live) & in_use(&self.machines[other].live);
-            assert!(shared == 0, "one_active: machines {one} and {other} both use the resources {shared:#b}");
+            assert!(
+                shared == 0,
+                "one_active: machines {one} and {other} both use the resources {shared:#b}"
+            );
         }
         let Some(primary) = active[0] else { return };
         // The primary writes all the time, and a replica misses every write that does not wait for it.
         let live = &self.machines[primary].live;
-        let Some(awaited) = live.awaited.filter(|_| live.running.is_some()) else { return };
-        if awaited.iter().all(|node| self.machines[index(node)].is_on()) {
-            for machine in self.machines.iter_mut().filter(|machine| !awaited.contains(id(machine.node))) {
+        let Some(awaited) = live.awaited.filter(|_| live.running.is_some()) else {
+            return;
+        };
+        if awaited
+            .iter()
+            .all(|node| self.machines[index(node)].is_on())
+        {
+            for machine in self
+                .machines
+                .iter_mut()
+                .filter(|machine| !awaited.contains(id(machine.node)))
+            {
                 if std::mem::take(&mut machine.up_to_date) || machine.missed_writers != 0 {
                     machine.missed_writers |= 1 << primary;
                 }
@@ -52,7 +72,10 @@ impl World {
     pub fn check_promotion(&mut self, machine: usize, epoch: Epoch) {
         self.stats.acquisitions += 1;
         let is_stale = self.has_data && !self.machines[machine].up_to_date;
-        assert!(!is_stale, "no_stale_promotion: machine {machine} lacks acknowledged writes");
+        assert!(
+            !is_stale,
+            "no_stale_promotion: machine {machine} lacks acknowledged writes"
+        );
         let last = std::mem::replace(&mut self.last_epoch[self.machines[machine].group], epoch);
         assert!(epoch > last, "epochs_grow: epoch {epoch} follows {last}");
     }
@@ -62,7 +85,10 @@ impl World {
         let epoch = self.last_epoch[0];
         self.run(span);
         let has_stayed = self.last_epoch[0] == epoch && self.active().eq([primary]);
-        assert!(has_stayed, "stays: machine {primary} has lost its lease term");
+        assert!(
+            has_stayed,
+            "stays: machine {primary} has lost its lease term"
+        );
     }
 
     /// Waits for a primary of each configured group.
@@ -82,10 +108,13 @@ impl World {
                 .voters()
                 .into_iter()
                 .map(|voter| &self.machines[group * self.nodes + index(voter)]);
-            let values = voters.filter(|voter| !voter.dead).filter_map(|voter| voter.disk.register.accepted);
+            let values = voters
+                .filter(|voter| !voter.dead)
+                .filter_map(|voter| voter.disk.register.accepted);
             let newest = values.max_by_key(|(ballot, _)| *ballot);
             let is_eligible = |node: &usize| {
-                !self.machines[*node].dead && newest.is_none_or(|(_, value)| value.copies.is_in_sync(id(*node)))
+                !self.machines[*node].dead
+                    && newest.is_none_or(|(_, value)| value.copies.is_in_sync(id(*node)))
             };
             let Some(eligible) = (0..self.machines[0].config.candidates).find(is_eligible) else {
                 return self.run(LEASE * 4);
@@ -111,16 +140,17 @@ impl World {
             if world.is_disk(index) {
                 return world.disk_votes(machine.group);
             }
-            machine.live.arbiter.as_ref().is_some_and(|it| matches!(it.state, VoterState::Voting(_)))
+            machine
+                .live
+                .arbiter
+                .as_ref()
+                .is_some_and(|it| matches!(it.state, VoterState::Voting(_)))
         };
         for _ in 0..PATIENCE {
             self.run(LEASE);
-            if self
-                .machines
-                .iter()
-                .enumerate()
-                .all(|(index, it)| it.dead || it.config.resources(it.group) == 0 || votes(self, index))
-            {
+            if self.machines.iter().enumerate().all(|(index, it)| {
+                it.dead || it.config.resources(it.group) == 0 || votes(self, index)
+            }) {
                 return;
             }
         }

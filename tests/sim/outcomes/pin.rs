@@ -11,7 +11,11 @@ const PIN_TIMEOUT: u64 = 4 * LEASE_MAX;
 
 impl World {
     fn lease(&self, machine: usize) -> Option<&Lease> {
-        self.machines[machine].live.client.as_ref().map(|client| &client.lease)
+        self.machines[machine]
+            .live
+            .client
+            .as_ref()
+            .map(|client| &client.lease)
     }
 
     /// Starts a write. Until it has succeeded, the new record may be visible, durable or neither.
@@ -23,7 +27,14 @@ impl World {
         }
         let fails = self.faults.is_some() && self.rng.one_in(6);
         let after = self.delay();
-        self.schedule(after, Event::PinStored { machine, process, record: (!fails).then_some(record) });
+        self.schedule(
+            after,
+            Event::PinStored {
+                machine,
+                process,
+                record: (!fails).then_some(record),
+            },
+        );
         if self.faults.is_some() && self.rng.one_in(4) {
             let after = self.rng.below(2 * after + 1);
             self.schedule(after, Event::Contest);
@@ -32,10 +43,16 @@ impl World {
 
     /// Cuts the primary off while its pin changes, and makes a standby bid, which may have just lost its power.
     pub fn contest(&mut self) {
-        let Some(primary) = self.active().next().filter(|_| self.faults.is_some()) else { return };
+        let Some(primary) = self.active().next().filter(|_| self.faults.is_some()) else {
+            return;
+        };
         self.log(|| format!("machine {primary} is contested"));
         let standby = (primary + 1 + self.pick(self.candidates - 1)) % self.candidates;
-        let kinds = if self.rng.one_in(2) { u64::MAX } else { self.rng.bits() };
+        let kinds = if self.rng.one_in(2) {
+            u64::MAX
+        } else {
+            self.rng.bits()
+        };
         let span = LEASE + self.rng.below(3 * LEASE);
         self.isolate(primary, [kinds; 2], span);
         if self.rng.one_in(2) {
@@ -46,7 +63,12 @@ impl World {
     }
 
     pub fn pin_stored(&mut self, machine: usize, process: u64, record: Option<PinRecord>) {
-        if self.machines[machine].live.client.as_ref().is_some_and(|client| client.process == process) {
+        if self.machines[machine]
+            .live
+            .client
+            .as_ref()
+            .is_some_and(|client| client.process == process)
+        {
             self.log(|| format!("machine {machine} has stored {record:?}"));
             if let Some(record) = record {
                 self.make_pin_durable(machine, record);
@@ -71,17 +93,29 @@ impl World {
     /// Requests a takeover, and returns whether it was accepted.
     fn take_over(&mut self, machine: usize, from: usize) -> bool {
         self.input(machine, Input::Tick);
-        let verdict = self.lease(machine).map(|lease| lease.check_takeover(id(from)));
+        let verdict = self
+            .lease(machine)
+            .map(|lease| lease.check_takeover(id(from)));
         self.log(|| format!("machine {machine} takes over from {from}: {verdict:?}"));
         let is_accepted = verdict == Some(Ok(()));
         if is_accepted {
             // The operator gives up the last writes of that node, but none that another primary has acknowledged.
-            for replica in self.machines.iter_mut().filter(|replica| replica.missed_writers == 1 << from) {
+            for replica in self
+                .machines
+                .iter_mut()
+                .filter(|replica| replica.missed_writers == 1 << from)
+            {
                 replica.resync();
             }
         }
         let request = self.unique();
-        self.input(machine, Input::Takeover { request, from: id(from) });
+        self.input(
+            machine,
+            Input::Takeover {
+                request,
+                from: id(from),
+            },
+        );
         is_accepted
     }
 
@@ -95,13 +129,20 @@ impl World {
 
     /// Checks that a primary that is pinned, or in a manual pair, outlives all others, and that it can be replaced.
     pub fn exercise_pin(&mut self) {
-        let Some(primary) = self.active().next() else { return };
+        let Some(primary) = self.active().next() else {
+            return;
+        };
         let standby = (primary + 1) % self.candidates;
         if self.scenario == Scenario::Pin {
             self.input(standby, Input::Pin);
             self.run(PIN_TIMEOUT);
-            let is_effective = self.lease(primary).is_some_and(|lease| lease.pin_status().effective);
-            assert!(is_effective, "pins: the pin of a healthy cluster is not effective");
+            let is_effective = self
+                .lease(primary)
+                .is_some_and(|lease| lease.pin_status().effective);
+            assert!(
+                is_effective,
+                "pins: the pin of a healthy cluster is not effective"
+            );
         }
         // A takeover from a primary that is reachable must be refused.
         self.take_over(standby, primary);
@@ -111,7 +152,8 @@ impl World {
             self.isolate(primary, [u64::MAX; 2], span + LEASE);
             self.request(standby);
         } else {
-            self.other_nodes(primary).for_each(|machine| self.kill(machine));
+            self.other_nodes(primary)
+                .for_each(|machine| self.kill(machine));
         }
         for _ in 0..64 {
             let checkpoint = Checkpoint::at(self.last_epoch[0], self.unique());
@@ -144,12 +186,19 @@ impl World {
         let is_accepted = self.take_over(standby, primary);
         self.run(LEASE_MAX * 2);
         let is_listed = |voter: usize| {
-            self.machines[voter].disk.register.accepted.is_some_and(|(_, value)| value.copies.is_in_sync(id(standby)))
+            self.machines[voter]
+                .disk
+                .register
+                .accepted
+                .is_some_and(|(_, value)| value.copies.is_in_sync(id(standby)))
         };
         if !self.other_nodes(primary).all(is_listed) || !(is_accepted || is_listed(primary)) {
             return; // a voter knows that this replica has missed writes
         }
-        assert!(self.active().eq([standby]), "takes_over: a takeover from a dead primary fails");
+        assert!(
+            self.active().eq([standby]),
+            "takes_over: a takeover from a dead primary fails"
+        );
         self.replicate(None);
         self.expect_to_stay(standby, LEASE);
         self.revive(primary);

@@ -57,26 +57,50 @@ impl World {
     }
 
     fn disk_process(&mut self, node: usize) -> &mut DiskProcess {
-        self.machines[node].live.disk_process.as_mut().expect("it is running")
+        self.machines[node]
+            .live
+            .disk_process
+            .as_mut()
+            .expect("it is running")
     }
 
     pub fn start_disk_process(&mut self, node: usize) {
         let host = &self.machines[node];
-        if !self.scenario.has_disk() || node == DISK || !host.is_on() || host.live.disk_process.is_some() {
+        if !self.scenario.has_disk()
+            || node == DISK
+            || !host.is_on()
+            || host.live.disk_process.is_some()
+        {
             return;
         }
         let groups = (0..2).filter(|group| host.config.resources(*group) != 0);
-        let setups = groups.map(|group| (GroupId(group as u64), VoterSetup { me: id(DISK), ..self.voter_setup(node) }));
+        let setups = groups.map(|group| {
+            (
+                GroupId(group as u64),
+                VoterSetup {
+                    me: id(DISK),
+                    ..self.voter_setup(node)
+                },
+            )
+        });
         let voter = DiskVoter::new(setups.collect::<Vec<_>>(), self.rng.bits());
         let process = self.unique();
-        self.machines[node].live.disk_process =
-            Some(DiskProcess { process, wake: self.now, voter, writes: Vec::new() });
+        self.machines[node].live.disk_process = Some(DiskProcess {
+            process,
+            wake: self.now,
+            voter,
+            writes: Vec::new(),
+        });
     }
 
     /// Returns whether both instances vote on `group`.
     pub fn disk_votes(&self, group: usize) -> bool {
         self.machines[..DISK].iter().all(|host| {
-            let state = host.live.disk_process.as_ref().and_then(|it| it.voter.state(GroupId(group as u64)));
+            let state = host
+                .live
+                .disk_process
+                .as_ref()
+                .and_then(|it| it.voter.state(GroupId(group as u64)));
             host.dead || matches!(state, Some((VoterState::Voting(_), _)))
         })
     }
@@ -85,15 +109,24 @@ impl World {
     pub fn submit_to_disk(&mut self, machine: usize, from: usize, body: &Body) {
         let from = id(from);
         let request = match *body {
-            Body::Request(message, Scope { list, resources }) => {
-                DiskRequest::Client { from, list, resources: resource_set(resources), message }
-            }
-            Body::PeerVoter(message, list) => DiskRequest::Peer { from, list, message },
+            Body::Request(message, Scope { list, resources }) => DiskRequest::Client {
+                from,
+                list,
+                resources: resource_set(resources),
+                message,
+            },
+            Body::PeerVoter(message, list) => DiskRequest::Peer {
+                from,
+                list,
+                message,
+            },
             Body::Reply(_) | Body::Peer(_) => unreachable!("a disk has no lease client"),
         };
         let group = GroupId(self.machines[machine].group as u64);
         let node = self.machines[machine].node;
-        let Some(instance) = &mut self.machines[node].live.disk_process else { return };
+        let Some(instance) = &mut self.machines[node].live.disk_process else {
+            return;
+        };
         instance.voter.submit(group, request);
         if instance.wake != u64::MAX {
             instance.wake = self.now;
@@ -109,14 +142,27 @@ impl World {
     }
 
     fn path_problem(&self, node: usize) -> Option<PathProblem> {
-        self.device.problems[node].filter(|(_, until)| self.now < *until).map(|(problem, _)| problem)
+        self.device.problems[node]
+            .filter(|(_, until)| self.now < *until)
+            .map(|(problem, _)| problem)
     }
 
     fn schedule_disk(&mut self, node: usize, process: u64, step: DiskStep) {
         let is_slow = matches!(self.path_problem(node), Some(PathProblem::Slow))
             || (self.faults.is_some() && self.rng.one_in(64));
-        let after = if is_slow { self.delay() / 2 } else { self.rng.below(LEASE / 1000) };
-        self.schedule(after, Event::Disk { node, process, step });
+        let after = if is_slow {
+            self.delay() / 2
+        } else {
+            self.rng.below(LEASE / 1000)
+        };
+        self.schedule(
+            after,
+            Event::Disk {
+                node,
+                process,
+                step,
+            },
+        );
     }
 
     fn command_fails(&mut self, node: usize) -> bool {
@@ -141,7 +187,11 @@ impl World {
 
     /// Advances a command. One that has been issued reaches the device even if its process has exited.
     pub fn disk_step(&mut self, node: usize, process: u64, step: DiskStep) {
-        let is_running = self.machines[node].live.disk_process.as_ref().is_some_and(|it| it.process == process);
+        let is_running = self.machines[node]
+            .live
+            .disk_process
+            .as_ref()
+            .is_some_and(|it| it.process == process);
         self.log(|| format!("  disk of {node}: {step:?}"));
         match step {
             DiskStep::Read => {
@@ -153,7 +203,14 @@ impl World {
                 let result = (!self.command_fails(node)).then(|| self.compare_and_write(&write));
                 if result.is_none() && !self.rng.one_in(3) {
                     let after = if self.rng.one_in(2) { 0 } else { self.delay() };
-                    self.schedule(after, Event::Disk { node, process, step: DiskStep::LateWrite(write) });
+                    self.schedule(
+                        after,
+                        Event::Disk {
+                            node,
+                            process,
+                            step: DiskStep::LateWrite(write),
+                        },
+                    );
                 }
                 self.schedule_disk(node, process, DiskStep::WriteEnded(group, result));
             }
@@ -167,8 +224,14 @@ impl World {
                 self.continue_disk_cycle(node);
             }
             DiskStep::WriteEnded(group, result) => {
-                self.disk_process(node).voter.on_written(group, result == Some(true));
-                if result.is_some() { self.continue_disk_cycle(node) } else { self.fail_disk_cycle(node) }
+                self.disk_process(node)
+                    .voter
+                    .on_written(group, result == Some(true));
+                if result.is_some() {
+                    self.continue_disk_cycle(node)
+                } else {
+                    self.fail_disk_cycle(node)
+                }
             }
         }
     }
@@ -182,14 +245,25 @@ impl World {
         }
         self.send_disk_messages(node);
         let host = &self.machines[node];
-        let voter = &host.live.disk_process.as_ref().expect("it is running").voter;
-        let wake = if voter.needs_read() { self.now } else { host.real_time(voter.wake_at(host.clock(self.now))) };
+        let voter = &host
+            .live
+            .disk_process
+            .as_ref()
+            .expect("it is running")
+            .voter;
+        let wake = if voter.needs_read() {
+            self.now
+        } else {
+            host.real_time(voter.wake_at(host.clock(self.now)))
+        };
         self.disk_process(node).wake = wake;
     }
 
     fn fail_disk_cycle(&mut self, node: usize) {
         let DiskProcess { voter, writes, .. } = self.disk_process(node);
-        writes.drain(..).for_each(|write| voter.on_written(write.new.group, false));
+        writes
+            .drain(..)
+            .for_each(|write| voter.on_written(write.new.group, false));
         self.send_disk_messages(node);
         self.disk_process(node).voter.on_read_failed();
         self.disk_process(node).wake = self.now + REOPEN_INTERVAL;
@@ -199,7 +273,9 @@ impl World {
         for (group, message) in self.disk_process(node).voter.take_messages() {
             let first = group.0 as usize * self.nodes;
             match message {
-                DiskMessage::Reply { to, message } => self.send(first + DISK, to, Body::Reply(message)),
+                DiskMessage::Reply { to, message } => {
+                    self.send(first + DISK, to, Body::Reply(message))
+                }
                 DiskMessage::Reserved { .. } => {}
                 DiskMessage::Peer { to, list, message } if index(to) == node => {
                     self.send(first + DISK, to, Body::PeerVoter(message, list));
@@ -216,7 +292,9 @@ impl World {
 
     /// Checks that a healthy cluster keeps its primary through a partition or the loss of the disk, and fails over.
     pub fn exercise_disk(&mut self) {
-        let Some(primary) = self.active().next() else { return };
+        let Some(primary) = self.active().next() else {
+            return;
+        };
         let standby = 1 - primary;
         let span = LEASE * 8;
         match self.pick(3) {
@@ -230,7 +308,10 @@ impl World {
         if self.stats.faults == 0 {
             // No node is backing off, and all have the short lease.
             self.run(LEASE * 3 / 2);
-            assert!(self.active().eq([standby]), "fails_over: a failover through the disk is late");
+            assert!(
+                self.active().eq([standby]),
+                "fails_over: a failover through the disk is late"
+            );
         }
         self.expect_primary();
         self.revive(primary);

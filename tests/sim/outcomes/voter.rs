@@ -25,7 +25,11 @@ pub struct Arbiter {
 
 impl World {
     fn arbiter(&mut self, machine: usize) -> &mut Arbiter {
-        self.machines[machine].live.arbiter.as_mut().expect("it is running")
+        self.machines[machine]
+            .live
+            .arbiter
+            .as_mut()
+            .expect("it is running")
     }
 
     pub fn voter_setup(&self, index: usize) -> VoterSetup {
@@ -53,20 +57,45 @@ impl World {
         let machine = &self.machines[index];
         let config = &machine.config;
         let me = id(machine.node);
-        if machine.live.arbiter.is_some() || config.change.as_ref().is_some_and(|change| !change.involves(me)) {
+        if machine.live.arbiter.is_some()
+            || config
+                .change
+                .as_ref()
+                .is_some_and(|change| !change.involves(me))
+        {
             return;
         }
         let setup = self.voter_setup(index);
         let machine = &mut self.machines[index];
         let scope = setup.list.digest();
-        let memory = machine.live.memory.filter(|(saved, _)| *saved == scope).map(|(_, memory)| memory);
-        let Started { state, membership, write, startup } =
-            setup.start(machine.clock(self.now), machine.disk, memory, self.rng.bits());
+        let memory = machine
+            .live
+            .memory
+            .filter(|(saved, _)| *saved == scope)
+            .map(|(_, memory)| memory);
+        let Started {
+            state,
+            membership,
+            write,
+            startup,
+        } = setup.start(
+            machine.clock(self.now),
+            machine.disk,
+            memory,
+            self.rng.bits(),
+        );
         if let VoterState::Voting(voter) = &state {
             machine.live.memory = Some((scope, *voter.memory()));
         }
         machine.disk = write.unwrap_or(machine.disk);
-        machine.live.arbiter = Some(Arbiter { process, wake: self.now, state, membership, startup, scope });
+        machine.live.arbiter = Some(Arbiter {
+            process,
+            wake: self.now,
+            state,
+            membership,
+            startup,
+            scope,
+        });
         if self.scenario.has_two_groups() {
             self.restore_reservations(self.machines[index].node);
         }
@@ -81,26 +110,49 @@ impl World {
                 let commands = voter.tick(now);
                 let steps = arbiter.membership.tick(now, voter, boot);
                 self.execute_votes(machine, commands);
-                steps.into_iter().for_each(|step| self.execute_change(machine, step));
+                steps
+                    .into_iter()
+                    .for_each(|step| self.execute_change(machine, step));
             }
-            VoterState::Joining(join) => join.tick(now).into_iter().for_each(|step| self.execute_join(machine, step)),
+            VoterState::Joining(join) => join
+                .tick(now)
+                .into_iter()
+                .for_each(|step| self.execute_join(machine, step)),
             VoterState::Refused => {}
         }
         let arbiter = self.arbiter(machine);
         let wake = match &arbiter.state {
-            VoterState::Voting(voter) => voter.wake_at(now).into_iter().chain(arbiter.membership.wake_at()).min(),
+            VoterState::Voting(voter) => voter
+                .wake_at(now)
+                .into_iter()
+                .chain(arbiter.membership.wake_at())
+                .min(),
             VoterState::Joining(join) => Some(join.wake_at()),
             VoterState::Refused => None,
         };
-        self.arbiter(machine).wake = self.machines[machine].real_time(wake.unwrap_or(u64::MAX)).max(self.now + 1000);
+        self.arbiter(machine).wake = self.machines[machine]
+            .real_time(wake.unwrap_or(u64::MAX))
+            .max(self.now + 1000);
     }
 
-    pub fn on_request(&mut self, machine: usize, from: NodeId, standing: Standing, message: ToVoter, scope: Scope) {
+    pub fn on_request(
+        &mut self,
+        machine: usize,
+        from: NodeId,
+        standing: Standing,
+        message: ToVoter,
+        scope: Scope,
+    ) {
         let now = self.machines[machine].clock(self.now);
         let arbiter = self.arbiter(machine);
         if !arbiter.membership.admits_client(now, Some(scope.list)) {
             let ballot = Ballot::default();
-            let refusal = FromVoter::Refused { ballot, promised: ballot, why: Refusal::OtherVoters, live: None };
+            let refusal = FromVoter::Refused {
+                ballot,
+                promised: ballot,
+                why: Refusal::OtherVoters,
+                live: None,
+            };
             self.send(machine, from, Body::Reply(refusal));
         } else if let Some(refusal) = self.reserve(machine, scope.resources, &message) {
             self.send(machine, from, Body::Reply(refusal));
@@ -111,7 +163,13 @@ impl World {
         }
     }
 
-    pub fn on_peer_voter(&mut self, machine: usize, from: NodeId, message: &VoterMessage, list: u64) {
+    pub fn on_peer_voter(
+        &mut self,
+        machine: usize,
+        from: NodeId,
+        message: &VoterMessage,
+        list: u64,
+    ) {
         let now = self.machines[machine].clock(self.now);
         let arbiter = self.arbiter(machine);
         if !arbiter.membership.admits_peer(Some(list), message) {
@@ -119,13 +177,25 @@ impl World {
         }
         let known = match (*message, &mut arbiter.state) {
             (_, VoterState::Refused) => return,
-            (VoterMessage::Recalled { round, stage, register, boot }, VoterState::Joining(join)) => {
+            (
+                VoterMessage::Recalled {
+                    round,
+                    stage,
+                    register,
+                    boot,
+                },
+                VoterState::Joining(join),
+            ) => {
                 let step = join.on_recalled(from, round, stage, register, boot);
-                return step.into_iter().for_each(|step| self.execute_join(machine, step));
+                return step
+                    .into_iter()
+                    .for_each(|step| self.execute_join(machine, step));
             }
             (VoterMessage::Recalled { .. }, VoterState::Voting(voter)) => {
                 let step = arbiter.membership.on_recalled(now, from, message, voter);
-                return step.into_iter().for_each(|step| self.execute_change(machine, step));
+                return step
+                    .into_iter()
+                    .for_each(|step| self.execute_change(machine, step));
             }
             (VoterMessage::Recall { .. }, VoterState::Joining(join)) => join.known(),
             (VoterMessage::Recall { boot, .. }, VoterState::Voting(voter)) => {
@@ -135,7 +205,8 @@ impl World {
                 (JoinStage::Joined, register)
             }
         };
-        let answer = VoterJoin::answer(known, self.machines[machine].live.boot, message).expect("it is a query");
+        let answer = VoterJoin::answer(known, self.machines[machine].live.boot, message)
+            .expect("it is a query");
         self.send_to_voter(machine, from, answer);
     }
 
@@ -171,7 +242,9 @@ impl World {
         self.log(|| format!("machine {index} is {stage:?} with {register:?}"));
         let machine = &mut self.machines[index];
         let arbiter = machine.live.arbiter.as_mut().expect("it is running");
-        machine.disk = arbiter.startup.progress(stage, register, arbiter.membership.digest());
+        machine.disk = arbiter
+            .startup
+            .progress(stage, register, arbiter.membership.digest());
         if let (JoinStage::Joined, VoterState::Joining(join)) = (stage, &arbiter.state) {
             let voter = arbiter.startup.joined(join, register);
             machine.live.memory = Some((arbiter.scope, *voter.memory()));

@@ -44,7 +44,11 @@ pub struct Config {
 
 impl Config {
     pub fn voters(&self) -> Vec<NodeId> {
-        let votes = |node: &usize| !self.forced.is_excluded(&node.to_string(), &self.forced.votes);
+        let votes = |node: &usize| {
+            !self
+                .forced
+                .is_excluded(&node.to_string(), &self.forced.votes)
+        };
         match &self.change {
             Some(change) => change.voters_at(change.stage),
             None => (0..self.founders).filter(votes).map(id).collect(),
@@ -52,13 +56,22 @@ impl Config {
     }
 
     pub fn list(&self) -> VoterList {
-        let again: Vec<_> = self.forced.votes.iter().map(|name| id(name.parse().expect("an index"))).collect();
+        let again: Vec<_> = self
+            .forced
+            .votes
+            .iter()
+            .map(|name| id(name.parse().expect("an index")))
+            .collect();
         let steady = || VoterList::of_generation(self.generation, &self.voters(), &again);
         self.change.clone().map_or_else(steady, VoterList::changing)
     }
 
     pub fn timetable(&self) -> Timetable {
-        Timetable::new(Duration::from_nanos(if self.long_lease { LEASE_MAX } else { LEASE }))
+        Timetable::new(Duration::from_nanos(if self.long_lease {
+            LEASE_MAX
+        } else {
+            LEASE
+        }))
     }
 }
 
@@ -127,7 +140,10 @@ impl Machine {
 
     pub fn clock(&self, now: u64) -> Timestamp {
         let shown = (now - self.live.booted_at) * self.live.rate / 1000;
-        Timestamp { boot: shown, raw: shown }
+        Timestamp {
+            boot: shown,
+            raw: shown,
+        }
     }
 
     /// Returns the real time at which the clocks show `shown`.
@@ -219,15 +235,30 @@ impl World {
         let old: Vec<_> = (0..founders).map(id).collect();
         let new: Vec<_> = successors.iter().copied().map(id).collect();
         let change = VoterChange::new(&old, &new, 1, ChangeStage::Prepare);
-        let size = successors.last().map_or(founders, |last| founders.max(last + 1));
-        let is_plain =
-            matches!(scenario, Scenario::ThreeVoters | Scenario::FiveVoters | Scenario::VoterChange | Scenario::Pin);
+        let size = successors
+            .last()
+            .map_or(founders, |last| founders.max(last + 1));
+        let is_plain = matches!(
+            scenario,
+            Scenario::ThreeVoters | Scenario::FiveVoters | Scenario::VoterChange | Scenario::Pin
+        );
         let is_lock = scenario == Scenario::Lock || (scenario == Scenario::Force && rng.one_in(2));
         let groups = if scenario.has_two_groups() { 2 } else { 1 };
         let has_data = !is_lock && groups == 1 && rng.one_in(2);
-        let candidates = 2 + usize::from((is_plain || scenario == Scenario::Regrouping) && rng.one_in(3));
-        let regrouped = if groups == 2 { rng.below(ALL_RESOURCES) } else { 0 };
-        let config = Config { founders, candidates, regrouped, change, ..Config::default() };
+        let candidates =
+            2 + usize::from((is_plain || scenario == Scenario::Regrouping) && rng.one_in(3));
+        let regrouped = if groups == 2 {
+            rng.below(ALL_RESOURCES)
+        } else {
+            0
+        };
+        let config = Config {
+            founders,
+            candidates,
+            regrouped,
+            change,
+            ..Config::default()
+        };
         let machine = |index| Machine {
             node: index % size,
             group: index / size,
@@ -240,7 +271,11 @@ impl World {
             now: 0,
             machines: (0..size * groups).map(machine).collect(),
             nodes: size,
-            candidates: if scenario == Scenario::CandidateChange { 3 } else { candidates },
+            candidates: if scenario == Scenario::CandidateChange {
+                3
+            } else {
+                candidates
+            },
             is_lock,
             has_data,
             has_replica_unit: has_data && scenario == Scenario::Force && rng.one_in(2),
@@ -286,7 +321,12 @@ impl World {
         let rate = [953, 1000, 1047][self.pick(3)];
         let boot = self.unique();
         for part in self.host(machine) {
-            self.machines[part].live = Volatile { boot, booted_at: self.now, rate, ..Volatile::default() };
+            self.machines[part].live = Volatile {
+                boot,
+                booted_at: self.now,
+                rate,
+                ..Volatile::default()
+            };
         }
         self.start_daemons(machine);
     }
@@ -294,7 +334,8 @@ impl World {
     pub fn power_off(&mut self, machine: usize) {
         self.log(|| format!("machine {machine} loses power"));
         self.stats.crashes += 1;
-        self.host(machine).for_each(|part| self.machines[part].live = Volatile::default());
+        self.host(machine)
+            .for_each(|part| self.machines[part].live = Volatile::default());
         let after = self.delay();
         self.schedule(after, Event::Boot(machine));
     }
@@ -351,7 +392,12 @@ impl World {
     }
 
     fn next_timer(&self) -> (u64, Timer) {
-        let mut next = (self.events.first_key_value().map_or(u64::MAX, |(key, _)| key.0), Timer::Event);
+        let mut next = (
+            self.events
+                .first_key_value()
+                .map_or(u64::MAX, |(key, _)| key.0),
+            Timer::Event,
+        );
         for (index, machine) in self.machines.iter().enumerate() {
             let live = &machine.live;
             if let Some(client) = &live.client {
@@ -363,7 +409,11 @@ impl World {
             if let Some(instance) = &live.disk_process {
                 next = next.min((instance.wake.max(live.frozen_until), Timer::Disk(index)));
             }
-            if let Some(page) = live.page.as_ref().filter(|_| live.running.is_some() && !live.stopping) {
+            if let Some(page) = live
+                .page
+                .as_ref()
+                .filter(|_| live.running.is_some() && !live.stopping)
+            {
                 let kill = page.sent.plus(Timetable::new(page.lease).kill());
                 next = next.min((machine.real_time(kill.boot), Timer::Gate(index)));
             }
@@ -374,13 +424,27 @@ impl World {
     /// Returns how much longer the machine that handles `event` is frozen.
     fn frozen_for(&self, event: &Event) -> Option<u64> {
         let machine = match event {
-            Event::Claim(machine, _) | Event::Stopped(machine, ..) | Event::PinStored { machine, .. } => *machine,
-            Event::Disk { node, step: DiskStep::ReadEnded(_) | DiskStep::WriteEnded(..), .. } => *node,
+            Event::Claim(machine, _)
+            | Event::Stopped(machine, ..)
+            | Event::PinStored { machine, .. } => *machine,
+            Event::Disk {
+                node,
+                step: DiskStep::ReadEnded(_) | DiskStep::WriteEnded(..),
+                ..
+            } => *node,
             // A process can also be frozen between its decision and its write.
-            Event::Disk { node, step: DiskStep::Write(_), .. } => *node,
+            Event::Disk {
+                node,
+                step: DiskStep::Write(_),
+                ..
+            } => *node,
             _ => return None,
         };
-        self.machines[machine].live.frozen_until.checked_sub(self.now).filter(|left| *left > 0)
+        self.machines[machine]
+            .live
+            .frozen_until
+            .checked_sub(self.now)
+            .filter(|left| *left > 0)
     }
 
     fn apply(&mut self, event: Event) {
@@ -395,8 +459,16 @@ impl World {
             Event::Revive(machine) => self.revive(machine),
             Event::Contest => self.contest(),
             Event::Takeover(machine) => self.take_over_if_off(machine),
-            Event::PinStored { machine, process, record } => self.pin_stored(machine, process, record),
-            Event::Disk { node, process, step } => self.disk_step(node, process, step),
+            Event::PinStored {
+                machine,
+                process,
+                record,
+            } => self.pin_stored(machine, process, record),
+            Event::Disk {
+                node,
+                process,
+                step,
+            } => self.disk_step(node, process, step),
             Event::StartDaemons(machine) => self.start_daemons(machine),
             Event::Claim(machine, term) => self.claim(machine, term),
             Event::Stopped(machine, term, how) => self.stopped(machine, term, how),

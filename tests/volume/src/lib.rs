@@ -42,11 +42,16 @@ pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
     }));
     let broken = result.err().map(|cause| {
         let text = cause.downcast_ref::<String>().cloned();
-        text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_else(|| "?".into())
+        text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string))
+            .unwrap_or_else(|| "?".into())
     });
     world.stats.runs = 1;
     world.stats.seconds = world.now / (1000 * MS);
-    Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
+    Outcome {
+        stats: world.stats,
+        broken,
+        trace: world.trace.unwrap_or_default(),
+    }
 }
 
 fn heal(world: &mut World) {
@@ -55,7 +60,14 @@ fn heal(world: &mut World) {
     for node in 0..world.profile.nodes {
         world.nodes[node].slow_disk_until = 0;
         let boot = world.nodes[node].boot;
-        world.at(world.now, SimEvent::Hold { node, boot, on: false });
+        world.at(
+            world.now,
+            SimEvent::Hold {
+                node,
+                boot,
+                on: false,
+            },
+        );
         world.at(world.now, SimEvent::PowerOn { node });
     }
     let end = world.profile.faults_for_ms * MS + HEAL_FOR;

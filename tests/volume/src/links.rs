@@ -7,17 +7,43 @@ use hotspare_volume::Input;
 use hotspare_volume::message::ToReplica;
 
 impl World {
-    pub(crate) fn send(&mut self, (from, to): (usize, usize), session: u64, message: Message, data: Vec<Cell>) {
+    pub(crate) fn send(
+        &mut self,
+        (from, to): (usize, usize),
+        session: u64,
+        message: Message,
+        data: Vec<Cell>,
+    ) {
         if self.sessions.get(&pair(from, to)) != Some(&session) {
             return;
         }
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
-        let arrival = (self.now + self.delay()).max(self.last_arrival.get(&(from, to)).map_or(0, |last| last + 1));
+        let arrival = (self.now + self.delay()).max(
+            self.last_arrival
+                .get(&(from, to))
+                .map_or(0, |last| last + 1),
+        );
         self.last_arrival.insert((from, to), arrival);
-        self.at(arrival, SimEvent::Message { from, to, boots, session, message, data });
+        self.at(
+            arrival,
+            SimEvent::Message {
+                from,
+                to,
+                boots,
+                session,
+                message,
+                data,
+            },
+        );
     }
 
-    pub(crate) fn arrive(&mut self, (from, to): (usize, usize), session: u64, message: Message, data: Vec<Cell>) {
+    pub(crate) fn arrive(
+        &mut self,
+        (from, to): (usize, usize),
+        session: u64,
+        message: Message,
+        data: Vec<Cell>,
+    ) {
         let current = self.sessions.get(&pair(from, to)) == Some(&session);
         if !current && self.rng.one_in(2) {
             return; // buffered data of a closed connection may or may not arrive
@@ -33,15 +59,32 @@ impl World {
                 if !data.is_empty() {
                     self.nodes[to].works.insert(bytes, data);
                 }
-                self.handle(to, Input::FromPrimary { peer, session, message, bytes });
+                self.handle(
+                    to,
+                    Input::FromPrimary {
+                        peer,
+                        session,
+                        message,
+                        bytes,
+                    },
+                );
             }
-            Message::Primary(message) => self.handle(to, Input::FromReplica { peer, session, message }),
+            Message::Primary(message) => self.handle(
+                to,
+                Input::FromReplica {
+                    peer,
+                    session,
+                    message,
+                },
+            ),
         }
     }
 
     pub fn connect(&mut self, one: usize, other: usize) {
         let key = pair(one, other);
-        let up = [one, other].iter().all(|node| self.nodes[*node].volume.is_some());
+        let up = [one, other]
+            .iter()
+            .all(|node| self.nodes[*node].volume.is_some());
         if !up || self.down.contains_key(&key) || self.sessions.contains_key(&key) {
             return;
         }
@@ -51,8 +94,22 @@ impl World {
         self.last_arrival.remove(&(other, one));
         let session = self.session;
         let counts = !self.nodes[one].old && !self.nodes[other].old;
-        self.handle(one, Input::Connected { peer: id(other), session, counts });
-        self.handle(other, Input::Connected { peer: id(one), session, counts });
+        self.handle(
+            one,
+            Input::Connected {
+                peer: id(other),
+                session,
+                counts,
+            },
+        );
+        self.handle(
+            other,
+            Input::Connected {
+                peer: id(one),
+                session,
+                counts,
+            },
+        );
     }
 
     pub(crate) fn hang_up(&mut self, node: usize, other: usize, session: u64) {
@@ -69,8 +126,20 @@ impl World {
         self.down.insert(key, longest);
         self.at(longest, SimEvent::LinkUp { one, other });
         if let Some(session) = self.sessions.remove(&key) {
-            self.handle(one, Input::Disconnected { peer: id(other), session });
-            self.handle(other, Input::Disconnected { peer: id(one), session });
+            self.handle(
+                one,
+                Input::Disconnected {
+                    peer: id(other),
+                    session,
+                },
+            );
+            self.handle(
+                other,
+                Input::Disconnected {
+                    peer: id(one),
+                    session,
+                },
+            );
         }
     }
 }

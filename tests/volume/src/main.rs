@@ -57,15 +57,27 @@ fn current_fault_name(name: String) -> String {
 }
 
 fn parse() -> Result<Args, String> {
-    let mut all = Args { from: 1, seconds: 10, ..Args::default() };
+    let mut all = Args {
+        from: 1,
+        seconds: 10,
+        ..Args::default()
+    };
     let mut args = std::env::args().skip(1).peekable();
     while let Some(arg) = args.next() {
         if arg == "--faults" {
-            all.faults = Some(args.next_if(|name| !name.starts_with("--")).map(current_fault_name).unwrap_or_default());
+            all.faults = Some(
+                args.next_if(|name| !name.starts_with("--"))
+                    .map(current_fault_name)
+                    .unwrap_or_default(),
+            );
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is not a number"));
+        let number = || {
+            value
+                .parse::<u64>()
+                .map_err(|_| format!("{arg}: {value:?} is not a number"))
+        };
         match arg.as_str() {
             "--seed" => all.seed = Some(number()?),
             "--from" => all.from = number()?,
@@ -86,11 +98,18 @@ fn main() -> ExitCode {
             return ExitCode::from(64);
         }
     };
-    let wanted = |profile: &Profile| args.profile.as_ref().is_none_or(|name| name == profile.name);
+    let wanted = |profile: &Profile| {
+        args.profile
+            .as_ref()
+            .is_none_or(|name| name == profile.name)
+    };
     let profiles: Vec<Profile> = profile::all().into_iter().filter(wanted).collect();
     if profiles.is_empty() {
         let names: Vec<_> = profile::all().iter().map(|profile| profile.name).collect();
-        eprintln!("hotspare-volume-sim: unknown profile; available profiles: {}", names.join(", "));
+        eprintln!(
+            "hotspare-volume-sim: unknown profile; available profiles: {}",
+            names.join(", ")
+        );
         return ExitCode::from(64);
     }
     std::panic::set_hook(Box::new(|_| {}));
@@ -122,7 +141,8 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
     let (mut all, mut broken_in_all, started) = (Stats::default(), 0_u64, Instant::now());
     for profile in profiles {
         let (began, next) = (Instant::now(), AtomicU64::new(args.from));
-        let budget = Duration::from_secs(args.seconds) / u32::try_from(profiles.len()).expect("few");
+        let budget =
+            Duration::from_secs(args.seconds) / u32::try_from(profiles.len()).expect("few");
         let work = || {
             let (mut total, mut broken) = (Stats::default(), 0_u64);
             while began.elapsed() < budget {
@@ -144,10 +164,22 @@ fn explore(profiles: &[Profile], args: &Args) -> ExitCode {
                 broken += count;
             }
         });
-        println!("{:<14} {total}; broken {broken} in {:.0} s", profile.name, began.elapsed().as_secs_f64());
+        println!(
+            "{:<14} {total}; broken {broken} in {:.0} s",
+            profile.name,
+            began.elapsed().as_secs_f64()
+        );
         all.add(&total);
         broken_in_all += broken;
     }
-    println!("{:<14} {all}; broken {broken_in_all} in {:.0} s", "all volumes", started.elapsed().as_secs_f64());
-    if broken_in_all == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!(
+        "{:<14} {all}; broken {broken_in_all} in {:.0} s",
+        "all volumes",
+        started.elapsed().as_secs_f64()
+    );
+    if broken_in_all == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }

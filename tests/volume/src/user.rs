@@ -31,12 +31,21 @@ pub struct Pending {
 
 impl User {
     pub fn new(epoch: u64) -> User {
-        User { epoch, ..User::default() }
+        User {
+            epoch,
+            ..User::default()
+        }
     }
 
     /// Returns the next request unless the queue is full. `overlaps` allows overlapping writes, and `flush` forces a
     /// flush.
-    pub fn ask(&mut self, rng: &mut Rng, cells: &[Cell], (overlaps, flush): (bool, bool), now: u64) -> Option<Request> {
+    pub fn ask(
+        &mut self,
+        rng: &mut Rng,
+        cells: &[Cell],
+        (overlaps, flush): (bool, bool),
+        now: u64,
+    ) -> Option<Request> {
         if self.pending.len() >= DEPTH {
             return None;
         }
@@ -48,36 +57,78 @@ impl User {
         // Half of the requests go to a few sectors, to provoke conflicts.
         let spread = if rng.one_in(2) { total } else { total.min(16) };
         let at = rng.below(spread).min(total - len);
-        let range = Range { at: at * SECTOR, len: len * SECTOR };
-        let busy =
-            self.pending.values().any(|other| other.request.op != Op::Flush && other.request.range.overlaps(&range));
+        let range = Range {
+            at: at * SECTOR,
+            len: len * SECTOR,
+        };
+        let busy = self
+            .pending
+            .values()
+            .any(|other| other.request.op != Op::Flush && other.request.range.overlaps(&range));
         let (op, range) = match if flush { 0 } else { rng.below(20) } {
             0..4 => (Op::Flush, Range { at: 0, len: 0 }),
             4 => (Op::Read, range),
             _ if busy && !overlaps => return None,
-            5 => (Op::Write { what: WriteKind::Zeroes, durable: rng.one_in(4) }, range),
-            6 => (Op::Write { what: WriteKind::Discard, durable: false }, range),
-            _ => (Op::Write { what: WriteKind::Data, durable: rng.one_in(6) }, range),
+            5 => (
+                Op::Write {
+                    what: WriteKind::Zeroes,
+                    durable: rng.one_in(4),
+                },
+                range,
+            ),
+            6 => (
+                Op::Write {
+                    what: WriteKind::Discard,
+                    durable: false,
+                },
+                range,
+            ),
+            _ => (
+                Op::Write {
+                    what: WriteKind::Data,
+                    durable: rng.one_in(6),
+                },
+                range,
+            ),
         };
         let request = Request { tag, op, range };
-        let seen = if op == Op::Flush { self.at_rest(cells) } else { Vec::new() };
-        self.pending.insert(tag, Pending { request, since: now, seen });
+        let seen = if op == Op::Flush {
+            self.at_rest(cells)
+        } else {
+            Vec::new()
+        };
+        self.pending.insert(
+            tag,
+            Pending {
+                request,
+                since: now,
+                seen,
+            },
+        );
         Some(request)
     }
 
     /// Returns the sectors without an in-flight write, and their content.
     fn at_rest(&self, cells: &[Cell]) -> Vec<(usize, Cell)> {
         let mut busy = vec![false; cells.len()];
-        for other in self.pending.values().filter(|other| matches!(other.request.op, Op::Write { .. })) {
+        for other in self
+            .pending
+            .values()
+            .filter(|other| matches!(other.request.op, Op::Write { .. }))
+        {
             sectors(other.request.range).for_each(|sector| busy[sector] = true);
         }
-        (0..cells.len()).filter(|sector| !busy[*sector]).map(|sector| (sector, cells[sector])).collect()
+        (0..cells.len())
+            .filter(|sector| !busy[*sector])
+            .map(|sector| (sector, cells[sector]))
+            .collect()
     }
 
     /// Whether a write to this sector that came before `tag` is in flight.
     pub fn writes_to(&self, sector: usize, tag: Cell) -> bool {
         let write = |other: &Pending| {
-            matches!(other.request.op, Op::Write { .. }) && sectors(other.request.range).contains(&sector)
+            matches!(other.request.op, Op::Write { .. })
+                && sectors(other.request.range).contains(&sector)
         };
         self.pending.range(..tag).any(|(_, other)| write(other))
     }

@@ -10,11 +10,20 @@ fn invariants_hold_in_every_profile() {
         let (mut joins, mut contradicted) = (0, 0);
         for seed in 1..=SEEDS {
             let outcome = run(&profile, seed, false);
-            assert!(outcome.broken.is_none(), "profile {} seed {seed}: {:?}", profile.name, outcome.broken);
+            assert!(
+                outcome.broken.is_none(),
+                "profile {} seed {seed}: {:?}",
+                profile.name,
+                outcome.broken
+            );
             joins += outcome.stats.joins;
             contradicted += outcome.stats.contradicted;
         }
-        assert!(joins > 2 * SEEDS, "profile {}: copies were hardly ever lost and back ({joins})", profile.name);
+        assert!(
+            joins > 2 * SEEDS,
+            "profile {}: copies were hardly ever lost and back ({joins})",
+            profile.name
+        );
         let apart = profile.apart && profile.restores.is_some();
         assert_eq!(
             apart,
@@ -33,10 +42,20 @@ fn a_seed_replays_exactly() {
 
 #[test]
 fn regression_seeds_pass() {
-    for line in include_str!("regressions.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
+    for line in include_str!("regressions.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#') && !line.is_empty())
+    {
         let (name, rest) = line.split_once(' ').expect("profile seed why");
-        let seed = rest.split(' ').next().and_then(|seed| seed.parse().ok()).expect("a seed");
-        let profile = profile::all().into_iter().find(|profile| profile.name == name).expect("a profile");
+        let seed = rest
+            .split(' ')
+            .next()
+            .and_then(|seed| seed.parse().ok())
+            .expect("a seed");
+        let profile = profile::all()
+            .into_iter()
+            .find(|profile| profile.name == name)
+            .expect("a profile");
         let outcome = run(&profile, seed, false);
         assert!(outcome.broken.is_none(), "{line}: {:?}", outcome.broken);
     }

@@ -28,18 +28,50 @@ programs!(
 /// Each program: its command, its section, what its page says besides.
 fn programs() -> Vec<(Command, &'static str, &'static str)> {
     vec![
-        (arbiter::Args::command(), "8", include_str!("pages/arbiter.roff")),
+        (
+            arbiter::Args::command(),
+            "8",
+            include_str!("pages/arbiter.roff"),
+        ),
         (database::Args::command(), "8", ""),
-        (fence::Args::command(), "8", include_str!("pages/fence.roff")),
+        (
+            fence::Args::command(),
+            "8",
+            include_str!("pages/fence.roff"),
+        ),
         (gate::Args::command(), "8", include_str!("pages/gate.roff")),
         (generator::Args::command(), "8", ""),
-        (heartbeat::Args::command(), "8", include_str!("pages/heartbeat.roff")),
+        (
+            heartbeat::Args::command(),
+            "8",
+            include_str!("pages/heartbeat.roff"),
+        ),
         (hotspare::Args::command(), "1", ""),
-        (lease::Args::command(), "1", include_str!("pages/lease.roff")),
-        (leased::Args::command(), "8", include_str!("pages/leased.roff")),
-        (probe::Args::command(), "8", include_str!("pages/probe.roff")),
-        (replicate::Args::command(), "8", include_str!("pages/replicate.roff")),
-        (vip_claim::Args::command(), "8", include_str!("pages/vip-claim.roff")),
+        (
+            lease::Args::command(),
+            "1",
+            include_str!("pages/lease.roff"),
+        ),
+        (
+            leased::Args::command(),
+            "8",
+            include_str!("pages/leased.roff"),
+        ),
+        (
+            probe::Args::command(),
+            "8",
+            include_str!("pages/probe.roff"),
+        ),
+        (
+            replicate::Args::command(),
+            "8",
+            include_str!("pages/replicate.roff"),
+        ),
+        (
+            vip_claim::Args::command(),
+            "8",
+            include_str!("pages/vip-claim.roff"),
+        ),
     ]
 }
 
@@ -75,7 +107,9 @@ pub fn render() -> Result<BTreeMap<PathBuf, Vec<u8>>> {
             man.render_options_section(&mut page)?;
             for nested in sub.get_subcommands().filter(|_| !sub.is_hide_set()) {
                 page.extend(
-                    format!(".SH \"COMMAND {} {}\"\n", sub.get_name(), nested.get_name()).to_uppercase().bytes(),
+                    format!(".SH \"COMMAND {} {}\"\n", sub.get_name(), nested.get_name())
+                        .to_uppercase()
+                        .bytes(),
                 );
                 let man = clap_mangen::Man::new(nested.clone());
                 man.render_description_section(&mut page)?;
@@ -84,7 +118,10 @@ pub fn render() -> Result<BTreeMap<PathBuf, Vec<u8>>> {
         }
         page.extend(more.bytes());
         page.extend(COMMON.bytes());
-        files.insert(Path::new("docs/man").join(format!("{name}.{section}")), page);
+        files.insert(
+            Path::new("docs/man").join(format!("{name}.{section}")),
+            page,
+        );
         for (shell, file) in [
             (Shell::Bash, format!("{name}.bash")),
             (Shell::Fish, format!("{name}.fish")),

@@ -26,7 +26,13 @@ mod tests {
     #[test]
     fn man_pages_and_completions_are_up_to_date() {
         let mut outdated = docs::render().unwrap();
-        outdated.retain(|path, content| !std::fs::read(Path::new(ROOT).join(path)).is_ok_and(|file| file == *content));
-        assert!(outdated.is_empty(), "{:?} are out of date: run `make fix`", outdated.keys());
+        outdated.retain(|path, content| {
+            !std::fs::read(Path::new(ROOT).join(path)).is_ok_and(|file| file == *content)
+        });
+        assert!(
+            outdated.is_empty(),
+            "{:?} are out of date: run `make fix`",
+            outdated.keys()
+        );
     }
 }

@@ -61,7 +61,10 @@ impl Page {
             }
             Tag::Link { dest_url, .. } => {
                 let page = dest_url.split('#').next().unwrap_or_default();
-                self.link = PAGES.iter().find(|(file, _)| *file == page).map(|(_, name)| *name);
+                self.link = PAGES
+                    .iter()
+                    .find(|(file, _)| *file == page)
+                    .map(|(_, name)| *name);
             }
             _ => {}
         }
@@ -103,7 +106,13 @@ impl Page {
     fn tagged(&mut self) {
         let row = std::mem::take(&mut self.row);
         let mut text = row.get(1).cloned().unwrap_or_default();
-        for (name, cell) in self.head.iter().zip(&row).skip(2).filter(|(_, cell)| !cell.is_empty()) {
+        for (name, cell) in self
+            .head
+            .iter()
+            .zip(&row)
+            .skip(2)
+            .filter(|(_, cell)| !cell.is_empty())
+        {
             let _ = write!(text, " ({name}: {cell})");
         }
         let tag = row.first().map(String::as_str).unwrap_or_default();
@@ -118,7 +127,11 @@ fn escaped(text: &str) -> String {
 /// Whole lines, none of which begins like a troff request.
 fn lines(text: &str) -> String {
     text.lines().fold(String::new(), |mut all, line| {
-        let guard = if line.starts_with(['.', '\'']) { "\\&" } else { "" };
+        let guard = if line.starts_with(['.', '\'']) {
+            "\\&"
+        } else {
+            ""
+        };
         let _ = writeln!(all, "{guard}{line}");
         all
     })

@@ -3,8 +3,13 @@
 use clap_complete::Shell;
 
 /// Options that take a name, and of what.
-const OPTIONS: [(&str, &str); 5] =
-    [("to", "nodes"), ("lost", "nodes"), ("back", "nodes"), ("group", "groups"), ("volume", "volumes")];
+const OPTIONS: [(&str, &str); 5] = [
+    ("to", "nodes"),
+    ("lost", "nodes"),
+    ("back", "nodes"),
+    ("group", "groups"),
+    ("volume", "volumes"),
+];
 /// Subcommands whose positional arguments are names.
 const POSITIONALS: [(&str, &str); 12] = [
     ("switchover", "groups"),
@@ -34,7 +39,10 @@ pub fn offered(shell: Shell, script: &str) -> String {
         match shell {
             Shell::Bash => {
                 let case = line.trim().strip_suffix(')').unwrap_or_default().to_owned();
-                if let Some(name) = case.strip_prefix("hotspare__subcmd__").or(case.strip_prefix("hotspare__")) {
+                if let Some(name) = case
+                    .strip_prefix("hotspare__subcmd__")
+                    .or(case.strip_prefix("hotspare__"))
+                {
                     let name = name.replace("__subcmd__", "-");
                     command = POSITIONALS
                         .iter()
@@ -42,10 +50,16 @@ pub fn offered(shell: Shell, script: &str) -> String {
                         .map_or("", |(_, what)| what);
                 }
                 if let Some(name) = case.strip_prefix("--") {
-                    option = OPTIONS.iter().find(|(word, _)| *word == name).map(|(_, what)| *what);
+                    option = OPTIONS
+                        .iter()
+                        .find(|(word, _)| *word == name)
+                        .map(|(_, what)| *what);
                 }
                 if let Some(what) = option.filter(|_| line.contains("compgen -f")) {
-                    line = line.replace("compgen -f", &format!("compgen -W \"{}\" --", name_query(what)));
+                    line = line.replace(
+                        "compgen -f",
+                        &format!("compgen -W \"{}\" --", name_query(what)),
+                    );
                     option = None;
                 }
                 if !command.is_empty() && line.trim_start().starts_with("opts=\"") {
@@ -54,7 +68,11 @@ pub fn offered(shell: Shell, script: &str) -> String {
                 }
             }
             Shell::Zsh => {
-                for (place, what) in [("NODE", "nodes"), ("GROUP", "groups"), ("VOLUME", "volumes")] {
+                for (place, what) in [
+                    ("NODE", "nodes"),
+                    ("GROUP", "groups"),
+                    ("VOLUME", "volumes"),
+                ] {
                     line = line.replace(
                         &format!(":{place}:_default"),
                         &format!(":{place}:{{compadd -- {}}}", name_query(what)),
@@ -69,13 +87,17 @@ pub fn offered(shell: Shell, script: &str) -> String {
                     (":new", "nodes"),
                 ] {
                     if line.trim_start().starts_with(&format!("'{place}")) {
-                        line = line.replace(":_default'", &format!(":{{compadd -- {}}}'", name_query(what)));
+                        line = line.replace(
+                            ":_default'",
+                            &format!(":{{compadd -- {}}}'", name_query(what)),
+                        );
                     }
                 }
             }
             _ => {
-                let named =
-                    OPTIONS.iter().find(|(word, _)| line.contains(&format!(" -l {word} ")) && line.ends_with(" -r"));
+                let named = OPTIONS.iter().find(|(word, _)| {
+                    line.contains(&format!(" -l {word} ")) && line.ends_with(" -r")
+                });
                 if let Some((_, what)) = named {
                     line.push_str(&format!(" -f -a \"(hotspare names {what} 2>/dev/null)\""));
                 }

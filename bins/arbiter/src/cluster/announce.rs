@@ -19,17 +19,30 @@ impl ClusterVoter {
     pub(super) fn announce(&mut self, now: Timestamp) -> Vec<Outgoing> {
         self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
         let problem = self.abstention(now).or_else(|| self.health_problem());
-        self.problems.record(self.me.id, now, problem.iter().cloned().collect());
+        self.problems
+            .record(self.me.id, now, problem.iter().cloned().collect());
 
         let config = &self.config;
-        let report = Frame::voter_report(config.digest, config.settings, problem.iter().cloned().collect());
+        let report = Frame::voter_report(
+            config.digest,
+            config.settings,
+            problem.iter().cloned().collect(),
+        );
         let list = identity::voter_list(config).digest();
         let mut outbox = Outbox::default();
         for node in config.nodes.iter().filter(|node| node.id != self.me.id) {
             if config.runs_voter(&node.name) {
-                outbox.peers.entry((node.id, list)).or_default().push(report.clone());
+                outbox
+                    .peers
+                    .entry((node.id, list))
+                    .or_default()
+                    .push(report.clone());
             } else if problem.is_some() || self.was_joining {
-                outbox.clients.entry(node.id).or_default().push(report.clone());
+                outbox
+                    .clients
+                    .entry(node.id)
+                    .or_default()
+                    .push(report.clone());
             }
         }
 
@@ -40,35 +53,52 @@ impl ClusterVoter {
 
     /// Explains why this voter does not vote in some group.
     fn abstention(&self, now: Timestamp) -> Option<Reason> {
-        self.groups.values().find_map(|group| match self.voting_state(group, now) {
-            VotingState::Voting(_) => None,
-            VotingState::Refused { refused } => Some(Reason::new(Cause::OtherMachine, refused)),
-            VotingState::Joining { waits_for, .. } if waits_for.is_empty() => {
-                Some(Reason::new(Cause::Backoff, "it is joining, which takes 66 s"))
-            }
-            VotingState::Joining { waits_for, .. } => {
-                Some(Reason::new(Cause::NoQuorum, format!("it is joining, and waits for {}", waits_for.join(" and "))))
-            }
-        })
+        self.groups
+            .values()
+            .find_map(|group| match self.voting_state(group, now) {
+                VotingState::Voting(_) => None,
+                VotingState::Refused { refused } => Some(Reason::new(Cause::OtherMachine, refused)),
+                VotingState::Joining { waits_for, .. } if waits_for.is_empty() => Some(
+                    Reason::new(Cause::Backoff, "it is joining, which takes 66 s"),
+                ),
+                VotingState::Joining { waits_for, .. } => Some(Reason::new(
+                    Cause::NoQuorum,
+                    format!("it is joining, and waits for {}", waits_for.join(" and ")),
+                )),
+            })
     }
 
     /// Returns the critical finding of a witness. A candidate's lease client reports its own. The file is on tmpfs.
     fn health_problem(&self) -> Option<Reason> {
-        if self.config.groups_of(&self.me.name).any(|group| !group.is_lock()) {
+        if self
+            .config
+            .groups_of(&self.me.name)
+            .any(|group| !group.is_lock())
+        {
             return None;
         }
 
         let findings = health::read(Path::new(health::FINDINGS_FILE)).ok()?;
-        let critical = findings.iter().find(|it| it.grade == health::Grade::Bad && it.group.is_none())?;
+        let critical = findings
+            .iter()
+            .find(|it| it.grade == health::Grade::Bad && it.group.is_none())?;
         Some(Reason::new(Cause::Unhealthy, critical.describe()))
     }
 
     /// The source is not authenticated, so status shows this only for a voter that does not answer.
     pub(super) fn note_rejected_handshake(&mut self, now: Timestamp, source: IpAddr) {
         let source = source.to_canonical();
-        if let Some(node) = self.config.active_nodes().find(|node| node.link_addresses().any(|link| link == source)) {
-            let text = format!("its keys differ from those in the configuration of {}", self.me.name);
-            self.problems.record(node.id, now, vec![Reason::new(Cause::ConfigDiffers, text)]);
+        if let Some(node) = self
+            .config
+            .active_nodes()
+            .find(|node| node.link_addresses().any(|link| link == source))
+        {
+            let text = format!(
+                "its keys differ from those in the configuration of {}",
+                self.me.name
+            );
+            self.problems
+                .record(node.id, now, vec![Reason::new(Cause::ConfigDiffers, text)]);
         }
     }
 }

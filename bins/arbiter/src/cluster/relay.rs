@@ -22,10 +22,25 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// As [`ClusterVoter::receive`].
-    pub fn receive_from_disk(&mut self, now: Timestamp, datagram: &DiskDatagram) -> Result<Vec<Outgoing>, Failure> {
-        let is_known = self.config.quorum_disks_of(&self.me.name).any(|disk| disk.id == datagram.disk);
-        let [Frame { body: FrameBody::Voters(list), .. }, query @ Frame { body: FrameBody::PeerVoter(_), .. }] =
-            datagram.frames.as_slice()
+    pub fn receive_from_disk(
+        &mut self,
+        now: Timestamp,
+        datagram: &DiskDatagram,
+    ) -> Result<Vec<Outgoing>, Failure> {
+        let is_known = self
+            .config
+            .quorum_disks_of(&self.me.name)
+            .any(|disk| disk.id == datagram.disk);
+        let [
+            Frame {
+                body: FrameBody::Voters(list),
+                ..
+            },
+            query @ Frame {
+                body: FrameBody::PeerVoter(_),
+                ..
+            },
+        ] = datagram.frames.as_slice()
         else {
             return Ok(Vec::new());
         };
@@ -36,23 +51,42 @@ impl ClusterVoter {
             return self.handle_frames(now, datagram.disk, false, datagram.frames.clone());
         }
         let mut outbox = Outbox::default();
-        if self.config.nodes.iter().any(|node| node.id == datagram.node) {
-            outbox.peers.insert((datagram.node, *list), vec![query.clone()]);
+        if self
+            .config
+            .nodes
+            .iter()
+            .any(|node| node.id == datagram.node)
+        {
+            outbox
+                .peers
+                .insert((datagram.node, *list), vec![query.clone()]);
         }
         Ok(self.encrypt(now, outbox))
     }
 
     /// Passes a peer voter's replies on to the disks.
     pub(super) fn relay_replies(&mut self, from: NodeId, frames: &[Frame]) {
-        let is_reply = |frame: &Frame| matches!(frame.body, FrameBody::PeerVoter(VoterMessage::Recalled { .. }));
+        let is_reply = |frame: &Frame| {
+            matches!(
+                frame.body,
+                FrameBody::PeerVoter(VoterMessage::Recalled { .. })
+            )
+        };
         if !frames.iter().any(is_reply) {
             return;
         }
         // The peer's queries are meant for this node alone.
-        let relayed = frames.iter().filter(|frame| is_reply(frame) || matches!(frame.body, FrameBody::Voters(_)));
+        let relayed = frames
+            .iter()
+            .filter(|frame| is_reply(frame) || matches!(frame.body, FrameBody::Voters(_)));
         for disk in self.config.quorum_disks_of(&self.me.name) {
-            let datagram = DiskDatagram { disk: disk.id, node: from, frames: relayed.clone().cloned().collect() };
-            self.to_disks.push((disk_socket::voter_path(&disk.name), datagram));
+            let datagram = DiskDatagram {
+                disk: disk.id,
+                node: from,
+                frames: relayed.clone().cloned().collect(),
+            };
+            self.to_disks
+                .push((disk_socket::voter_path(&disk.name), datagram));
         }
     }
 
@@ -62,8 +96,13 @@ impl ClusterVoter {
             for ((_, list), frames) in outbox.peers.iter().filter(|((to, _), _)| *to == disk.id) {
                 for chunk in frames.chunks(24) {
                     let frames = [&[Frame::voters(*list)][..], chunk].concat();
-                    let datagram = DiskDatagram { disk: disk.id, node: self.me.id, frames };
-                    self.to_disks.push((disk_socket::voter_path(&disk.name), datagram));
+                    let datagram = DiskDatagram {
+                        disk: disk.id,
+                        node: self.me.id,
+                        frames,
+                    };
+                    self.to_disks
+                        .push((disk_socket::voter_path(&disk.name), datagram));
                 }
             }
             outbox.peers.retain(|(to, _), _| *to != disk.id);

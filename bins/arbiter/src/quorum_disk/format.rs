@@ -27,7 +27,11 @@ pub struct DiskState {
 #[serde(rename_all = "kebab-case")]
 pub enum DiskContent {
     Blank,
-    Formatted { name: String, cluster: String, is_used: bool },
+    Formatted {
+        name: String,
+        cluster: String,
+        is_used: bool,
+    },
 }
 
 /// Reads the state of a device without writing to it.
@@ -45,17 +49,30 @@ fn read_state(device: &Path) -> io::Result<DiskState> {
     let (first, sectors) = bytes.split_at(disk.block_size);
     if matches!(decode_header(first), Ok(None)) {
         check_blank(&disk)?;
-        return Ok(DiskState { identifier, content: DiskContent::Blank });
+        return Ok(DiskState {
+            identifier,
+            content: DiskContent::Blank,
+        });
     }
     let Header { name, cluster, .. } = read_header(first, identifier)?;
     let is_used = sectors.iter().any(|byte| *byte != 0);
-    Ok(DiskState { identifier, content: DiskContent::Formatted { name, cluster, is_used } })
+    Ok(DiskState {
+        identifier,
+        content: DiskContent::Formatted {
+            name,
+            cluster,
+            is_used,
+        },
+    })
 }
 
 /// Makes an empty device a quorum disk of `cluster`, and prints its line for the configuration.
 pub fn format_disk(device: &Path, cluster: &str) -> Result<Exit, Failure> {
     if cluster.trim().is_empty() || cluster.len() > limits::CLUSTER {
-        return Err(Failure::new(Exit::Usage, "invalid cluster name\nUse the name on the `cluster` line."));
+        return Err(Failure::new(
+            Exit::Usage,
+            "invalid cluster name\nUse the name on the `cluster` line.",
+        ));
     }
     print_line("format", device, write_header(device, cluster))
 }
@@ -72,15 +89,28 @@ pub fn test_disk(device: &Path) -> Result<Exit, Failure> {
 fn explain(verb: &str, device: &Path, error: &Error) -> Failure {
     let (exit, help) = match error.kind() {
         ErrorKind::PermissionDenied => (Exit::NoPerm, "Run this command as root."),
-        ErrorKind::ResourceBusy => (Exit::No, "The device is in use. For a path of a multipath device, name the map."),
-        _ => (Exit::No, "A quorum disk needs a whole SCSI disk of its own that supports COMPARE AND WRITE."),
+        ErrorKind::ResourceBusy => (
+            Exit::No,
+            "The device is in use. For a path of a multipath device, name the map.",
+        ),
+        _ => (
+            Exit::No,
+            "A quorum disk needs a whole SCSI disk of its own that supports COMPARE AND WRITE.",
+        ),
     };
-    Failure::new(exit, format!("cannot {verb} {}: {error}\n{help}", device.display()))
+    Failure::new(
+        exit,
+        format!("cannot {verb} {}: {error}\n{help}", device.display()),
+    )
 }
 
 fn print_line(verb: &str, device: &Path, result: io::Result<Header>) -> Result<Exit, Failure> {
     let header = result.map_err(|error| explain(verb, device, &error))?;
-    say!("quorum-disk {} device={}", quoted(&header.name), quoted(&device.to_string_lossy()));
+    say!(
+        "quorum-disk {} device={}",
+        quoted(&header.name),
+        quoted(&device.to_string_lossy())
+    );
     Ok(Exit::Done)
 }
 
@@ -95,11 +125,18 @@ fn open_exclusively(device: &Path) -> io::Result<ScsiDisk> {
 fn write_header(device: &Path, cluster: &str) -> io::Result<Header> {
     let mut disk = open_exclusively(device)?;
     if let Ok(Some(old)) = decode_header(&disk.read(0, 1)?) {
-        return Err(Error::other(format!("it already is quorum disk {} of cluster {}", old.name, old.cluster)));
+        return Err(Error::other(format!(
+            "it already is quorum disk {} of cluster {}",
+            old.name, old.cluster
+        )));
     }
     check_blank(&disk)?;
     let name = format!("disk-{:08x}", clock::seed() >> 32);
-    let header = Header { identifier: disk.identifier()?, name, cluster: cluster.into() };
+    let header = Header {
+        identifier: disk.identifier()?,
+        name,
+        cluster: cluster.into(),
+    };
     test_compare_and_write(&mut disk)?;
     let size = disk.block_size;
     if !disk.compare_and_write(0, &vec![0; size], &encode_header(&header, size))? {
@@ -114,8 +151,14 @@ fn check_blank(disk: &ScsiDisk) -> io::Result<()> {
     for start in [0, disk.blocks - span] {
         for offset in (0..span).step_by(chunk) {
             let count = (span - offset).min(chunk as u64) as usize;
-            if disk.read(start + offset, count)?.iter().any(|byte| *byte != 0) {
-                return Err(Error::other("it contains data; if no node needs that, zero its first and last 8 MiB"));
+            if disk
+                .read(start + offset, count)?
+                .iter()
+                .any(|byte| *byte != 0)
+            {
+                return Err(Error::other(
+                    "it contains data; if no node needs that, zero its first and last 8 MiB",
+                ));
             }
         }
     }
@@ -126,17 +169,30 @@ fn check_blank(disk: &ScsiDisk) -> io::Result<()> {
 fn test_compare_and_write(disk: &mut ScsiDisk) -> io::Result<()> {
     let block = SCRATCH + 1;
     let require = |holds: bool, fault: &str| {
-        if holds { Ok(()) } else { Err(Error::other(format!("its COMPARE AND WRITE {fault}"))) }
+        if holds {
+            Ok(())
+        } else {
+            Err(Error::other(format!("its COMPARE AND WRITE {fault}")))
+        }
     };
     let original = disk.read(block, 1)?;
     let pattern = clock::seed().to_be_bytes().repeat(disk.block_size / 8);
-    require(disk.compare_and_write(block, &original, &pattern)?, "rejects matching data")?;
+    require(
+        disk.compare_and_write(block, &original, &pattern)?,
+        "rejects matching data",
+    )?;
     require(disk.read(block, 1)? == pattern, "does not write")?;
     for at in [0, disk.block_size - 1] {
         let mut other = pattern.clone();
         other[at] ^= 1;
-        require(!disk.compare_and_write(block, &other, &original)?, "does not report a mismatch")?;
+        require(
+            !disk.compare_and_write(block, &other, &original)?,
+            "does not report a mismatch",
+        )?;
         require(disk.read(block, 1)? == pattern, "writes despite a mismatch")?;
     }
-    require(disk.compare_and_write(block, &pattern, &original)?, "rejects matching data")
+    require(
+        disk.compare_and_write(block, &pattern, &original)?,
+        "rejects matching data",
+    )
 }

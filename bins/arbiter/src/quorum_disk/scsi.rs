@@ -65,17 +65,25 @@ impl Outcome {
     fn check_flush(self, has_fua: bool) -> io::Result<()> {
         match self {
             Outcome::Good { .. } => Ok(()),
-            Outcome::Sense { key: ILLEGAL_REQUEST } if has_fua => Ok(()),
+            Outcome::Sense {
+                key: ILLEGAL_REQUEST,
+            } if has_fua => Ok(()),
             other => Err(other.into_error("SYNCHRONIZE CACHE")),
         }
     }
 
     fn into_error(self, command: &str) -> Error {
         match self {
-            Outcome::Sense { key: ILLEGAL_REQUEST } => Error::other(format!("the device does not support {command}")),
+            Outcome::Sense {
+                key: ILLEGAL_REQUEST,
+            } => Error::other(format!("the device does not support {command}")),
             Outcome::Sense { key: DATA_PROTECT } => Error::from_raw_os_error(libc::EROFS),
-            Outcome::Sense { key } => Error::other(format!("{command} failed with sense key {key:#x}")),
-            Outcome::Good { missing } => Error::other(format!("{command} returned {missing} bytes too few")),
+            Outcome::Sense { key } => {
+                Error::other(format!("{command} failed with sense key {key:#x}"))
+            }
+            Outcome::Good { missing } => {
+                Error::other(format!("{command} returned {missing} bytes too few"))
+            }
         }
     }
 }
@@ -96,16 +104,29 @@ impl ScsiDisk {
         let flags = libc::O_NONBLOCK | if exclusive { libc::O_EXCL } else { 0 };
         let file = File::options().read(true).custom_flags(flags).open(path)?;
         check_whole_disk(&file)?;
-        let mut disk = ScsiDisk { file, block_size: 0, blocks: 0, has_fua: true };
+        let mut disk = ScsiDisk {
+            file,
+            block_size: 0,
+            blocks: 0,
+            has_fua: true,
+        };
         let mut capacity = [0; 32];
-        match disk.execute(&[0x9e, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 32, 0, 0], FROM_DEVICE, &mut capacity)? {
+        match disk.execute(
+            &[0x9e, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 32, 0, 0],
+            FROM_DEVICE,
+            &mut capacity,
+        )? {
             Outcome::Good { .. } => {}
             other => return Err(other.into_error("READ CAPACITY (16)")),
         }
-        disk.blocks = u64::from_be_bytes(capacity[..8].try_into().expect("8 bytes")).saturating_add(1);
+        disk.blocks =
+            u64::from_be_bytes(capacity[..8].try_into().expect("8 bytes")).saturating_add(1);
         disk.block_size = u32::from_be_bytes(capacity[8..12].try_into().expect("4 bytes")) as usize;
         if !matches!(disk.block_size, 512 | 1024 | 2048 | 4096) {
-            return Err(Error::other(format!("its block size of {} bytes is not supported", disk.block_size)));
+            return Err(Error::other(format!(
+                "its block size of {} bytes is not supported",
+                disk.block_size
+            )));
         }
         Ok(disk)
     }
@@ -114,7 +135,9 @@ impl ScsiDisk {
     pub fn identifier(&self) -> io::Result<u64> {
         let mut page = [0; 1024];
         match self.execute(&[0x12, 1, 0x83, 4, 0, 0], FROM_DEVICE, &mut page)? {
-            Outcome::Good { .. } => designator(&page).map(fnv1a).ok_or_else(|| Error::other("it has no identifier")),
+            Outcome::Good { .. } => designator(&page)
+                .map(fnv1a)
+                .ok_or_else(|| Error::other("it has no identifier")),
             other => Err(other.into_error("INQUIRY for page 0x83")),
         }
     }
@@ -122,7 +145,11 @@ impl ScsiDisk {
     /// Reads `count` blocks.
     pub fn read(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
         let mut data = vec![0; count * self.block_size];
-        match self.execute(&block_command(0x88, 0, first, count), FROM_DEVICE, &mut data)? {
+        match self.execute(
+            &block_command(0x88, 0, first, count),
+            FROM_DEVICE,
+            &mut data,
+        )? {
             Outcome::Good { missing: 0 } => Ok(data),
             other => Err(other.into_error("READ (16)")),
         }
@@ -130,17 +157,25 @@ impl ScsiDisk {
 
     /// Atomically and durably replaces one block if it equals `expected`, and returns whether it did. After an error,
     /// the outcome is unknown.
-    pub fn compare_and_write(&mut self, block: u64, expected: &[u8], new: &[u8]) -> io::Result<bool> {
+    pub fn compare_and_write(
+        &mut self,
+        block: u64,
+        expected: &[u8],
+        new: &[u8],
+    ) -> io::Result<bool> {
         assert!(expected.len() == self.block_size && new.len() == self.block_size);
         let command = block_command(0x89, if self.has_fua { FUA } else { 0 }, block, 1);
         match self.execute(&command, TO_DEVICE, &mut [expected, new].concat())? {
             // Linux's target accepts FUA but ignores it if the backing disk lacks it, so every write is flushed.
             Outcome::Good { .. } => {
-                let flushed = self.execute_once(&[0x35, 0, 0, 0, 0, 0, 0, 0, 0, 0], NO_DATA, &mut [])?;
+                let flushed =
+                    self.execute_once(&[0x35, 0, 0, 0, 0, 0, 0, 0, 0, 0], NO_DATA, &mut [])?;
                 flushed.check_flush(self.has_fua).map(|()| true)
             }
             Outcome::Sense { key: MISCOMPARE } => Ok(false),
-            Outcome::Sense { key: ILLEGAL_REQUEST } if self.has_fua => {
+            Outcome::Sense {
+                key: ILLEGAL_REQUEST,
+            } if self.has_fua => {
                 self.has_fua = false;
                 self.compare_and_write(block, expected, new)
             }
@@ -151,7 +186,9 @@ impl ScsiDisk {
     fn execute(&self, command: &[u8], direction: i32, data: &mut [u8]) -> io::Result<Outcome> {
         for _ in 1..TRIES {
             match self.execute_once(command, direction, data)? {
-                Outcome::Sense { key: UNIT_ATTENTION } => {}
+                Outcome::Sense {
+                    key: UNIT_ATTENTION,
+                } => {}
                 outcome => return Ok(outcome),
             }
         }
@@ -178,11 +215,13 @@ impl ScsiDisk {
         }
         // Some kernels also set the host status when the device has reported an error.
         match (header.status, sense_key(&sense)) {
-            (0, _) if header.host_status == 0 && header.driver_status == 0 => {
-                Ok(Outcome::Good { missing: header.residual })
-            }
+            (0, _) if header.host_status == 0 && header.driver_status == 0 => Ok(Outcome::Good {
+                missing: header.residual,
+            }),
             (CHECK_CONDITION, Some(key)) => Ok(Outcome::Sense { key }),
-            (RESERVATION_CONFLICT, _) => Err(Error::other("another initiator has reserved the device")),
+            (RESERVATION_CONFLICT, _) => {
+                Err(Error::other("another initiator has reserved the device"))
+            }
             (status, _) => Err(Error::other(format!(
                 "the device did not complete a command (status {status:#x}, host status {:#x})",
                 header.host_status
@@ -197,22 +236,34 @@ fn check_whole_disk(file: &File) -> io::Result<()> {
     if !metadata.file_type().is_block_device() {
         return Err(Error::other("it is not a block device"));
     }
-    let (major, minor) = (nix::sys::stat::major(metadata.rdev()), nix::sys::stat::minor(metadata.rdev()));
+    let (major, minor) = (
+        nix::sys::stat::major(metadata.rdev()),
+        nix::sys::stat::minor(metadata.rdev()),
+    );
     let sysfs = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
-    let is_multipath = std::fs::read_to_string(sysfs.join("dm/uuid")).is_ok_and(|uuid| uuid.starts_with("mpath-"));
+    let is_multipath =
+        std::fs::read_to_string(sysfs.join("dm/uuid")).is_ok_and(|uuid| uuid.starts_with("mpath-"));
     if sysfs.join("partition").exists() {
         Err(Error::other("it is a partition, not a whole disk"))
     } else if is_multipath || sysfs.join("device/scsi_disk").exists() {
         Ok(())
     } else {
-        Err(Error::other("it is neither a SCSI disk nor a multipath device"))
+        Err(Error::other(
+            "it is neither a SCSI disk nor a multipath device",
+        ))
     }
 }
 
 /// Builds a 16-byte command. COMPARE AND WRITE has only the last byte of the count.
 fn block_command(operation: u8, flags: u8, first: u64, count: usize) -> Vec<u8> {
     let count = u32::try_from(count).expect("a few blocks");
-    [&[operation, flags][..], &first.to_be_bytes(), &count.to_be_bytes(), &[0, 0]].concat()
+    [
+        &[operation, flags][..],
+        &first.to_be_bytes(),
+        &count.to_be_bytes(),
+        &[0, 0],
+    ]
+    .concat()
 }
 
 /// Returns the sense key of a current error, in the fixed or the descriptor format.
@@ -236,7 +287,12 @@ fn designator(page: &[u8]) -> Option<&[u8]> {
         found.push((head[1] & 0x3f, value));
         rest = next;
     }
-    [3, 2, 8, 1].into_iter().find_map(|kind| found.iter().find(|(it, _)| *it == kind).map(|(_, value)| *value))
+    [3, 2, 8, 1].into_iter().find_map(|kind| {
+        found
+            .iter()
+            .find(|(it, _)| *it == kind)
+            .map(|(_, value)| *value)
+    })
 }
 
 #[cfg(test)]
@@ -245,22 +301,47 @@ mod tests {
 
     #[test]
     fn commands_have_the_layout_of_the_standard() {
-        assert_eq!(block_command(0x89, FUA, 0x0102, 1), [0x89, 8, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 1, 0, 0]);
-        assert_eq!(size_of::<SgIoHeader>(), if cfg!(target_pointer_width = "64") { 88 } else { 64 });
+        assert_eq!(
+            block_command(0x89, FUA, 0x0102, 1),
+            [0x89, 8, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 1, 0, 0]
+        );
+        assert_eq!(
+            size_of::<SgIoHeader>(),
+            if cfg!(target_pointer_width = "64") {
+                88
+            } else {
+                64
+            }
+        );
     }
 
     #[test]
     fn a_write_is_not_durable_if_the_target_may_have_lost_its_cache() {
         for has_fua in [false, true] {
             assert!(Outcome::Good { missing: 0 }.check_flush(has_fua).is_ok());
-            assert!(Outcome::Sense { key: UNIT_ATTENTION }.check_flush(has_fua).is_err());
-            assert_eq!(Outcome::Sense { key: ILLEGAL_REQUEST }.check_flush(has_fua).is_ok(), has_fua);
+            assert!(
+                Outcome::Sense {
+                    key: UNIT_ATTENTION
+                }
+                .check_flush(has_fua)
+                .is_err()
+            );
+            assert_eq!(
+                Outcome::Sense {
+                    key: ILLEGAL_REQUEST
+                }
+                .check_flush(has_fua)
+                .is_ok(),
+                has_fua
+            );
         }
     }
 
     #[test]
     fn the_identifier_of_a_port_is_not_that_of_the_disk() {
-        let page = [0, 0x83, 0, 15, 1, 0x13, 0, 1, b'p', 2, 1, 0, 1, b't', 1, 3, 0, 1, b'n', 9, 9];
+        let page = [
+            0, 0x83, 0, 15, 1, 0x13, 0, 1, b'p', 2, 1, 0, 1, b't', 1, 3, 0, 1, b'n', 9, 9,
+        ];
         assert_eq!(designator(&page), Some(&b"n"[..]));
         assert_eq!(designator(&page[..14]), Some(&b"t"[..]));
         assert_eq!(designator(&page[..9]), None);

@@ -29,7 +29,11 @@ pub struct ScsiStore {
 impl ScsiStore {
     pub fn open(config: &QuorumDisk, cluster: &str) -> io::Result<ScsiStore> {
         let disk = ScsiDisk::open(&config.device, false)?;
-        let expected = Header { identifier: disk.identifier()?, name: config.name.clone(), cluster: cluster.into() };
+        let expected = Header {
+            identifier: disk.identifier()?,
+            name: config.name.clone(),
+            cluster: cluster.into(),
+        };
         let store = ScsiStore { disk, expected };
         store.check_header(&store.disk.read(0, 1)?)?;
         Ok(store)
@@ -38,7 +42,10 @@ impl ScsiStore {
     fn check_header(&self, block: &[u8]) -> io::Result<()> {
         let found = read_header(block, self.expected.identifier)?;
         if found != self.expected {
-            return Err(Error::other(format!("it is quorum disk {} of cluster {}", found.name, found.cluster)));
+            return Err(Error::other(format!(
+                "it is quorum disk {} of cluster {}",
+                found.name, found.cluster
+            )));
         }
         Ok(())
     }
@@ -48,7 +55,10 @@ impl ScsiStore {
 pub fn read_header(block: &[u8], identifier: u64) -> io::Result<Header> {
     match decode_header(block) {
         Ok(Some(header)) if header.identifier == identifier => Ok(header),
-        Ok(Some(header)) => Err(Error::other(format!("it is a copy of {}: its SCSI identifier differs", header.name))),
+        Ok(Some(header)) => Err(Error::other(format!(
+            "it is a copy of {}: its SCSI identifier differs",
+            header.name
+        ))),
         Ok(None) => Err(Error::other("it is not formatted as a quorum disk")),
         Err(error) => Err(Error::other(format!("its header is invalid: {error}"))),
     }
@@ -61,13 +71,20 @@ impl SectorStore for ScsiStore {
         self.check_header(header)?;
         // A corrupt sector may have belonged to any group.
         let corrupt = |error| Error::other(format!("a sector is corrupt: {error}"));
-        sectors.chunks(self.disk.block_size).map(|block| decode_sector(block).map_err(corrupt)).collect()
+        sectors
+            .chunks(self.disk.block_size)
+            .map(|block| decode_sector(block).map_err(corrupt))
+            .collect()
     }
 
     fn compare_and_write(&mut self, write: &SectorWrite) -> io::Result<bool> {
         let size = self.disk.block_size;
         let expected = encode_sector(write.expected.as_ref(), size);
-        self.disk.compare_and_write(write.index as u64 + 1, &expected, &encode_sector(Some(&write.new), size))
+        self.disk.compare_and_write(
+            write.index as u64 + 1,
+            &expected,
+            &encode_sector(Some(&write.new), size),
+        )
     }
 
     fn test_write(&mut self) -> io::Result<()> {

@@ -104,7 +104,10 @@ pub(super) fn serve() -> Result<Exit, Failure> {
         return Ok(Exit::Usage);
     }
     let reply = select(recipient, &request).and_then(|file| handle(request, &file));
-    say!("{}", reply.unwrap_or_else(|failure| json!({"is": "refused", "reason": failure.message})));
+    say!(
+        "{}",
+        reply.unwrap_or_else(|failure| json!({"is": "refused", "reason": failure.message}))
+    );
     Ok(Exit::Done)
 }
 
@@ -115,7 +118,10 @@ fn select(recipient: Option<Recipient>, request: &Request) -> Result<PathBuf, Fa
     }
 
     let recipient = recipient.unwrap_or_default();
-    let selector = ClusterSelector { names: &recipient.cluster_names, keys: &recipient.cluster };
+    let selector = ClusterSelector {
+        names: &recipient.cluster_names,
+        keys: &recipient.cluster,
+    };
     let file = selector.select(&clusters::installed(), || false)?;
     recipient.verify(request, &file).map(|()| file)
 }
@@ -127,14 +133,22 @@ fn refusal(message: impl std::fmt::Display) -> Failure {
 impl Recipient {
     /// Fails if `request` is meant for another machine.
     fn verify(&self, request: &Request, file: &Path) -> Result<(), Failure> {
-        let Some(name) = &self.name else { return Ok(()) };
-        let has_key = [identity::KEY, SPARE_KEY].into_iter().flat_map(public_key).any(|key| self.keys.contains(&key));
+        let Some(name) = &self.name else {
+            return Ok(());
+        };
+        let has_key = [identity::KEY, SPARE_KEY]
+            .into_iter()
+            .flat_map(public_key)
+            .any(|key| self.keys.contains(&key));
         let host = identity::host_name()?;
         let has_name = host == *name || host.split('.').next() == Some(name.as_str());
         // A caller that has missed a change of this key must be able to catch up.
         let catches_up = matches!(request, Request::Lock | Request::ConfigState)
             && hotspare_config::load(file).is_ok_and(|config| {
-                config.nodes.iter().any(|node| self.cluster.contains(&identity::format_public_key(&node.key)))
+                config.nodes.iter().any(|node| {
+                    self.cluster
+                        .contains(&identity::format_public_key(&node.key))
+                })
             });
         if has_key || has_name && (self.keys.is_empty() || catches_up) {
             return Ok(());
@@ -168,12 +182,19 @@ fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
             if file.exists() || !matches!(reply, Ok(None)) {
                 check_change(before.as_ref(), &config, reply)?;
             }
-            let problems = register_refusals(before.as_ref().unwrap_or(&config), &config, me, Path::new(STATE));
+            let problems = register_refusals(
+                before.as_ref().unwrap_or(&config),
+                &config,
+                me,
+                Path::new(STATE),
+            );
             if !problems.is_empty() {
                 return Err(refusal(problems.join("\n")));
             }
         }
-        Request::Key if Path::new(identity::KEY).exists() => return text_reply(public_key(identity::KEY)?),
+        Request::Key if Path::new(identity::KEY).exists() => {
+            return text_reply(public_key(identity::KEY)?);
+        }
         Request::Key => return text_reply(generate_key(identity::KEY)?),
         Request::SpareKey => {
             clusters::ensure_key_is_unshared()?;
@@ -182,16 +203,21 @@ fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
         Request::PrimaryGroups => return text_reply(String::new()),
         Request::VoterStatus => return text_reply(json!(status(file).ok()).to_string()),
         Request::Lock => {
-            let busy = "another command is changing the configuration; try again when it has finished";
+            let busy =
+                "another command is changing the configuration; try again when it has finished";
             let _lock = Lock::Change.try_acquire()?.ok_or_else(|| refusal(busy))?;
             say!("ready");
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
         }
         Request::ConfigState => {
             let active = read_config(file)?;
-            let all = active.as_ref().map(|text| revisions::record(&revisions::path(file), None, text));
+            let all = active
+                .as_ref()
+                .map(|text| revisions::record(&revisions::path(file), None, text));
             let all = all.transpose()?.unwrap_or_default();
-            return Ok(json!({"is": "config-state", "active": active.unwrap_or_default(), "revisions": all}));
+            return Ok(
+                json!({"is": "config-state", "active": active.unwrap_or_default(), "revisions": all}),
+            );
         }
         Request::Record { number, text } => {
             if status(file).is_ok_and(|status| status.config == Some(digest(&text))) {
@@ -204,7 +230,9 @@ fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
         Request::Start if !is_supervised()? => return Err(refusal(NOT_RUNNING)),
         Request::Apply | Request::Start => wait_for_arbiter(file)?,
         Request::Leave => leave(file)?,
-        Request::Host { act: HostAction::Withdraw { text } } => {
+        Request::Host {
+            act: HostAction::Withdraw { text },
+        } => {
             leave(file)?;
             text.map_or(Ok(()), |text| install(file, &text))?;
         }
@@ -218,8 +246,14 @@ fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
 /// Parses a configuration, and refuses one that needs more than a voter on this machine.
 fn parse(text: &str) -> Result<Config, Failure> {
     let config = Config::parse(PATH, text).map_err(|problems| refusal(problems.render(false)))?;
-    if let Some(group) = config.groups_of(&identity::this_node(&config, None)?.name).next() {
-        return Err(refusal(format!("it is a standalone witness, and cannot be a candidate of {}", group.name)));
+    if let Some(group) = config
+        .groups_of(&identity::this_node(&config, None)?.name)
+        .next()
+    {
+        return Err(refusal(format!(
+            "it is a standalone witness, and cannot be a candidate of {}",
+            group.name
+        )));
     }
     Ok(config)
 }
@@ -238,10 +272,14 @@ fn check_change(
         Err(ControlError::Absent { .. }) => None,
         Err(error) => {
             let help = "Try again, or restart `hotspare witness`.";
-            return Err(refusal(format!("cannot check the change: the voter does not answer ({error})\n{help}")));
+            return Err(refusal(format!(
+                "cannot check the change: the voter does not answer ({error})\n{help}"
+            )));
         }
     };
-    let is_active = voter.as_ref().is_some_and(|voter| voter.config == Some(format!("{:016x}", after.digest)));
+    let is_active = voter
+        .as_ref()
+        .is_some_and(|voter| voter.config == Some(format!("{:016x}", after.digest)));
     let problems = match before {
         Some(before) => voter_refusals(before, after, voter.as_ref()),
         None if is_active || !is_running => Vec::new(),
@@ -250,7 +288,11 @@ fn check_change(
              version, or restart `hotspare witness`."
         )],
     };
-    if problems.is_empty() { Ok(()) } else { Err(refusal(problems.join("\n"))) }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(refusal(problems.join("\n")))
+    }
 }
 
 fn digest(text: &str) -> String {
@@ -260,7 +302,9 @@ fn digest(text: &str) -> String {
 fn read_config(file: &Path) -> Result<Option<String>, Failure> {
     match std::fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(Exit::IoErr.context(format!("cannot read {}", file.display()))),
+        read => read
+            .map(Some)
+            .map_err(Exit::IoErr.context(format!("cannot read {}", file.display()))),
     }
 }
 
@@ -278,16 +322,19 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 fn remove<'a>(path: &'a Path, remove: fn(&'a Path) -> io::Result<()>) -> Result<(), Failure> {
     match remove(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(refusal(format!("cannot remove {}: {error}", path.display())))
-        }
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(refusal(format!(
+            "cannot remove {}: {error}",
+            path.display()
+        ))),
         _ => Ok(()),
     }
 }
 
 fn public_key(path: &str) -> Result<String, Failure> {
-    let key = identity::read_key(Path::new(path)).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
-    key.map(|key| identity::format_key(&key).1).ok_or_else(|| refusal(format!("{path} does not hold a key")))
+    let key = identity::read_key(Path::new(path))
+        .map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+    key.map(|key| identity::format_key(&key).1)
+        .ok_or_else(|| refusal(format!("{path} does not hold a key")))
 }
 
 fn generate_key(path: &str) -> Result<String, Failure> {
@@ -300,7 +347,9 @@ fn is_supervised() -> Result<bool, Failure> {
 }
 
 fn timed_out(action: &str) -> Failure {
-    refusal(format!("the arbiter did not {action}\nFor the cause, read the output of `hotspare witness`."))
+    refusal(format!(
+        "the arbiter did not {action}\nFor the cause, read the output of `hotspare witness`."
+    ))
 }
 
 /// Waits until the arbiter runs with the configuration file.
@@ -310,14 +359,18 @@ fn wait_for_arbiter(file: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let wanted = Some(format!("{:016x}", config.digest));
-    let loaded = poll(TIMEOUT, || Ok(status(file).ok().filter(|status| status.config == wanted)))?;
+    let loaded = poll(TIMEOUT, || {
+        Ok(status(file).ok().filter(|status| status.config == wanted))
+    })?;
     check_voter_list(&loaded.ok_or_else(|| timed_out("start"))?)
 }
 
 /// Fails if the configured voters differ from those in a register, so that the arbiter does not vote.
 fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
     let mut states = voter.groups.iter().map(|group| &group.state);
-    if states.any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS)) {
+    if states
+        .any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS))
+    {
         return Err(refusal(format!(
             "the witness does not vote: {PATH} lists other voters than its registers\nCopy the configuration from a \
              working node. To change the voters, see `hotspare voters --help` on a candidate."
@@ -328,14 +381,19 @@ fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
 
 /// Removes the configuration, which ends its votes, and then the cluster's registers.
 fn leave(file: &Path) -> Result<(), Failure> {
-    let Some(text) = read_config(file)? else { return Ok(()) };
+    let Some(text) = read_config(file)? else {
+        return Ok(());
+    };
     let cluster = hotspare_config::load(file)?.cluster;
     write(&file.with_added_extension("backup"), &text)?;
     remove(file, std::fs::remove_file)?;
 
-    let has_left =
-        || Ok(matches!(voter::query(&cluster, TIMEOUT), Ok(None)) || Lock::Registers.try_acquire()?.is_some());
-    poll(TIMEOUT, || has_left().map(|left| left.then_some(())))?.ok_or_else(|| timed_out("stop"))?;
+    let has_left = || {
+        Ok(matches!(voter::query(&cluster, TIMEOUT), Ok(None))
+            || Lock::Registers.try_acquire()?.is_some())
+    };
+    poll(TIMEOUT, || has_left().map(|left| left.then_some(())))?
+        .ok_or_else(|| timed_out("stop"))?;
     remove(&revisions::path(file), std::fs::remove_file)?;
     remove(&Path::new(STATE).join(&cluster), std::fs::remove_dir_all)
 }
@@ -390,10 +448,15 @@ fn networks() -> Vec<(String, String)> {
             IpAddr::V6(mask) if mask.to_bits() == u128::MAX => 64,
             IpAddr::V6(mask) => mask.to_bits().count_ones(),
         };
-        let is_local = address.is_loopback() || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        let is_local = address.is_loopback()
+            || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
         (!is_local).then(|| (item.interface_name, format!("{address}/{prefix}")))
     };
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
+    nix::ifaddrs::getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(network)
+        .collect()
 }
 
 #[cfg(test)]
@@ -403,15 +466,33 @@ mod tests {
 
     #[test]
     fn neither_the_holders_key_nor_the_cluster_name_changes_under_a_lease() {
-        let before = Config::parse(PATH, include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let before = Config::parse(
+            PATH,
+            include_str!("../../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         let mut rekeyed = before.clone();
         rekeyed.nodes[0].key = [7; 32];
-        let renamed = Config { cluster: "other".into(), ..before.clone() };
+        let renamed = Config {
+            cluster: "other".into(),
+            ..before.clone()
+        };
         for holder in [Some("alpha"), None] {
-            let state = VotingState::Voting(VoterRecord { holder: holder.map(Into::into), ..VoterRecord::default() });
-            let group =
-                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-            let voter = ClusterStatus { groups: vec![group], ..ClusterStatus::default() };
+            let state = VotingState::Voting(VoterRecord {
+                holder: holder.map(Into::into),
+                ..VoterRecord::default()
+            });
+            let group = VoterGroup {
+                name: "default".into(),
+                state,
+                reports: vec![],
+                served_ms: None,
+                reachability: None,
+            };
+            let voter = ClusterStatus {
+                groups: vec![group],
+                ..ClusterStatus::default()
+            };
             let accepted = [&before, &rekeyed, &renamed]
                 .map(|after| check_change(Some(&before), after, Ok(Some(voter.clone()))).is_ok());
             assert_eq!(accepted, [true, holder.is_none(), holder.is_none()]);
@@ -420,25 +501,62 @@ mod tests {
 
     #[test]
     fn a_change_that_cannot_be_checked_is_refused() {
-        let config = Config::parse(PATH, include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let running =
-            |digest: u64| ClusterStatus { config: Some(format!("{digest:016x}")), ..ClusterStatus::default() };
-        let absent = ControlError::Absent { daemon: "", path: String::new(), source: ErrorKind::NotFound.into() };
-        assert!(check_change(Some(&config), &config, Err(ControlError::Slow { seconds: 1 })).is_err());
+        let config = Config::parse(
+            PATH,
+            include_str!("../../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
+        let running = |digest: u64| ClusterStatus {
+            config: Some(format!("{digest:016x}")),
+            ..ClusterStatus::default()
+        };
+        let absent = ControlError::Absent {
+            daemon: "",
+            path: String::new(),
+            source: ErrorKind::NotFound.into(),
+        };
+        assert!(
+            check_change(
+                Some(&config),
+                &config,
+                Err(ControlError::Slow { seconds: 1 })
+            )
+            .is_err()
+        );
         assert!(check_change(None, &config, Ok(Some(running(!config.digest)))).is_err());
-        assert!(check_change(None, &config, Ok(None)).is_err(), "the cluster is renamed");
-        assert!(check_change(None, &config, Ok(Some(running(config.digest)))).is_ok(), "the file is repaired");
-        assert!(check_change(None, &config, Err(absent)).is_ok(), "a new witness");
+        assert!(
+            check_change(None, &config, Ok(None)).is_err(),
+            "the cluster is renamed"
+        );
+        assert!(
+            check_change(None, &config, Ok(Some(running(config.digest)))).is_ok(),
+            "the file is repaired"
+        );
+        assert!(
+            check_change(None, &config, Err(absent)).is_ok(),
+            "a new witness"
+        );
     }
 
     #[test]
     fn a_refused_voter_list_is_an_error() {
         let is_accepted = |state: VotingState| {
-            let group =
-                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-            check_voter_list(&ClusterStatus { groups: vec![group], ..ClusterStatus::default() }).is_ok()
+            let group = VoterGroup {
+                name: "default".into(),
+                state,
+                reports: vec![],
+                served_ms: None,
+                reachability: None,
+            };
+            check_voter_list(&ClusterStatus {
+                groups: vec![group],
+                ..ClusterStatus::default()
+            })
+            .is_ok()
         };
         assert!(is_accepted(VotingState::Voting(VoterRecord::default())));
-        assert!(!is_accepted(VotingState::Refused { refused: OTHER_VOTERS.into() }));
+        assert!(!is_accepted(VotingState::Refused {
+            refused: OTHER_VOTERS.into()
+        }));
     }
 }

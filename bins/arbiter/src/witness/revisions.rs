@@ -23,7 +23,11 @@ pub struct Revision {
 /// Returns the file with the revisions of the configuration `config`.
 #[must_use]
 pub fn path(config: &Path) -> PathBuf {
-    if config == Path::new(hotspare_config::PATH) { FILE.into() } else { config.with_extension("revisions") }
+    if config == Path::new(hotspare_config::PATH) {
+        FILE.into()
+    } else {
+        config.with_extension("revisions")
+    }
 }
 
 /// Records `text` as the latest revision, and returns all of them, oldest first. Without a `number`, a new text gets
@@ -35,9 +39,8 @@ pub fn record(file: &Path, number: Option<u64>, text: &str) -> Result<Vec<Revisi
     let what = format!("cannot update {}", file.display());
     let mut all: Vec<Revision> = match std::fs::read(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        read => {
-            serde_json::from_slice(&read.map_err(Exit::IoErr.context(&what))?).map_err(Exit::DataErr.context(&what))?
-        }
+        read => serde_json::from_slice(&read.map_err(Exit::IoErr.context(&what))?)
+            .map_err(Exit::DataErr.context(&what))?,
     };
     let digest = active_config::digest_of(text.as_bytes());
     if number.is_none() && all.last().is_some_and(|latest| latest.digest == digest) {
@@ -45,7 +48,12 @@ pub fn record(file: &Path, number: Option<u64>, text: &str) -> Result<Vec<Revisi
     }
     let number = number.unwrap_or_else(|| all.last().map_or(1, |latest| latest.number + 1));
     all.retain(|revision| revision.number < number);
-    all.push(Revision { number, digest, settings: active_config::settings_of(text), time: super::node::unix_time() });
+    all.push(Revision {
+        number,
+        digest,
+        settings: active_config::settings_of(text),
+        time: super::node::unix_time(),
+    });
     all.drain(..all.len().saturating_sub(REVISIONS_MAX));
     atomic_file::write(file, serde_json::json!(all).to_string().as_bytes(), 0o600)
         .map_err(Exit::IoErr.context(what))?;
@@ -60,7 +68,14 @@ mod tests {
     fn a_local_change_follows_the_number_that_the_cluster_gave() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("revisions.json");
-        let numbers = |number, text| Vec::from_iter(record(&file, number, text).unwrap().iter().map(|it| it.number));
+        let numbers = |number, text| {
+            Vec::from_iter(
+                record(&file, number, text)
+                    .unwrap()
+                    .iter()
+                    .map(|it| it.number),
+            )
+        };
         assert_eq!(numbers(Some(7), "a"), [7]);
         assert_eq!(numbers(None, "a"), [7]);
         assert_eq!(numbers(None, "b"), [7, 8]);

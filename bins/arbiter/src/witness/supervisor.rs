@@ -23,7 +23,12 @@ const RESTART_DELAY: Duration = Duration::from_secs(2);
 pub fn supervise() -> Result<Exit, Failure> {
     // A predecessor that is exiting, or a request that tests the lock, holds it only for a moment.
     let lock = Lock::Supervisor.acquire(Duration::from_secs(2))?;
-    let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "cannot start the witness: it is already running"))?;
+    let _lock = lock.ok_or_else(|| {
+        Failure::new(
+            Exit::TempFail,
+            "cannot start the witness: it is already running",
+        )
+    })?;
     wait_for_disk();
     prepare_directories()?;
     prepare_process();
@@ -32,7 +37,9 @@ pub fn supervise() -> Result<Exit, Failure> {
     let mut child = None;
     let mut next_start = Instant::now();
     if !clusters::files().any(|file| file.exists()) {
-        eprintln!("waiting for a configuration; on a candidate, name this machine in `hotspare setup` or `voters`");
+        eprintln!(
+            "waiting for a configuration; on a candidate, name this machine in `hotspare setup` or `voters`"
+        );
     }
     loop {
         for path in clusters::files() {
@@ -46,12 +53,20 @@ pub fn supervise() -> Result<Exit, Failure> {
             child.take().into_iter().for_each(stop);
             next_start = Instant::now();
         }
-        if child.take_if(|pid| waitpid(*pid, Some(WaitPidFlag::WNOHANG)) != Ok(WaitStatus::StillAlive)).is_some() {
-            eprintln!("the arbiter has exited; restarting it in {} s", RESTART_DELAY.as_secs());
+        if child
+            .take_if(|pid| waitpid(*pid, Some(WaitPidFlag::WNOHANG)) != Ok(WaitStatus::StillAlive))
+            .is_some()
+        {
+            eprintln!(
+                "the arbiter has exited; restarting it in {} s",
+                RESTART_DELAY.as_secs()
+            );
             next_start = Instant::now() + RESTART_DELAY;
         }
-        let configs: BTreeMap<_, _> =
-            files.iter().filter_map(|(path, file)| Some((path, file.config.as_ref()?))).collect();
+        let configs: BTreeMap<_, _> = files
+            .iter()
+            .filter_map(|(path, file)| Some((path, file.config.as_ref()?)))
+            .collect();
         if !configs.is_empty() && child.is_none() && Instant::now() >= next_start {
             // SAFETY: This process has only one thread.
             #[allow(unsafe_code)]
@@ -71,7 +86,10 @@ fn wait_for_disk() {
     for directory in [DIRECTORY, STATE].map(Path::new) {
         let is_missing = || directory.is_symlink() && !directory.exists();
         if is_missing() {
-            eprintln!("waiting for the target of {}; check that its disk is mounted", directory.display());
+            eprintln!(
+                "waiting for the target of {}; check that its disk is mounted",
+                directory.display()
+            );
         }
         while is_missing() {
             std::thread::sleep(POLL_INTERVAL);
@@ -83,16 +101,23 @@ fn prepare_directories() -> Result<(), Failure> {
     // One node must never alternate between two sets of registers.
     if std::fs::read_dir(crate::STATE).is_ok_and(|mut entries| entries.next().is_some()) {
         let help = "Use that installation, or remove the machine from its cluster and delete the directory.";
-        let message = format!("{} holds the registers of a full installation\n{help}", crate::STATE);
+        let message = format!(
+            "{} holds the registers of a full installation\n{help}",
+            crate::STATE
+        );
         return Err(Failure::new(Exit::Config, message));
     }
     umask(Mode::from_bits_truncate(0o077));
     let create = || {
         atomic_file::create_directory(Path::new(STATE))?;
-        [DIRECTORY, "/etc"].into_iter().try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
+        [DIRECTORY, "/etc"]
+            .into_iter()
+            .try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
     };
     create().map_err(Exit::CantCreate.context(format!("cannot create {STATE}")))?;
-    [DIRECTORY, STATE].into_iter().try_for_each(|directory| ensure_durable(Path::new(directory)))
+    [DIRECTORY, STATE]
+        .into_iter()
+        .try_for_each(|directory| ensure_durable(Path::new(directory)))
 }
 
 /// Lets the resolver save its results, and keeps a static C library from loading the host's name service modules.
@@ -115,13 +140,28 @@ fn stop(child: Pid) {
 }
 
 fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit, Failure> {
-    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL).map_err(Exit::OsErr.context("cannot follow the supervisor"))?;
-    let lock = Lock::Registers.try_acquire()?.filter(|_| getppid() == supervisor);
-    let _lock = lock.ok_or_else(|| Failure::new(Exit::TempFail, "another process is using the registers"))?;
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
+        .map_err(Exit::OsErr.context("cannot follow the supervisor"))?;
+    let lock = Lock::Registers
+        .try_acquire()?
+        .filter(|_| getppid() == supervisor);
+    let _lock =
+        lock.ok_or_else(|| Failure::new(Exit::TempFail, "another process is using the registers"))?;
     let spare = identity::read_key(Path::new(SPARE_KEY)).ok().flatten();
-    if spare.is_some_and(|spare| configs.values().flat_map(|it| &it.nodes).any(|node| node.key == spare.public())) {
+    if spare.is_some_and(|spare| {
+        configs
+            .values()
+            .flat_map(|it| &it.nodes)
+            .any(|node| node.key == spare.public())
+    }) {
         let swap = || {
-            renameat2(AT_FDCWD, SPARE_KEY, AT_FDCWD, identity::KEY, RenameFlags::RENAME_EXCHANGE)?;
+            renameat2(
+                AT_FDCWD,
+                SPARE_KEY,
+                AT_FDCWD,
+                identity::KEY,
+                RenameFlags::RENAME_EXCHANGE,
+            )?;
             std::fs::File::open(DIRECTORY)?.sync_all()
         };
         swap().map_err(Exit::IoErr.context("cannot activate the new key"))?;
@@ -158,7 +198,11 @@ impl ConfigFile {
             return false;
         }
         self.settled = previous;
-        let loaded = self.settled.as_ref().map(|_| hotspare_config::load(path)).transpose();
+        let loaded = self
+            .settled
+            .as_ref()
+            .map(|_| hotspare_config::load(path))
+            .transpose();
         loaded
             .map(|config| self.config = config)
             .inspect_err(|error| eprintln!("ignoring {}: {error}", path.display()))
@@ -177,7 +221,11 @@ mod tests {
         let mut file = ConfigFile::default();
         let mut polls = || ([(); 3].map(|()| file.poll(&path)), file.config.is_some());
         assert_eq!(polls(), ([false; 3], false));
-        std::fs::write(&path, include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        std::fs::write(
+            &path,
+            include_str!("../../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         assert_eq!(polls(), ([false, true, false], true));
         std::fs::write(&path, "group {").unwrap();
         assert_eq!(polls(), ([false; 3], true));

@@ -51,9 +51,12 @@ impl Sender {
     pub fn open(mut socket: TcpStream, key: &Key, standby: &PublicKey) -> Result<Sender> {
         socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
         socket.set_write_timeout(Some(SEND_TIMEOUT))?;
-        let (initiator, hello) = stream::initiate(key, &parameters(), standby, FORMAT_VERSION).map_err(Error::other)?;
+        let (initiator, hello) =
+            stream::initiate(key, &parameters(), standby, FORMAT_VERSION).map_err(Error::other)?;
         socket.write_all(&hello)?;
-        let (encryptor, ..) = initiator.finish(&read_record(&mut socket)?).map_err(Error::other)?;
+        let (encryptor, ..) = initiator
+            .finish(&read_record(&mut socket)?)
+            .map_err(Error::other)?;
         Ok(Sender(socket, encryptor))
     }
 
@@ -89,12 +92,18 @@ impl Receiver {
 
     /// Returns the next message. The primary's error becomes this function's.
     pub fn receive(&mut self) -> Result<(Kind, Vec<u8>)> {
-        let record = read_record(&mut self.0).map_err(|_| Error::other("the connection was lost"))?;
+        let record =
+            read_record(&mut self.0).map_err(|_| Error::other("the connection was lost"))?;
         let mut plain = vec![0; record.len()];
         let length = self.1.decrypt(&record, &mut plain).map_err(Error::other)?;
-        let (code, body) = plain[..length].split_first().ok_or_else(|| Error::other("a record is empty"))?;
-        let kind = [Kind::Start, Kind::Data, Kind::End].into_iter().find(|kind| *kind as u8 == *code);
-        kind.map(|kind| (kind, body.to_vec())).ok_or_else(|| Error::other(String::from_utf8_lossy(body)))
+        let (code, body) = plain[..length]
+            .split_first()
+            .ok_or_else(|| Error::other("a record is empty"))?;
+        let kind = [Kind::Start, Kind::Data, Kind::End]
+            .into_iter()
+            .find(|kind| *kind as u8 == *code);
+        kind.map(|kind| (kind, body.to_vec()))
+            .ok_or_else(|| Error::other(String::from_utf8_lossy(body)))
     }
 }
 
@@ -107,7 +116,11 @@ mod tests {
         let [primary, standby, other] = [(); 3].map(|()| Key::generate());
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let send = |key| {
-            let mut sender = Sender::open(TcpStream::connect(listener.local_addr()?)?, key, &standby.public())?;
+            let mut sender = Sender::open(
+                TcpStream::connect(listener.local_addr()?)?,
+                key,
+                &standby.public(),
+            )?;
             sender.send(Kind::Data, &[7; MESSAGE_MAX])?;
             sender.send(Kind::Error, b"no disk")
         };
@@ -116,9 +129,15 @@ mod tests {
             scope.spawn(|| assert!(send(&other).is_err() && send(&primary).is_ok()));
             assert!(accept().is_err());
             let mut receiver = accept().unwrap();
-            assert_eq!(receiver.receive().unwrap(), (Kind::Data, vec![7; MESSAGE_MAX]));
+            assert_eq!(
+                receiver.receive().unwrap(),
+                (Kind::Data, vec![7; MESSAGE_MAX])
+            );
             assert_eq!(receiver.receive().unwrap_err().to_string(), "no disk");
-            assert_eq!(receiver.receive().unwrap_err().to_string(), "the connection was lost");
+            assert_eq!(
+                receiver.receive().unwrap_err().to_string(),
+                "the connection was lost"
+            );
         });
     }
 }

@@ -26,8 +26,7 @@ pub const CREATE_STAMP_TABLE: &str = "CREATE TABLE IF NOT EXISTS mysql.hotspare_
     (replicated BOOL PRIMARY KEY, generation VARCHAR(32) NOT NULL, number BIGINT UNSIGNED NOT NULL) ENGINE = InnoDB;";
 
 /// Selects the latest stamp. One row is replicated, and the other holds the stamps of a primary without a standby.
-pub const SELECT_STAMP: &str =
-    "SELECT replicated, generation, number FROM mysql.hotspare_stamp ORDER BY number DESC, replicated LIMIT 1;";
+pub const SELECT_STAMP: &str = "SELECT replicated, generation, number FROM mysql.hotspare_stamp ORDER BY number DESC, replicated LIMIT 1;";
 
 /// A worker that is idle, or waits for a lock or for an earlier transaction, has a state that starts with "Waiting".
 const SELECT_BUSY_WORKERS: &str = "SELECT COUNT(*) AS busy_workers FROM information_schema.processlist \
@@ -44,7 +43,11 @@ impl Values {
             match (name.trim(), value.trim()) {
                 ("Variable_name", name) => variable = name,
                 ("Value", value) => drop(values.insert(variable.to_owned(), value.to_owned())),
-                (name, value) => drop(values.entry(name.to_owned()).or_insert_with(|| value.to_owned())),
+                (name, value) => drop(
+                    values
+                        .entry(name.to_owned())
+                        .or_insert_with(|| value.to_owned()),
+                ),
             }
         }
         Values(values)
@@ -52,11 +55,17 @@ impl Values {
 
     /// Returns a value; a missing one and NULL are empty.
     pub fn text(&self, name: &str) -> &str {
-        self.0.get(name).map(String::as_str).filter(|value| *value != "NULL").unwrap_or_default()
+        self.0
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| *value != "NULL")
+            .unwrap_or_default()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     pub fn number(&self, name: &str) -> u64 {
@@ -78,16 +87,18 @@ impl Values {
     /// Returns whether the SQL thread in `SHOW SLAVE STATUS`, or one of its workers, is neither idle nor blocked.
     pub fn is_applying(&self) -> bool {
         let state = self.text("Slave_SQL_Running_State");
-        let is_blocked = state.starts_with("Waiting for") && (state.ends_with("lock") || state.contains("worker"));
+        let is_blocked = state.starts_with("Waiting for")
+            && (state.ends_with("lock") || state.contains("worker"));
         let is_busy = !is_blocked && !state.contains("has read all relay log");
         self.is_on("Slave_SQL_Running") && (is_busy || self.number("busy_workers") > 0)
     }
 
     /// Returns the result of [`SELECT_STAMP`].
     pub fn stamp(&self) -> Option<Stamp> {
-        self.0
-            .get("generation")
-            .map(|generation| Stamp { generation: generation.clone(), number: self.number("number") })
+        self.0.get("generation").map(|generation| Stamp {
+            generation: generation.clone(),
+            number: self.number("number"),
+        })
     }
 }
 
@@ -95,15 +106,27 @@ pub struct Client(pub Session);
 
 impl Client {
     pub fn open(mut command: Command, timeout: Duration) -> Result<Client> {
-        command.args(["--batch", "--vertical", "--unbuffered", "--skip-reconnect", "--column-names"]);
-        Ok(Client(Session::open(command, "SELECT '{}' AS marker;")?.with_timeout(timeout)))
+        command.args([
+            "--batch",
+            "--vertical",
+            "--unbuffered",
+            "--skip-reconnect",
+            "--column-names",
+        ]);
+        Ok(Client(
+            Session::open(command, "SELECT '{}' AS marker;")?.with_timeout(timeout),
+        ))
     }
 
     pub fn query(&mut self, sql: &str) -> Result<Values> {
         self.query_patiently(sql, &mut || false)
     }
 
-    pub fn query_patiently(&mut self, sql: &str, is_busy: &mut dyn FnMut() -> bool) -> Result<Values> {
+    pub fn query_patiently(
+        &mut self,
+        sql: &str,
+        is_busy: &mut dyn FnMut() -> bool,
+    ) -> Result<Values> {
         self.0
             .query_patiently(sql, is_busy)
             .map(|text| Values::parse(&text))
@@ -113,7 +136,11 @@ impl Client {
 
 /// Removes the client's echo of a failed statement, which may contain a password or the user's data.
 fn without_statement(failure: &Failure) -> Failure {
-    let message = failure.message.rsplit("--------------").next().unwrap_or_default();
+    let message = failure
+        .message
+        .rsplit("--------------")
+        .next()
+        .unwrap_or_default();
     error(message.split(" near '").next().unwrap_or_default().trim())
 }
 
@@ -124,22 +151,40 @@ mod tests {
     #[test]
     fn parallel_replication_is_applying_only_while_a_worker_is_busy() {
         let is_applying = |state: &str, workers: u8, busy: u8| {
-            let text = format!("Slave_SQL_Running: Yes\nSlave_SQL_Running_State: {state}\nworkers: {workers}");
-            let values = Values::parse(&text).with_workers(|_| Ok(Values::parse(&format!("busy_workers: {busy}"))));
+            let text = format!(
+                "Slave_SQL_Running: Yes\nSlave_SQL_Running_State: {state}\nworkers: {workers}"
+            );
+            let values = Values::parse(&text)
+                .with_workers(|_| Ok(Values::parse(&format!("busy_workers: {busy}"))));
             values.unwrap().is_applying()
         };
-        for state in ["Slave has read all relay log", "Waiting for room in worker thread event queue"] {
-            assert!(is_applying(state, 2, 1) && !is_applying(state, 2, 0), "{state}");
+        for state in [
+            "Slave has read all relay log",
+            "Waiting for room in worker thread event queue",
+        ] {
+            assert!(
+                is_applying(state, 2, 1) && !is_applying(state, 2, 0),
+                "{state}"
+            );
         }
-        assert!(is_applying("copy to tmp table", 0, 0) && !is_applying("Waiting for table metadata lock", 0, 0));
+        assert!(
+            is_applying("copy to tmp table", 0, 0)
+                && !is_applying("Waiting for table metadata lock", 0, 0)
+        );
     }
 
     #[test]
     fn columns_and_status_variables_are_parsed() {
-        let text =
-            "*** 1. row ***\n  Slave_IO_Running: Yes\nLast_Error: a: b\nDelay: NULL\nVariable_name: x\n Value: 7";
+        let text = "*** 1. row ***\n  Slave_IO_Running: Yes\nLast_Error: a: b\nDelay: NULL\nVariable_name: x\n Value: 7";
         let values = Values::parse(text);
         assert!(values.is_on("Slave_IO_Running") && values.stamp().is_none());
-        assert_eq!((values.text("Last_Error"), values.text("Delay"), values.number("x")), ("a: b", "", 7));
+        assert_eq!(
+            (
+                values.text("Last_Error"),
+                values.text("Delay"),
+                values.number("x")
+            ),
+            ("a: b", "", 7)
+        );
     }
 }

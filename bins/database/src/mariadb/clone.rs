@@ -31,19 +31,25 @@ pub fn clone(
     link: IpAddr,
     progress: &mut dyn FnMut(u8),
 ) -> Result<()> {
-    instance.missing_backup_program().map_or(Ok(()), |problem| Err(error(problem)))?;
+    instance
+        .missing_backup_program()
+        .map_or(Ok(()), |problem| Err(error(problem)))?;
     let credentials = instance.credentials(cluster, primary)?;
     let mut session = Client::open(instance.remote(&credentials, link), LOCAL_TIMEOUT)?;
     let fresh = instance.create_clone_directory()?;
     let receiver = request(instance, cluster, primary, link, &mut session)?;
-    let socket = receiver.socket().map_err(Exit::OsErr.context("cannot duplicate a socket"))?;
+    let socket = receiver
+        .socket()
+        .map_err(Exit::OsErr.context("cannot duplicate a socket"))?;
     let percent = AtomicU8::new(0);
     let coordinates = std::thread::scope(|scope| {
         let restored = scope.spawn(|| restore(instance, receiver, &fresh, &percent));
         while !restored.is_finished() {
             let percent = percent.load(Ordering::Relaxed);
             progress(percent);
-            if let Err(failure) = session.query(&format!("SELECT {percent} AS {REQUEST}, SLEEP(0.5);")) {
+            if let Err(failure) =
+                session.query(&format!("SELECT {percent} AS {REQUEST}, SLEEP(0.5);"))
+            {
                 let _ = socket.shutdown(Shutdown::Both);
                 return Err(failure);
             }
@@ -54,11 +60,21 @@ pub fn clone(
     let [file, offset, ..] = coordinates.split_whitespace().collect::<Vec<_>>()[..] else {
         return Err(error("the backup has no log position"));
     };
-    let found = session.query(&format!("SELECT CONCAT('=', BINLOG_GTID_POS('{file}', {offset})) AS gtid;"))?;
-    let gtids = found.text("gtid").strip_prefix('=').ok_or_else(|| error(format!("{file} has been purged")))?;
+    let found = session.query(&format!(
+        "SELECT CONCAT('=', BINLOG_GTID_POS('{file}', {offset})) AS gtid;"
+    ))?;
+    let gtids = found
+        .text("gtid")
+        .strip_prefix('=')
+        .ok_or_else(|| error(format!("{file} has been purged")))?;
     // A server without a binary log continues from this file.
-    let state: String = gtids.split_terminator(',').map(|gtid| format!("{gtid}\n")).collect();
-    instance.owner.write(&fresh.join(format!("{BINARY_LOG}.state")), &state)?;
+    let state: String = gtids
+        .split_terminator(',')
+        .map(|gtid| format!("{gtid}\n"))
+        .collect();
+    instance
+        .owner
+        .write(&fresh.join(format!("{BINARY_LOG}.state")), &state)?;
     adopt(instance, &fresh)
 }
 
@@ -71,18 +87,31 @@ fn request(
     session: &mut Client,
 ) -> Result<Receiver> {
     let port = instance.port()?;
-    let any = if link.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
-    let listener = TcpListener::bind((any, port)).and_then(|it| it.set_nonblocking(true).map(|()| it));
-    let listener = listener.map_err(Exit::OsErr.context(format!("cannot listen on port {port}")))?;
+    let any = if link.is_ipv4() {
+        IpAddr::from(Ipv4Addr::UNSPECIFIED)
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let listener =
+        TcpListener::bind((any, port)).and_then(|it| it.set_nonblocking(true).map(|()| it));
+    let listener =
+        listener.map_err(Exit::OsErr.context(format!("cannot listen on port {port}")))?;
     // After a power cut, the previous session still holds the lock.
-    let stale = session.query(&format!("SELECT CONCAT('KILL ', IS_USED_LOCK('{REQUEST}'), ';') AS stale;"))?;
-    session.query(&format!("{} DO GET_LOCK('{REQUEST}', 10);", stale.text("stale")))?;
+    let stale = session.query(&format!(
+        "SELECT CONCAT('KILL ', IS_USED_LOCK('{REQUEST}'), ';') AS stale;"
+    ))?;
+    session.query(&format!(
+        "{} DO GET_LOCK('{REQUEST}', 10);",
+        stale.text("stale")
+    ))?;
     let (accepted, receivers) = std::sync::mpsc::channel();
     let began = Instant::now();
     while began.elapsed() < ACCEPT_TIMEOUT {
         if let Ok((socket, _)) = listener.accept() {
             let (accepted, key, peer) = (accepted.clone(), cluster.key.clone(), primary.key);
-            std::thread::spawn(move || Receiver::open(socket, &key, &peer).map(|it| drop(accepted.send(it))));
+            std::thread::spawn(move || {
+                Receiver::open(socket, &key, &peer).map(|it| drop(accepted.send(it)))
+            });
         }
         if let Ok(receiver) = receivers.recv_timeout(Duration::from_millis(10)) {
             return Ok(receiver);
@@ -95,8 +124,19 @@ fn request(
 }
 
 /// Unpacks the backup and makes it consistent. Returns its log file and offset.
-fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &AtomicU8) -> Result<String> {
-    let mut unpacker = pipe::spawn(instance.program("mbstream").args(["-x", "-C"]).arg(fresh).stdin(Stdio::piped()))?;
+fn restore(
+    instance: &Instance,
+    mut receiver: Receiver,
+    fresh: &Path,
+    percent: &AtomicU8,
+) -> Result<String> {
+    let mut unpacker = pipe::spawn(
+        instance
+            .program("mbstream")
+            .args(["-x", "-C"])
+            .arg(fresh)
+            .stdin(Stdio::piped()),
+    )?;
     let mut input = unpacker.process.stdin.take().expect("piped");
     let mut total = 1;
     let mut received = 0;
@@ -105,8 +145,10 @@ fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &
             (Kind::Start, body) => {
                 let text = String::from_utf8_lossy(&body);
                 let (size, marker) = text.split_once(' ').unwrap_or_default();
-                total =
-                    size.parse::<u64>().map_err(Exit::Protocol.context("the size of the backup is invalid"))?.max(1);
+                total = size
+                    .parse::<u64>()
+                    .map_err(Exit::Protocol.context("the size of the backup is invalid"))?
+                    .max(1);
                 ensure_space(&[(fresh, total)])?;
                 let name = UPGRADE_MARKERS[usize::from(marker.starts_with("10."))];
                 if !marker.is_empty() {
@@ -115,7 +157,9 @@ fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &
             }
             (Kind::Data, body) => {
                 if let Err(cause) = input.write_all(&body) {
-                    return unpacker.finish().and(Err(error(format!("cannot unpack the backup: {cause}"))));
+                    return unpacker
+                        .finish()
+                        .and(Err(error(format!("cannot unpack the backup: {cause}"))));
                 }
                 received += body.len() as u64;
                 percent.store((received * 100 / total).min(99) as u8, Ordering::Relaxed);
@@ -125,10 +169,16 @@ fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &
     };
     drop(input);
     unpacker.finish()?;
-    let recorded = METADATA.iter().map(|prefix| instance.owner.read(&fresh.join(format!("{prefix}binlog_info"))));
+    let recorded = METADATA.iter().map(|prefix| {
+        instance
+            .owner
+            .read(&fresh.join(format!("{prefix}binlog_info")))
+    });
     let recorded: String = recorded.collect::<Result<_>>()?;
     let mut prepare = instance.program("mariadb-backup");
-    prepare.args(["--prepare", "--open-files-limit=500000"]).arg(format!("--target-dir={}", fresh.display()));
+    prepare
+        .args(["--prepare", "--open-files-limit=500000"])
+        .arg(format!("--target-dir={}", fresh.display()));
     pipe::spawn(prepare.stdin(Stdio::null()))?.finish()?;
     if unlocked.is_empty() {
         return Ok(recorded);
@@ -136,28 +186,52 @@ fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &
     // The commits that were waiting for a standby are in doubt. They arrive again through the replication.
     let recover = |options: &[&str]| {
         let mut server = instance.server();
-        server.args(["--datadir", "--aria-log-dir-path"].map(|name| format!("{name}={}", fresh.display())));
+        server.args(
+            ["--datadir", "--aria-log-dir-path"].map(|name| format!("{name}={}", fresh.display())),
+        );
         server.stdin(Stdio::null());
-        pipe::spawn(server.args(["--bootstrap", "--skip-log-bin", "--skip-log-error"]).args(options))?.finish()
+        pipe::spawn(
+            server
+                .args(["--bootstrap", "--skip-log-bin", "--skip-log-error"])
+                .args(options),
+        )?
+        .finish()
     };
     // The first run reports an error even if it has worked. The second one fails if a commit is still in doubt.
-    recover(&["--tc-heuristic-recover=ROLLBACK"]).or_else(|_| recover(&[])).map(|()| unlocked)
+    recover(&["--tc-heuristic-recover=ROLLBACK"])
+        .or_else(|_| recover(&[]))
+        .map(|()| unlocked)
 }
 
 /// Makes a restored backup this node's data directory.
 fn adopt(instance: &Instance, fresh: &Path) -> Result<()> {
     let owner = &instance.owner;
-    for name in owner.list(fresh)?.iter().filter(|name| METADATA.iter().any(|prefix| name.starts_with(prefix))) {
+    for name in owner
+        .list(fresh)?
+        .iter()
+        .filter(|name| METADATA.iter().any(|prefix| name.starts_with(prefix)))
+    {
         if fresh.join(name).is_file() {
             owner.remove(&fresh.join(name))?;
         }
     }
     // Certificates belong to the node. Debian's package scripts move a data directory away if it lacks their flag.
-    for name in owner.list(&instance.data)?.iter().filter(|name| name.ends_with(".pem") || name.ends_with(".flag")) {
-        owner.access(&instance.data.join(name), |file| std::fs::copy(file, fresh.join(name)))?;
+    for name in owner
+        .list(&instance.data)?
+        .iter()
+        .filter(|name| name.ends_with(".pem") || name.ends_with(".flag"))
+    {
+        owner.access(&instance.data.join(name), |file| {
+            std::fs::copy(file, fresh.join(name))
+        })?;
     }
     owner.write(&fresh.join(ORIGIN), Origin::Standby.as_str())?;
-    process::output(owner.command(Path::new("sync")).arg("--file-system").arg(fresh))?;
+    process::output(
+        owner
+            .command(Path::new("sync"))
+            .arg("--file-system")
+            .arg(fresh),
+    )?;
     let directory = instance.directory();
     directory.change(|| directory.swap_in_clone().map(drop))
 }

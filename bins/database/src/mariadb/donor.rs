@@ -19,58 +19,110 @@ pub fn send(instance: &Instance, cluster: &Cluster, standby: &Peer) -> Result<()
     let port = instance.port()?;
     let mut sender = Err(std::io::Error::other("it has no link"));
     for link in &standby.links {
-        let connect = || TcpStream::connect_timeout(&SocketAddr::new(*link, port), HANDSHAKE_TIMEOUT);
+        let connect =
+            || TcpStream::connect_timeout(&SocketAddr::new(*link, port), HANDSHAKE_TIMEOUT);
         sender = sender.or_else(|_| Sender::open(connect()?, &cluster.key, &standby.key));
     }
-    let mut sender = sender.map_err(Exit::Unavailable.context(format!("cannot connect to its port {port}")))?;
-    back_up(instance, &instance.credentials(cluster, standby)?, &mut sender).inspect_err(|failure| {
+    let mut sender =
+        sender.map_err(Exit::Unavailable.context(format!("cannot connect to its port {port}")))?;
+    back_up(
+        instance,
+        &instance.credentials(cluster, standby)?,
+        &mut sender,
+    )
+    .inspect_err(|failure| {
         let _ = sender.send(Kind::Error, failure.message.as_bytes()); // the connection may be what has failed
     })
 }
 
 fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Result<()> {
-    let mut send = |kind, body: &[u8]| sender.send(kind, body).map_err(Exit::IoErr.context("cannot send the backup"));
-    instance.missing_backup_program().map_or(Ok(()), |problem| Err(error(format!("{problem} there"))))?;
-    let mut markers = UPGRADE_MARKERS.iter().filter_map(|name| instance.owner.read(&instance.data.join(name)).ok());
+    let mut send = |kind, body: &[u8]| {
+        sender
+            .send(kind, body)
+            .map_err(Exit::IoErr.context("cannot send the backup"))
+    };
+    instance
+        .missing_backup_program()
+        .map_or(Ok(()), |problem| Err(error(format!("{problem} there"))))?;
+    let mut markers = UPGRADE_MARKERS
+        .iter()
+        .filter_map(|name| instance.owner.read(&instance.data.join(name)).ok());
     let marker = markers.find(|text| !text.is_empty()).unwrap_or_default();
-    send(Kind::Start, format!("{} {marker}", size(instance)?).as_bytes())?;
+    send(
+        Kind::Start,
+        format!("{} {marker}", size(instance)?).as_bytes(),
+    )?;
     let mut backup = instance.program("mariadb-backup");
     // The system's option files can exclude tables from backups. The program asks the server for all that it needs,
     // and `--prepare` reads only the option file in the backup.
     backup.arg(format!("--defaults-file={}", credentials.display()));
-    backup.args(["--backup", "--stream=xbstream", "--host=localhost", "--skip-ssl", "--open-files-limit=500000"]);
-    backup.arg(format!("--socket={}", instance.option("socket"))).arg("--target-dir").arg(std::env::temp_dir());
+    backup.args([
+        "--backup",
+        "--stream=xbstream",
+        "--host=localhost",
+        "--skip-ssl",
+        "--open-files-limit=500000",
+    ]);
+    backup
+        .arg(format!("--socket={}", instance.option("socket")))
+        .arg("--target-dir")
+        .arg(std::env::temp_dir());
     let mut admin = Client::open(instance.admin_client(), LOCAL_TIMEOUT)?;
-    if !admin.query("SELECT @@rpl_semi_sync_master_enabled AS waits;")?.is_on("waits") {
+    if !admin
+        .query("SELECT @@rpl_semi_sync_master_enabled AS waits;")?
+        .is_on("waits")
+    {
         stream(backup, &mut send)?;
         return send(Kind::End, b"");
     }
     // In strict mode, commits wait for this clone, and the lock on commits would wait for them. None can complete, so
     // it is enough to block schema changes.
-    admin.query("SET lock_wait_timeout = 10; BACKUP STAGE START; BACKUP STAGE BLOCK_DDL;").map_err(|failure| {
-        error(format!("a schema change or a backup is waiting ({}); restart MariaDB on the primary", failure.message))
-    })?;
+    admin
+        .query("SET lock_wait_timeout = 10; BACKUP STAGE START; BACKUP STAGE BLOCK_DDL;")
+        .map_err(|failure| {
+            error(format!(
+                "a schema change or a backup is waiting ({}); restart MariaDB on the primary",
+                failure.message
+            ))
+        })?;
     let position = committed_position(&mut admin)?;
     backup.args(["--no-lock", "--binlog-info=OFF"]);
     stream(backup, &mut send)?;
     if committed_position(&mut admin)? != position {
-        return Err(error("a transaction was committed without a standby during the backup"));
+        return Err(error(
+            "a transaction was committed without a standby during the backup",
+        ));
     }
     send(Kind::End, position.as_bytes())
 }
 
 fn committed_position(admin: &mut Client) -> Result<String> {
     let status = admin.query("SHOW STATUS LIKE 'Binlog_snapshot_%';")?;
-    Ok(format!("{} {}", status.text("Binlog_snapshot_file"), status.text("Binlog_snapshot_position")))
+    Ok(format!(
+        "{} {}",
+        status.text("Binlog_snapshot_file"),
+        status.text("Binlog_snapshot_position")
+    ))
 }
 
 /// Returns the size of the data directory without the binary logs.
 fn size(instance: &Instance) -> Result<u64> {
     let mut du = instance.owner.command(Path::new("du"));
-    du.args(["--summarize", "--block-size=1", "--exclude=*.[0-9][0-9][0-9][0-9][0-9][0-9]", "--exclude=ibtmp*"]);
+    du.args([
+        "--summarize",
+        "--block-size=1",
+        "--exclude=*.[0-9][0-9][0-9][0-9][0-9][0-9]",
+        "--exclude=ibtmp*",
+    ]);
     // The exit status only says that a file has vanished meanwhile.
-    let done = du.arg(&instance.data).output().map_err(Exit::OsErr.context("cannot run du"))?;
-    let size = String::from_utf8_lossy(&done.stdout).split_whitespace().next().and_then(|size| size.parse().ok());
+    let done = du
+        .arg(&instance.data)
+        .output()
+        .map_err(Exit::OsErr.context("cannot run du"))?;
+    let size = String::from_utf8_lossy(&done.stdout)
+        .split_whitespace()
+        .next()
+        .and_then(|size| size.parse().ok());
     size.ok_or_else(|| error(process::one_line(&String::from_utf8_lossy(&done.stderr))))
 }
 
@@ -79,7 +131,10 @@ fn stream(mut backup: Command, send: &mut dyn FnMut(Kind, &[u8]) -> Result<()>) 
     let mut output = child.process.stdout.take().expect("piped");
     let mut buffer = vec![0; MESSAGE_MAX];
     loop {
-        match output.read(&mut buffer).map_err(Exit::IoErr.context("cannot read the backup"))? {
+        match output
+            .read(&mut buffer)
+            .map_err(Exit::IoErr.context("cannot read the backup"))?
+        {
             0 => return child.finish(),
             length => send(Kind::Data, &buffer[..length])?,
         }

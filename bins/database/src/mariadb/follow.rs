@@ -20,13 +20,17 @@ const ER_MASTER_FATAL_ERROR_READING_BINLOG: u64 = 1236;
 /// Returns whether a standby has logged a transaction of its own since it began to replicate.
 pub fn has_own_write(state: &Values) -> bool {
     let replicated = Position::parse(state.text("replicated"));
-    let mut own = state.text("by_server").split(',').filter(|gtid| gtid.split('-').nth(1) == Some(state.text("id")));
+    let mut own = state
+        .text("by_server")
+        .split(',')
+        .filter(|gtid| gtid.split('-').nth(1) == Some(state.text("id")));
     own.any(|gtid| !replicated.covers(&Position::parse(gtid)))
 }
 
 /// Returns whether a connected standby has logged a transaction that it has not received, under any server's ID.
 pub fn has_foreign_write(state: &Values) -> bool {
-    let received = Position::parse(&[state.text("replicated"), state.text("Gtid_IO_Pos")].join(","));
+    let received =
+        Position::parse(&[state.text("replicated"), state.text("Gtid_IO_Pos")].join(","));
     !received.covers(&Position::parse(state.text("logged")))
 }
 
@@ -35,9 +39,12 @@ pub fn apply_obstacle(state: &Values) -> Option<&'static str> {
     if !state.is_on("read_only") {
         None
     } else if state.is_on("waits") {
-        Some("it waits for a replica of its own (run: SET GLOBAL rpl_semi_sync_master_enabled = OFF)")
+        Some(
+            "it waits for a replica of its own (run: SET GLOBAL rpl_semi_sync_master_enabled = OFF)",
+        )
     } else {
-        (state.number("SQL_Delay") > 0).then_some("master_delay is set (run STOP SLAVE; it reconnects without a delay)")
+        (state.number("SQL_Delay") > 0)
+            .then_some("master_delay is set (run STOP SLAVE; it reconnects without a delay)")
     }
 }
 
@@ -45,7 +52,9 @@ pub fn apply_obstacle(state: &Values) -> Option<&'static str> {
 /// have written stamps that the remaining voters never saw. They would hide the replicated one, so it could not rejoin.
 fn void_later_stamp(primary: &Values) -> String {
     let latest = primary.number("number");
-    format!("UPDATE mysql.hotspare_stamp SET number = 0 WHERE replicated = 0 AND number > {latest};")
+    format!(
+        "UPDATE mysql.hotspare_stamp SET number = 0 WHERE replicated = 0 AND number > {latest};"
+    )
 }
 
 impl Mariadb {
@@ -53,9 +62,13 @@ impl Mariadb {
     /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
     /// Also returns the primary's position and stamp.
     pub(super) fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<(IpAddr, Values)> {
-        let (credentials, mut failure) = (self.instance.credentials(cluster, primary)?, error("it has no link"));
+        let (credentials, mut failure) = (
+            self.instance.credentials(cluster, primary)?,
+            error("it has no link"),
+        );
         for link in &primary.links {
-            let mut client = Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
+            let mut client =
+                Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
             match client.query(&format!(
                 "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
                  {SELECT_STAMP}"
@@ -71,14 +84,22 @@ impl Mariadb {
 
     pub(super) fn replicate_from(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
         let origin = self.origin()?;
-        let is_recent = self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL);
-        if self.client.is_none() || matches!(origin, Origin::Standalone | Origin::Incomplete) || is_recent {
+        let is_recent = self
+            .connected_at
+            .is_some_and(|at| at.elapsed() < CONNECT_INTERVAL);
+        if self.client.is_none()
+            || matches!(origin, Origin::Standalone | Origin::Incomplete)
+            || is_recent
+        {
             return Ok(());
         }
         let state = self.state()?;
         let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
         let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
-        if (streams && state.is_on("Slave_SQL_Running")) || diverged || state.number("Last_SQL_Errno") != 0 {
+        if (streams && state.is_on("Slave_SQL_Running"))
+            || diverged
+            || state.number("Last_SQL_Errno") != 0
+        {
             return Ok(());
         }
         let Ok((link, on_primary)) = self.find_link(cluster, primary) else {
@@ -119,15 +140,21 @@ mod tests {
 
     #[test]
     fn a_write_is_found_although_a_received_transaction_has_its_number() {
-        let state = |logged| format!("id: 8\nby_server: {logged}\nreplicated: 0-7-12\nGtid_IO_Pos: 0-7-14");
+        let state =
+            |logged| format!("id: 8\nby_server: {logged}\nreplicated: 0-7-12\nGtid_IO_Pos: 0-7-14");
         assert!(has_own_write(&Values::parse(&state("0-7-12,0-8-13"))));
-        assert!(!has_own_write(&Values::parse(&state("0-8-3,0-7-14"))), "an earlier term, and a replayed log");
+        assert!(
+            !has_own_write(&Values::parse(&state("0-8-3,0-7-14"))),
+            "an earlier term, and a replayed log"
+        );
     }
 
     #[test]
     fn a_write_on_a_standby_is_found_in_any_domain() {
         let has_written = |logged| {
-            has_foreign_write(&Values::parse(&format!("logged: {logged}\nreplicated: 1-7-4,2-8-3\nGtid_IO_Pos: 1-7-5")))
+            has_foreign_write(&Values::parse(&format!(
+                "logged: {logged}\nreplicated: 1-7-4,2-8-3\nGtid_IO_Pos: 1-7-5"
+            )))
         };
         assert!(!has_written("") && !has_written("1-7-5,2-8-3"));
         assert!(has_written("1-7-5,2-8-4") && has_written("1-7-5,3-8-1"));
@@ -135,7 +162,9 @@ mod tests {
 
     #[test]
     fn only_a_local_stamp_ahead_of_the_primary_is_voided() {
-        let primary = Values::parse("read_only: 0\napplied: 0-7-12\nreplicated: 0\ngeneration: ab\nnumber: 102");
+        let primary = Values::parse(
+            "read_only: 0\napplied: 0-7-12\nreplicated: 0\ngeneration: ab\nnumber: 102",
+        );
         assert!(void_later_stamp(&primary).ends_with("WHERE replicated = 0 AND number > 102;"));
     }
 }

@@ -20,10 +20,16 @@ impl Position {
         let gtid = |word: &str| {
             let mut parts = word.trim().split('-');
             let (domain, server) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-            Some(Gtid { domain, server, sequence: parts.next()?.parse().ok()? })
+            Some(Gtid {
+                domain,
+                server,
+                sequence: parts.next()?.parse().ok()?,
+            })
         };
         let mut position = Position::default();
-        text.split(',').filter_map(gtid).for_each(|gtid| position.advance(gtid));
+        text.split(',')
+            .filter_map(gtid)
+            .for_each(|gtid| position.advance(gtid));
         position
     }
 
@@ -38,18 +44,26 @@ impl Position {
     }
 
     pub fn covers(&self, other: &Position) -> bool {
-        other.0.values().all(|gtid| gtid.sequence <= self.sequence(gtid.domain))
+        other
+            .0
+            .values()
+            .all(|gtid| gtid.sequence <= self.sequence(gtid.domain))
     }
 
     /// Returns a number that grows with every transaction.
     pub fn count(&self) -> u64 {
-        self.0.values().fold(0, |sum, gtid| sum.saturating_add(gtid.sequence))
+        self.0
+            .values()
+            .fold(0, |sum, gtid| sum.saturating_add(gtid.sequence))
     }
 }
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = self.0.values().map(|gtid| format!("{}-{}-{}", gtid.domain, gtid.server, gtid.sequence));
+        let words = self
+            .0
+            .values()
+            .map(|gtid| format!("{}-{}-{}", gtid.domain, gtid.server, gtid.sequence));
         f.write_str(&words.collect::<Vec<_>>().join(","))
     }
 }
@@ -61,7 +75,10 @@ mod tests {
     #[test]
     fn positions_merge_by_domain() {
         let merged = Position::parse("0-1-7,2-1-3,,0-9-8,0-1-5");
-        assert_eq!((merged.to_string().as_str(), merged.count()), ("0-9-8,2-1-3", 11));
+        assert_eq!(
+            (merged.to_string().as_str(), merged.count()),
+            ("0-9-8,2-1-3", 11)
+        );
         assert!(merged.covers(&Position::parse("0-1-8")) && merged.covers(&Position::parse("")));
         assert!(!merged.covers(&Position::parse("0-1-1,1-1-1")));
     }

@@ -12,8 +12,13 @@ const VERSION_MIN: [u32; 3] = [10, 11, 9];
 /// The options that are also compared while a server is stopped.
 const EQUAL: [&str; 3] = ["port", "lower-case-table-names", "innodb-page-size"];
 /// Options that must not be set, because they leave writes out of the log or keep files outside the data directory.
-const UNSUPPORTED: [&str; 5] =
-    ["encrypt-binlog", "wsrep-on", "innodb-data-home-dir", "innodb-log-group-home-dir", "innodb-undo-directory"];
+const UNSUPPORTED: [&str; 5] = [
+    "encrypt-binlog",
+    "wsrep-on",
+    "innodb-data-home-dir",
+    "innodb-log-group-home-dir",
+    "innodb-undo-directory",
+];
 /// The directory of the system tables' log, which a clone must replace too. The default is the data directory.
 const ARIA_LOG: &str = "aria-log-dir-path";
 /// The file in which the server lists its replication connections, except the default one.
@@ -61,18 +66,24 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     let unit = server.instance.unit.0.clone();
     if server.instance.unit.state()? != "active" {
         if server.instance.directory().has_database() {
-            found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
+            found.problems.push(format!(
+                "{unit} has data but is not running; run: systemctl start {unit}"
+            ));
         }
         return Ok(found);
     }
     if let Err(failure) = server.query("DO 0;") {
         let fix = "let root log in with unix_socket, or put its password in /root/.my.cnf";
-        found.problems.push(format!("cannot query MariaDB ({}); {fix}", failure.message));
+        found
+            .problems
+            .push(format!("cannot query MariaDB ({}); {fix}", failure.message));
         return Ok(found);
     }
     let facts = server.query(&format!("{FACTS} {PRIVILEGED_PROCEDURES}"))?;
     if variables::version(&facts).as_slice() < VERSION_MIN.as_slice() {
-        found.problems.push("MariaDB 10.11.9 or later is required".into());
+        found
+            .problems
+            .push("MariaDB 10.11.9 or later is required".into());
         return Ok(found);
     }
     let globals = server.query(variables::SELECT)?;
@@ -89,40 +100,62 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
         found.identity = facts.text("Master_Server_Id").into();
     }
     let mut refuse = |name: &str, problem: &dyn Fn(&str) -> String| {
-        found
-            .problems
-            .extend(Some(facts.text(name)).filter(|value| !matches!(*value, "" | "OFF" | "DISABLED")).map(problem));
+        found.problems.extend(
+            Some(facts.text(name))
+                .filter(|value| !matches!(*value, "" | "OFF" | "DISABLED"))
+                .map(problem),
+        );
     };
     refuse("unsafe_tables", &|tables| {
         format!("{tables} would not survive a crash; run: ALTER TABLE ... ENGINE = InnoDB")
     });
-    refuse("external_tables", &|tables| format!("{tables} cannot be cloned; create them without DATA DIRECTORY"));
+    refuse("external_tables", &|tables| {
+        format!("{tables} cannot be cloned; create them without DATA DIRECTORY")
+    });
     refuse("validators", &|plugins| {
-        format!("{plugins} would reject the adapter's generated password; set strict_password_validation = OFF")
+        format!(
+            "{plugins} would reject the adapter's generated password; set strict_password_validation = OFF"
+        )
     });
     refuse("admins", &|users| {
         format!("{users} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {users}")
     });
     refuse("procedures", &|names| {
-        format!("{names} could write to a standby; use SQL SECURITY INVOKER, or a DEFINER without READ_ONLY ADMIN")
+        format!(
+            "{names} could write to a standby; use SQL SECURITY INVOKER, or a DEFINER without READ_ONLY ADMIN"
+        )
     });
-    refuse("events", &|_| "events would also run on the standby; set event_scheduler = OFF, and use a timer".into());
-    found.problems.extend(options::replay_problems(&server.query(options::SELECT_REPLAY_SETTINGS)?));
+    refuse("events", &|_| {
+        "events would also run on the standby; set event_scheduler = OFF, and use a timer".into()
+    });
+    found.problems.extend(options::replay_problems(
+        &server.query(options::SELECT_REPLAY_SETTINGS)?,
+    ));
     if !has_filter {
         // The option files may have changed since the start.
-        let running = server.query(&format!("SHOW MASTER STATUS; {}", options::select_filters()))?;
-        let log_filter = [("Binlog_Do_DB", "binlog_do_db"), ("Binlog_Ignore_DB", "binlog_ignore_db")]
-            .into_iter()
-            .find_map(|(column, name)| (!running.text(column).is_empty()).then_some(name));
+        let running = server.query(&format!(
+            "SHOW MASTER STATUS; {}",
+            options::select_filters()
+        ))?;
+        let log_filter = [
+            ("Binlog_Do_DB", "binlog_do_db"),
+            ("Binlog_Ignore_DB", "binlog_ignore_db"),
+        ]
+        .into_iter()
+        .find_map(|(column, name)| (!running.text(column).is_empty()).then_some(name));
         let filter = options::active_filter(&running).or(log_filter);
         has_filter = filter.is_some();
         found.problems.extend(filter.map(filter_problem));
     }
     let Instance { owner, data, .. } = &server.instance;
-    found.problems.extend(options::named_connection_problem(&owner.read(&data.join(NAMED_CONNECTIONS))?));
+    found.problems.extend(options::named_connection_problem(
+        &owner.read(&data.join(NAMED_CONNECTIONS))?,
+    ));
     if has_filter && is_replica && !data.join(ORIGIN).exists() {
         owner.write(&data.join(FILTERED), "")?;
-        found.problems.push("this replica may lack writes, so it will be cloned once the filter is removed".into());
+        found.problems.push(
+            "this replica may lack writes, so it will be cloned once the filter is removed".into(),
+        );
     }
     if !data.join(ORIGIN).exists() {
         found.settings.remove(variables::PLUGINS); // a clone copies those from `INSTALL SONAME`
@@ -141,8 +174,14 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
 }
 
 /// Announces that the first start moves the user's binary log, and checks that there is room for it.
-fn inspect_binary_log(server: &mut Mariadb, is_replica: bool, found: &mut Inspection) -> Result<()> {
-    let Some(logs) = server.instance.foreign_binary_log()? else { return Ok(()) };
+fn inspect_binary_log(
+    server: &mut Mariadb,
+    is_replica: bool,
+    found: &mut Inspection,
+) -> Result<()> {
+    let Some(logs) = server.instance.foreign_binary_log()? else {
+        return Ok(());
+    };
     let readers = server.query(
         "SELECT GROUP_CONCAT(user, '@', host SEPARATOR ', ') AS names FROM information_schema.processlist \
          WHERE command = 'Binlog Dump';",
@@ -160,33 +199,63 @@ fn inspect_binary_log(server: &mut Mariadb, is_replica: bool, found: &mut Inspec
     ));
     // A replica's log is not imported, and files on the same file system are linked.
     let device = std::fs::metadata(data).map(|it| it.dev()).ok();
-    let copied = logs.iter().filter_map(|log| log.metadata().ok()).filter(|it| !is_replica && Some(it.dev()) != device);
+    let copied = logs
+        .iter()
+        .filter_map(|log| log.metadata().ok())
+        .filter(|it| !is_replica && Some(it.dev()) != device);
     if let Err(failure) = ensure_space(&[(data, copied.map(|it| it.len()).sum())]) {
-        found.problems.push(format!("cannot copy the binary log: {}, or run PURGE BINARY LOGS", failure.message));
+        found.problems.push(format!(
+            "cannot copy the binary log: {}, or run PURGE BINARY LOGS",
+            failure.message
+        ));
     }
     Ok(())
 }
 
 fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
-    found.settings.extend(EQUAL.map(|name| (name.replace('-', "_"), instance.option(name).into())));
+    found
+        .settings
+        .extend(EQUAL.map(|name| (name.replace('-', "_"), instance.option(name).into())));
     if instance.option("skip-networking") == "TRUE" {
-        found.problems.push("MariaDB does not listen on the network; remove skip-networking".into());
+        found
+            .problems
+            .push("MariaDB does not listen on the network; remove skip-networking".into());
     }
-    for socket in instance.unit.property("TriggeredBy")?.split_whitespace().filter(|name| name.ends_with(".socket")) {
+    for socket in instance
+        .unit
+        .property("TriggeredBy")?
+        .split_whitespace()
+        .filter(|name| name.ends_with(".socket"))
+    {
         if Unit(socket.into()).state()? == "active" {
-            found.problems.push(format!("socket activation prevents a clone; run: systemctl disable --now {socket}"));
+            found.problems.push(format!(
+                "socket activation prevents a clone; run: systemctl disable --now {socket}"
+            ));
         }
     }
     found.problems.extend(instance.missing_backup_program());
     let is_set = |name: &&str| !matches!(instance.option(name), "" | "FALSE" | "./");
     let has_external_log = instance.data.join(instance.option(ARIA_LOG)) != instance.data;
-    for name in UNSUPPORTED.into_iter().filter(is_set).chain(has_external_log.then_some(ARIA_LOG)) {
-        found.problems.push(format!("{name} is not supported; remove it, or use --data with a volume"));
+    for name in UNSUPPORTED
+        .into_iter()
+        .filter(is_set)
+        .chain(has_external_log.then_some(ARIA_LOG))
+    {
+        found.problems.push(format!(
+            "{name} is not supported; remove it, or use --data with a volume"
+        ));
     }
     found.problems.extend(instance.directory().clone_problem());
-    let entries = instance.owner.list(&instance.data)?.into_iter().map(|name| instance.data.join(name));
+    let entries = instance
+        .owner
+        .list(&instance.data)?
+        .into_iter()
+        .map(|name| instance.data.join(name));
     for link in entries.filter(|path| path.is_symlink() && path.is_dir()) {
-        found.problems.push(format!("a clone cannot keep the link {}; move the database there", link.display()));
+        found.problems.push(format!(
+            "a clone cannot keep the link {}; move the database there",
+            link.display()
+        ));
     }
     Ok(())
 }

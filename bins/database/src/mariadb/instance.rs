@@ -43,18 +43,35 @@ pub struct OptionCheck {
 impl Instance {
     pub fn locate(name: &str) -> Result<Instance> {
         if name.contains('@') {
-            return Err(error(format!("cannot manage {name}: only the default MariaDB instance is supported")));
+            return Err(error(format!(
+                "cannot manage {name}: only the default MariaDB instance is supported"
+            )));
         }
         let unit = Unit(name.into());
         let invocation = unit.property("InvocationID")?;
         let (owner, server) = (unit.owner()?, find_server(&unit)?);
         let help = process::output(owner.command(&server).args(["--help", "--verbose"]))?;
-        let table = help.lines().skip_while(|line| !line.starts_with("-----")).filter_map(|line| line.split_once(' '));
+        let table = help
+            .lines()
+            .skip_while(|line| !line.starts_with("-----"))
+            .filter_map(|line| line.split_once(' '));
         let value = |text: &str| text.trim().replace("(No default value)", "");
-        let options: BTreeMap<String, String> = table.map(|(name, text)| (name.into(), value(text))).collect();
-        let data = options.get("datadir").ok_or_else(|| error(format!("cannot find the data directory of {name}")))?;
+        let options: BTreeMap<String, String> = table
+            .map(|(name, text)| (name.into(), value(text)))
+            .collect();
+        let data = options
+            .get("datadir")
+            .ok_or_else(|| error(format!("cannot find the data directory of {name}")))?;
         let data: PathBuf = Path::new(data).components().collect();
-        Ok(Instance { unit, owner, parent_owner: Owner::of_parent(&data)?, data, options, server, invocation })
+        Ok(Instance {
+            unit,
+            owner,
+            parent_owner: Owner::of_parent(&data)?,
+            data,
+            options,
+            server,
+            invocation,
+        })
     }
 
     /// Reads the options again if the server may have restarted with another port, socket or data directory.
@@ -70,21 +87,34 @@ impl Instance {
     }
 
     pub fn port(&self) -> Result<u16> {
-        self.option("port").parse().map_err(Exit::Config.context("the port of MariaDB is invalid"))
+        self.option("port")
+            .parse()
+            .map_err(Exit::Config.context("the port of MariaDB is invalid"))
     }
 
     pub fn missing_backup_program(&self) -> Option<String> {
-        let missing = ["mariadb-backup", "mbstream"].into_iter().find(|name| !self.path_of(name).exists());
+        let missing = ["mariadb-backup", "mbstream"]
+            .into_iter()
+            .find(|name| !self.path_of(name).exists());
         missing.map(|name| format!("a clone needs {name}; install the package mariadb-backup"))
     }
 
     pub fn directory(&self) -> DataDirectory<'_> {
-        DataDirectory { path: &self.data, parent_owner: &self.parent_owner, witness: "mysql" }
+        DataDirectory {
+            path: &self.data,
+            parent_owner: &self.parent_owner,
+            witness: "mysql",
+        }
     }
 
     /// Returns the path of a program. Debian has the server in sbin, and the others in bin.
     fn path_of(&self, name: &str) -> PathBuf {
-        self.server.ancestors().nth(2).unwrap_or(Path::new("/usr")).join("bin").join(name)
+        self.server
+            .ancestors()
+            .nth(2)
+            .unwrap_or(Path::new("/usr"))
+            .join("bin")
+            .join(name)
     }
 
     pub fn program(&self, name: &str) -> Command {
@@ -104,7 +134,11 @@ impl Instance {
             "--skip-ssl",
             "--skip-force",
         ]);
-        client.args(["--socket", self.option("socket"), &format!("--connect-timeout={}", LOGIN_TIMEOUT.as_secs())]);
+        client.args([
+            "--socket",
+            self.option("socket"),
+            &format!("--connect-timeout={}", LOGIN_TIMEOUT.as_secs()),
+        ]);
         client
     }
 
@@ -118,7 +152,11 @@ impl Instance {
     /// Writes the option file with which programs log in to `peer`, and returns its path.
     pub fn credentials(&self, cluster: &Cluster, peer: &Peer) -> Result<PathBuf> {
         let path = Path::new(RUNTIME).join(format!("{}.cnf", cluster.group));
-        let text = format!("[client]\nuser={}\npassword={}\n", peer.account, password(peer));
+        let text = format!(
+            "[client]\nuser={}\npassword={}\n",
+            peer.account,
+            password(peer)
+        );
         if !std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
             self.owner.write_secret(&path, &text)?;
         }
@@ -147,10 +185,20 @@ impl Instance {
     pub fn logs(&self, name: &str) -> Result<Vec<PathBuf>> {
         let numbered = |entry: std::io::Result<std::fs::DirEntry>| {
             let path = entry.ok()?.path();
-            Some((log_number(path.to_str()?).filter(|_| path.file_stem().is_some_and(|stem| stem == name))?, path))
+            Some((
+                log_number(path.to_str()?)
+                    .filter(|_| path.file_stem().is_some_and(|stem| stem == name))?,
+                path,
+            ))
         };
-        let entries = self.owner.access(&self.data, |data| std::fs::read_dir(data))?;
-        Ok(entries.filter_map(numbered).collect::<BTreeMap<_, _>>().into_values().collect())
+        let entries = self
+            .owner
+            .access(&self.data, |data| std::fs::read_dir(data))?;
+        Ok(entries
+            .filter_map(numbered)
+            .collect::<BTreeMap<_, _>>()
+            .into_values()
+            .collect())
     }
 
     /// Returns the files of the binary log that the user has configured, if any.
@@ -159,17 +207,26 @@ impl Instance {
         if base.is_empty() || base.ends_with(BINARY_LOG) {
             return Ok(None);
         }
-        let index = Some(self.option("log-bin-index")).filter(|index| !index.is_empty()).unwrap_or(base);
-        let index = self.owner.read(&self.data.join(index).with_extension("index"))?;
+        let index = Some(self.option("log-bin-index"))
+            .filter(|index| !index.is_empty())
+            .unwrap_or(base);
+        let index = self
+            .owner
+            .read(&self.data.join(index).with_extension("index"))?;
         Ok(Some(index.lines().map(|log| self.data.join(log)).collect()))
     }
 
     /// Takes over the binary log of an existing primary, so that its replica can continue.
     pub fn import_binary_log(&self) -> Result<()> {
-        let Some(logs) = self.foreign_binary_log()? else { return Ok(()) };
+        let Some(logs) = self.foreign_binary_log()? else {
+            return Ok(());
+        };
         let mut names = String::new();
         for log in logs {
-            let name = format!("{BINARY_LOG}.{:06}", log_number(&log.to_string_lossy()).unwrap_or_default());
+            let name = format!(
+                "{BINARY_LOG}.{:06}",
+                log_number(&log.to_string_lossy()).unwrap_or_default()
+            );
             let copy = self.data.join(&name);
             self.owner.remove(&copy)?;
             self.owner.access(&log, |log| {
@@ -178,11 +235,15 @@ impl Instance {
             })?;
             names.push_str(&format!("./{name}\n"));
         }
-        self.owner.write(&self.data.join(format!("{BINARY_LOG}.index")), &names)
+        self.owner
+            .write(&self.data.join(format!("{BINARY_LOG}.index")), &names)
     }
 
     pub fn option_file() -> Result<PathBuf> {
-        let directory = OPTION_DIRECTORIES.iter().map(Path::new).find(|directory| directory.is_dir());
+        let directory = OPTION_DIRECTORIES
+            .iter()
+            .map(Path::new)
+            .find(|directory| directory.is_dir());
         directory.map(|directory| directory.join("zz-hotspare.cnf")).ok_or_else(|| {
             error("cannot find a directory for option files\nCreate /etc/my.cnf.d, and name it with !includedir.")
         })
@@ -191,11 +252,16 @@ impl Instance {
     /// Writes the options for the next start. With `truncate`, crash recovery discards the commits that are in doubt.
     pub fn configure(&self, truncate: bool) -> Result<()> {
         let id = server_id()?;
-        let (path, role) = (Instance::option_file()?, if truncate { "SLAVE" } else { "MASTER" });
+        let (path, role) = (
+            Instance::option_file()?,
+            if truncate { "SLAVE" } else { "MASTER" },
+        );
         let text = format!("{START_OPTIONS}server_id = {id}\ninit_rpl_role = {role}\n");
         write_options(&path, &text)?;
         // The monitor reports the other problems. Refusing them here would stop both nodes.
-        self.check_options()?.unsafe_start.map_or(Ok(()), |problem| Err(error(problem)))
+        self.check_options()?
+            .unsafe_start
+            .map_or(Ok(()), |problem| Err(error(problem)))
     }
 
     /// Checks the option files and the command line against the start options.
@@ -215,19 +281,27 @@ impl Instance {
         let mut arguments: Vec<String> = printed.split_whitespace().map(str::to_owned).collect();
         arguments.extend(self.command_line()?);
         let file = path.display();
-        let describe =
-            |name| format!("{name} overrides {file}; remove it from later option files and from the command line");
-        let (mut problems, unsafe_start) = if let Some(position) = arguments.iter().position(|it| *it == marker) {
-            let names = options::overridden(&arguments[position..]);
-            let unsafe_start = names.contains(&"read_only").then(|| describe("read_only"));
-            (names.into_iter().map(describe).collect(), unsafe_start)
-        } else {
-            let problem = format!("MariaDB does not read {file}; add !includedir to my.cnf");
-            (vec![problem.clone()], Some(problem))
+        let describe = |name| {
+            format!(
+                "{name} overrides {file}; remove it from later option files and from the command line"
+            )
         };
+        let (mut problems, unsafe_start) =
+            if let Some(position) = arguments.iter().position(|it| *it == marker) {
+                let names = options::overridden(&arguments[position..]);
+                let unsafe_start = names.contains(&"read_only").then(|| describe("read_only"));
+                (names.into_iter().map(describe).collect(), unsafe_start)
+            } else {
+                let problem = format!("MariaDB does not read {file}; add !includedir to my.cnf");
+                (vec![problem.clone()], Some(problem))
+            };
         let filters = options::filters(&arguments);
         problems.extend(filters.iter().map(|name| filter_problem(name)));
-        Ok(OptionCheck { problems, has_filter: !filters.is_empty(), unsafe_start })
+        Ok(OptionCheck {
+            problems,
+            has_filter: !filters.is_empty(),
+            unsafe_start,
+        })
     }
 
     /// Returns the arguments of the running server, or else those of its next start.
@@ -244,22 +318,33 @@ impl Instance {
             None => word,
         };
         let words: Vec<String> = self.unit.command_line()?.into_iter().map(expand).collect();
-        Ok(words.iter().flat_map(|word| word.split_whitespace()).map(str::to_owned).collect())
+        Ok(words
+            .iter()
+            .flat_map(|word| word.split_whitespace())
+            .map(str::to_owned)
+            .collect())
     }
 
     pub fn create_clone_directory(&self) -> Result<PathBuf> {
         let path = self.directory().clone_path()?;
-        self.parent_owner.create_directory_for(&self.owner, &path).map(|()| path)
+        self.parent_owner
+            .create_directory_for(&self.owner, &path)
+            .map(|()| path)
     }
 }
 
 pub fn filter_problem(name: &str) -> String {
-    let more = if name.starts_with("binlog") { ", and clone every replica that has followed this server" } else { "" };
+    let more = if name.starts_with("binlog") {
+        ", and clone every replica that has followed this server"
+    } else {
+        ""
+    };
     format!("{name} leaves writes out of the replication; remove it{more}")
 }
 
 fn server_id() -> Result<u64> {
-    let host = nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
+    let host =
+        nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
     Ok((fnv1a(host.as_encoded_bytes()) % u64::from(u32::MAX)) + 1)
 }
 
@@ -282,12 +367,24 @@ fn find_server(unit: &Unit) -> Result<PathBuf> {
     let words = unit.command_line()?;
     let server = |word: &str| {
         let path = Path::new(word);
-        let is_server = path.is_absolute() && (path.ends_with("mariadbd") || path.ends_with("mysqld"));
+        let is_server =
+            path.is_absolute() && (path.ends_with("mariadbd") || path.ends_with("mysqld"));
         Some(path.with_file_name("mariadbd")).filter(|path| is_server && path.exists())
     };
-    let in_script = || std::fs::read_to_string(words.first()?).ok()?.split_whitespace().find_map(server);
-    let found = words.iter().find_map(|word| server(word)).or_else(in_script);
+    let in_script = || {
+        std::fs::read_to_string(words.first()?)
+            .ok()?
+            .split_whitespace()
+            .find_map(server)
+    };
+    let found = words
+        .iter()
+        .find_map(|word| server(word))
+        .or_else(in_script);
     found.ok_or_else(|| {
-        error(format!("{} does not run mariadbd\nMySQL is not supported; use --unit with --data.", unit.0))
+        error(format!(
+            "{} does not run mariadbd\nMySQL is not supported; use --unit with --data.",
+            unit.0
+        ))
     })
 }

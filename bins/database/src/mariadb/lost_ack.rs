@@ -19,15 +19,22 @@ const SELECT_WAITER: &str = "SELECT query_id AS waiter FROM information_schema.p
 /// Returns the ID of the waiting statement, if the standby has applied the primary's whole log.
 fn find_replicated_waiter(primary: &Values, standby: &Values) -> Option<u64> {
     let logged = Position::parse(primary.text("logged"));
-    let is_replicated = logged.count() > 0 && Position::parse(standby.text("applied")).covers(&logged);
-    primary.text("waiter").parse().ok().filter(|_| is_replicated)
+    let is_replicated =
+        logged.count() > 0 && Position::parse(standby.text("applied")).covers(&logged);
+    primary
+        .text("waiter")
+        .parse()
+        .ok()
+        .filter(|_| is_replicated)
 }
 
 impl Mariadb {
     /// Ends the wait of one commit group that the connected `standby` has applied. Later groups wait as usual, which
     /// they would not if semi-synchronous replication were turned off for a moment.
     pub(super) fn complete_replicated_commit(&mut self, standby: &Values) -> Result<()> {
-        let Some(waiter) = find_replicated_waiter(&self.query(SELECT_WAITER)?, standby) else { return Ok(()) };
+        let Some(waiter) = find_replicated_waiter(&self.query(SELECT_WAITER)?, standby) else {
+            return Ok(());
+        };
         eprintln!("completing a commit that the standby has applied but not acknowledged");
         // The session's ID could refer to a later commit by now.
         self.query(&format!("KILL QUERY ID {waiter};")).map(drop)
@@ -41,7 +48,10 @@ mod tests {
     #[test]
     fn a_wait_is_ended_only_if_the_standby_has_applied_the_whole_log() {
         let find = |primary: &str, applied: &str| {
-            find_replicated_waiter(&Values::parse(primary), &Values::parse(&format!("applied: {applied}")))
+            find_replicated_waiter(
+                &Values::parse(primary),
+                &Values::parse(&format!("applied: {applied}")),
+            )
         };
         let waiting = "waiter: 412\nlogged: 0-7-36,1-7-4";
         assert_eq!(find(waiting, "0-7-36,1-7-4"), Some(412));
@@ -49,6 +59,10 @@ mod tests {
             assert_eq!(find(waiting, applied), None, "{applied}");
         }
         assert_eq!(find("logged: 0-7-36", "0-7-36"), None, "no statement waits");
-        assert_eq!(find("waiter: 412", "0-7-36"), None, "the position is unknown");
+        assert_eq!(
+            find("waiter: 412", "0-7-36"),
+            None,
+            "the position is unknown"
+        );
     }
 }

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 
 pub const START_OPTIONS: &str = include_str!("start.cnf");
 /// The start options that the user may override.
-const TUNABLE: [&str; 3] = ["max_binlog_size", "slave_net_timeout", "rpl_semi_sync_slave_kill_conn_timeout"];
+const TUNABLE: [&str; 3] = [
+    "max_binlog_size",
+    "slave_net_timeout",
+    "rpl_semi_sync_slave_kill_conn_timeout",
+];
 
 /// The settings that make a standby skip writes, with their harmless values. Each is an option and a variable.
 const FILTERS: [(&str, &str); 10] = [
@@ -21,8 +25,11 @@ const FILTERS: [(&str, &str); 10] = [
     ("slave_exec_mode", "STRICT"),
 ];
 /// The filters that only `CHANGE MASTER` sets, as `SHOW SLAVE STATUS` names them.
-const CONNECTION_FILTERS: [&str; 3] =
-    ["Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids", "Replicate_Ignore_Server_Ids"];
+const CONNECTION_FILTERS: [&str; 3] = [
+    "Replicate_Do_Domain_Ids",
+    "Replicate_Ignore_Domain_Ids",
+    "Replicate_Ignore_Server_Ids",
+];
 /// The options that leave writes out of the binary log.
 const LOG_FILTERS: [&str; 2] = ["binlog_do_db", "binlog_ignore_db"];
 
@@ -40,21 +47,27 @@ pub const SELECT_REPLAY_SETTINGS: &str = "SELECT @@GLOBAL.secure_timestamp AS se
 /// Describes the variables with which the server replicates, but refuses the output of `mariadb-binlog`. A promotion
 /// needs that output for the commits that exist only in a saved log.
 pub fn replay_problems(variables: &Values) -> Vec<String> {
-    let describe = |cause: &str, fix: &str| format!("{cause} would prevent a promotion after a crash; {fix}");
+    let describe =
+        |cause: &str, fix: &str| format!("{cause} would prevent a promotion after a crash; {fix}");
     let mut problems = Vec::new();
     if variables.text("secure_timestamp") == "YES" {
         problems.push(describe("secure_timestamp = YES", "set it to REPLICATION"));
     }
     if variables.is_on("binlog_alter_two_phase") && variables.is_on("log_bin_compress") {
-        problems.push(describe("binlog_alter_two_phase with log_bin_compress", "turn one of them off"));
+        problems.push(describe(
+            "binlog_alter_two_phase with log_bin_compress",
+            "turn one of them off",
+        ));
     }
     problems
 }
 
 /// Describes the setting with which a standby repeats the triggers whose rows it also receives.
 pub fn trigger_problem(variables: &Values) -> Option<String> {
-    (variables.text("slave_run_triggers_for_rbr") == "ENFORCE")
-        .then(|| "a standby would run every trigger a second time; set slave_run_triggers_for_rbr = NO".into())
+    (variables.text("slave_run_triggers_for_rbr") == "ENFORCE").then(|| {
+        "a standby would run every trigger a second time; set slave_run_triggers_for_rbr = NO"
+            .into()
+    })
 }
 
 /// Describes the first of the named replication connections in `list`. On a primary, it ends at the next restart or
@@ -67,7 +80,9 @@ pub fn named_connection_problem(list: &str) -> Option<String> {
 
 /// Returns the statement that undoes a `SET GLOBAL` with which a commit would stop waiting for the standby.
 pub fn restore_wait_options() -> String {
-    let lines = START_OPTIONS.lines().filter(|line| line.starts_with("rpl_semi_sync_master_"));
+    let lines = START_OPTIONS
+        .lines()
+        .filter(|line| line.starts_with("rpl_semi_sync_master_"));
     let lines: Vec<&str> = lines.filter(|line| !line.contains("_enabled")).collect();
     format!("SET GLOBAL {};", lines.join(", GLOBAL "))
 }
@@ -89,12 +104,18 @@ pub fn active_filter(variables: &Values) -> Option<&'static str> {
 /// stopped one belongs to a replica that is being adopted.
 pub fn dropping_filter(variables: &Values) -> Option<&'static str> {
     let lacks_gtids = variables.is_on("Slave_IO_Running") && variables.text("Using_Gtid") == "No";
-    active_filters(variables).find(|name| !name.starts_with("slave_")).or(lacks_gtids.then_some("master_use_gtid = no"))
+    active_filters(variables)
+        .find(|name| !name.starts_with("slave_"))
+        .or(lacks_gtids.then_some("master_use_gtid = no"))
 }
 
 fn active_filters(variables: &Values) -> impl Iterator<Item = &'static str> {
-    let known = FILTERS.into_iter().chain(CONNECTION_FILTERS.map(|name| (name, "")));
-    known.filter(|(name, harmless)| is_set(variables.text(name), harmless)).map(|(name, _)| name)
+    let known = FILTERS
+        .into_iter()
+        .chain(CONNECTION_FILTERS.map(|name| (name, "")));
+    known
+        .filter(|(name, harmless)| is_set(variables.text(name), harmless))
+        .map(|(name, _)| name)
 }
 
 fn is_set(value: &str, harmless: &str) -> bool {
@@ -107,7 +128,9 @@ fn parse(argument: &str) -> Option<(String, &str)> {
     let (name, value) = option.split_once('=').unwrap_or((option, "ON"));
     let name = name.to_lowercase().replace('-', "_");
     let name = name.strip_prefix("loose_").unwrap_or(&name);
-    let negated = name.strip_prefix("skip_").or_else(|| name.strip_prefix("disable_"));
+    let negated = name
+        .strip_prefix("skip_")
+        .or_else(|| name.strip_prefix("disable_"));
     Some(match negated.filter(|_| name != "skip_slave_start") {
         Some(name) => (name.into(), "OFF"),
         None => (name.strip_prefix("enable_").unwrap_or(name).into(), value),
@@ -124,21 +147,38 @@ fn is_same_value(value: &str, required: &str) -> bool {
 
 /// Returns the start options that the arguments after them change.
 pub fn overridden(later: &[String]) -> Vec<&'static str> {
-    let last: BTreeMap<String, &str> = later.iter().filter_map(|argument| parse(argument)).collect();
-    let required = START_OPTIONS.lines().filter_map(|line| line.split_once(" = "));
+    let last: BTreeMap<String, &str> = later
+        .iter()
+        .filter_map(|argument| parse(argument))
+        .collect();
+    let required = START_OPTIONS
+        .lines()
+        .filter_map(|line| line.split_once(" = "));
     required
         .filter(|(name, _)| !TUNABLE.contains(name))
-        .filter(|(name, required)| last.get(*name).is_some_and(|value| !is_same_value(value, required)))
+        .filter(|(name, required)| {
+            last.get(*name)
+                .is_some_and(|value| !is_same_value(value, required))
+        })
         .map(|(name, _)| name)
         .collect()
 }
 
 /// Returns the filters among the arguments. Filters accumulate, so every occurrence counts.
 pub fn filters(arguments: &[String]) -> Vec<&'static str> {
-    let options: Vec<_> = arguments.iter().filter_map(|argument| parse(argument)).collect();
-    let known = FILTERS.into_iter().chain(LOG_FILTERS.map(|name| (name, "")));
+    let options: Vec<_> = arguments
+        .iter()
+        .filter_map(|argument| parse(argument))
+        .collect();
+    let known = FILTERS
+        .into_iter()
+        .chain(LOG_FILTERS.map(|name| (name, "")));
     known
-        .filter(|(filter, harmless)| options.iter().any(|(name, value)| name == filter && is_set(value, harmless)))
+        .filter(|(filter, harmless)| {
+            options
+                .iter()
+                .any(|(name, value)| name == filter && is_set(value, harmless))
+        })
         .map(|(name, _)| name)
         .collect()
 }
@@ -153,11 +193,22 @@ mod tests {
 
     #[test]
     fn an_override_is_found_in_every_spelling() {
-        for line in ["--read_only=0", "--skip-read-only", "--loose-disable-read-only", "--read-only --read-only=off"] {
+        for line in [
+            "--read_only=0",
+            "--skip-read-only",
+            "--loose-disable-read-only",
+            "--read-only --read-only=off",
+        ] {
             assert_eq!(overridden(&words(line)), ["read_only"], "{line}");
         }
-        assert_eq!(overridden(&words("--relay-log=/var/log/relay --log-bin")), ["log_bin", "relay_log"]);
-        assert_eq!(overridden(&words("--skip-slave-start=0")), ["skip_slave_start"]);
+        assert_eq!(
+            overridden(&words("--relay-log=/var/log/relay --log-bin")),
+            ["log_bin", "relay_log"]
+        );
+        assert_eq!(
+            overridden(&words("--skip-slave-start=0")),
+            ["skip_slave_start"]
+        );
     }
 
     #[test]
@@ -170,31 +221,70 @@ mod tests {
     #[test]
     fn filters_are_found_in_options_and_variables() {
         let line = "--replicate-wild-ignore-table=audit.% --slave_skip_errors=1062 --loose-binlog-do-db=shop";
-        assert_eq!(filters(&words(line)), ["replicate_wild_ignore_table", "slave_skip_errors", "binlog_do_db"]);
-        assert_eq!(filters(&words("--slave-skip-errors=off --slave-exec-mode=strict --replicate-do-db=")), [""; 0]);
+        assert_eq!(
+            filters(&words(line)),
+            [
+                "replicate_wild_ignore_table",
+                "slave_skip_errors",
+                "binlog_do_db"
+            ]
+        );
+        assert_eq!(
+            filters(&words(
+                "--slave-skip-errors=off --slave-exec-mode=strict --replicate-do-db="
+            )),
+            [""; 0]
+        );
         let active = |text| active_filter(&Values::parse(text));
-        assert_eq!(active("replicate_do_db: \nslave_skip_errors: OFF\nslave_exec_mode: STRICT"), None);
-        assert_eq!(active("slave_exec_mode: IDEMPOTENT"), Some("slave_exec_mode"));
+        assert_eq!(
+            active("replicate_do_db: \nslave_skip_errors: OFF\nslave_exec_mode: STRICT"),
+            None
+        );
+        assert_eq!(
+            active("slave_exec_mode: IDEMPOTENT"),
+            Some("slave_exec_mode")
+        );
         let dropping = |text| dropping_filter(&Values::parse(text));
-        assert_eq!(dropping("slave_skip_errors: 1062\nslave_exec_mode: IDEMPOTENT"), None);
-        assert_eq!(dropping("slave_skip_errors: 1062\nreplicate_do_db: shop"), Some("replicate_do_db"));
+        assert_eq!(
+            dropping("slave_skip_errors: 1062\nslave_exec_mode: IDEMPOTENT"),
+            None
+        );
+        assert_eq!(
+            dropping("slave_skip_errors: 1062\nreplicate_do_db: shop"),
+            Some("replicate_do_db")
+        );
     }
 
     #[test]
     fn the_filters_of_a_connection_drop_writes() {
-        for name in ["Replicate_Do_Domain_Ids", "Replicate_Ignore_Domain_Ids", "Replicate_Ignore_Server_Ids"] {
-            assert_eq!(dropping_filter(&Values::parse(&format!("{name}: 2, 3"))), Some(name));
+        for name in [
+            "Replicate_Do_Domain_Ids",
+            "Replicate_Ignore_Domain_Ids",
+            "Replicate_Ignore_Server_Ids",
+        ] {
+            assert_eq!(
+                dropping_filter(&Values::parse(&format!("{name}: 2, 3"))),
+                Some(name)
+            );
             assert_eq!(active_filter(&Values::parse(&format!("{name}: "))), None);
         }
     }
 
     #[test]
     fn a_connection_without_gtids_drops_writes_unless_it_is_being_adopted() {
-        let state =
-            |running: &str, mode: &str| Values::parse(&format!("Slave_IO_Running: {running}\nUsing_Gtid: {mode}"));
-        assert_eq!(dropping_filter(&state("Yes", "No")), Some("master_use_gtid = no"));
+        let state = |running: &str, mode: &str| {
+            Values::parse(&format!("Slave_IO_Running: {running}\nUsing_Gtid: {mode}"))
+        };
+        assert_eq!(
+            dropping_filter(&state("Yes", "No")),
+            Some("master_use_gtid = no")
+        );
         assert_eq!(dropping_filter(&state("Yes", "Slave_Pos")), None);
-        assert_eq!(dropping_filter(&state("No", "No")), None, "after the first start");
+        assert_eq!(
+            dropping_filter(&state("No", "No")),
+            None,
+            "after the first start"
+        );
         assert_eq!(active_filter(&state("Yes", "No")), None, "during setup");
     }
 
@@ -221,7 +311,11 @@ mod tests {
     #[test]
     fn a_named_connection_is_refused() {
         assert_eq!(named_connection_problem(""), None);
-        assert!(named_connection_problem("erp\ncrm\n").unwrap().ends_with("RESET SLAVE 'erp' ALL"));
+        assert!(
+            named_connection_problem("erp\ncrm\n")
+                .unwrap()
+                .ends_with("RESET SLAVE 'erp' ALL")
+        );
     }
 
     #[test]

@@ -16,16 +16,30 @@ pub struct Running {
 
 pub fn spawn(command: &mut Command) -> Result<Running> {
     let name = program_name(command);
-    let mut process =
-        command.stderr(Stdio::piped()).spawn().map_err(Exit::OsErr.context(format!("cannot run {name}")))?;
+    let mut process = command
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(Exit::OsErr.context(format!("cannot run {name}")))?;
     let lines = text_lines(process.stderr.take().expect("piped")).filter(|line| !line.is_empty());
     // The client's error follows an echo of the user's data. The other programs log more after their first error.
     let is_client = name == "mariadb";
-    let is_cause =
-        move |line: &str| !is_client && ["ERROR", "Error", "error:", "failed"].iter().any(|it| line.contains(it));
-    let message =
-        std::thread::spawn(move || lines.fold(String::new(), |kept, line| if is_cause(&kept) { kept } else { line }));
-    Ok(Running { process, name, message: Some(message) })
+    let is_cause = move |line: &str| {
+        !is_client
+            && ["ERROR", "Error", "error:", "failed"]
+                .iter()
+                .any(|it| line.contains(it))
+    };
+    let message = std::thread::spawn(move || {
+        lines.fold(
+            String::new(),
+            |kept, line| if is_cause(&kept) { kept } else { line },
+        )
+    });
+    Ok(Running {
+        process,
+        name,
+        message: Some(message),
+    })
 }
 
 impl Running {
@@ -33,8 +47,16 @@ impl Running {
         if self.process.wait().is_ok_and(|status| status.success()) {
             return Ok(());
         }
-        let message = self.message.take().and_then(|thread| thread.join().ok()).unwrap_or_default();
-        Err(error(format!("{} failed: {}", self.name, one_line(&message))))
+        let message = self
+            .message
+            .take()
+            .and_then(|thread| thread.join().ok())
+            .unwrap_or_default();
+        Err(error(format!(
+            "{} failed: {}",
+            self.name,
+            one_line(&message)
+        )))
     }
 }
 
@@ -51,8 +73,10 @@ pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) ->
     client.args(["--binary-mode", "--comments", "--max-allowed-packet=1G"]);
     let mut consumer = spawn(client.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut producer = spawn(source.stdin(Stdio::null()).stdout(Stdio::piped()))?;
-    let (mut from, mut to) =
-        (producer.process.stdout.take().expect("piped"), consumer.process.stdin.take().expect("piped"));
+    let (mut from, mut to) = (
+        producer.process.stdout.take().expect("piped"),
+        consumer.process.stdin.take().expect("piped"),
+    );
     std::thread::scope(|scope| {
         let copied = scope.spawn(move || std::io::copy(&mut from, &mut to).map(drop));
         let produced = scope.spawn(|| producer.finish());
@@ -60,12 +84,15 @@ pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) ->
         while !consumed.is_finished() {
             pause();
         }
-        let [produced, consumed] = [produced, consumed].map(|thread| thread.join().expect("it does not panic"));
+        let [produced, consumed] =
+            [produced, consumed].map(|thread| thread.join().expect("it does not panic"));
         let copied = copied.join().expect("it does not panic");
         // The first program to fail takes the other one with it.
         match copied {
             Ok(()) => produced.and(consumed),
-            Err(cause) => consumed.and(Err(error(format!("cannot pass SQL to the client: {cause}")))),
+            Err(cause) => consumed.and(Err(error(format!(
+                "cannot pass SQL to the client: {cause}"
+            )))),
         }
     })
 }

@@ -27,14 +27,26 @@ const END_COMMITS: &str = include_str!("quiesce.sql");
 /// Ends the commits in progress, or else kills the server. Clients of a killed server get no acknowledgement.
 pub fn quiesce(group: &str, unit: &str) -> Result<()> {
     // systemd omits the variable if the server has already exited.
-    let server = std::env::var("MAINPID").ok().and_then(|pid| pid.parse::<i32>().ok()).filter(|pid| *pid > 1);
-    let Some(server) = server.filter(|_| cluster::may_be_writable(group)) else { return Ok(()) };
+    let server = std::env::var("MAINPID")
+        .ok()
+        .and_then(|pid| pid.parse::<i32>().ok())
+        .filter(|pid| *pid > 1);
+    let Some(server) = server.filter(|_| cluster::may_be_writable(group)) else {
+        return Ok(());
+    };
     let (sender, outcome) = channel();
     let name = unit.to_owned();
     // Any step can hang on a stalled disk.
     std::thread::spawn(move || sender.send(end_commits(&name)).is_ok());
-    let overdue = |_| Err(error(format!("its commits did not complete within {} s", TIMEOUT.as_secs())));
-    let Err(failure) = outcome.recv_timeout(TIMEOUT).unwrap_or_else(overdue) else { return Ok(()) };
+    let overdue = |_| {
+        Err(error(format!(
+            "its commits did not complete within {} s",
+            TIMEOUT.as_secs()
+        )))
+    };
+    let Err(failure) = outcome.recv_timeout(TIMEOUT).unwrap_or_else(overdue) else {
+        return Ok(());
+    };
     match kill(Pid::from_raw(server), Signal::SIGKILL) {
         Err(Errno::ESRCH) => return Ok(()),
         killed => killed.map_err(Exit::OsErr.context(format!("cannot kill {unit}")))?,
@@ -55,7 +67,10 @@ fn end_commits(unit: &str) -> Result<()> {
 /// a unit that is still starting. A stop that begins after this check ends the caller's session.
 pub fn ensure_stop_is_covered(unit: &Unit) -> Result<()> {
     match unit.state()?.as_str() {
-        state @ ("activating" | "deactivating") => Err(error(format!("cannot promote {} while it is {state}", unit.0))),
+        state @ ("activating" | "deactivating") => Err(error(format!(
+            "cannot promote {} while it is {state}",
+            unit.0
+        ))),
         _ => Ok(()),
     }
 }

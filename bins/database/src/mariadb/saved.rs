@@ -24,12 +24,19 @@ const REPLAY: &str = "hotspare.replay";
 const REPLAYING: &str = "hotspare.replaying";
 
 fn saved_path(log: &Path) -> PathBuf {
-    log.with_file_name(format!("{PREFIX}{}", log.file_name().unwrap_or_default().display()))
+    log.with_file_name(format!(
+        "{PREFIX}{}",
+        log.file_name().unwrap_or_default().display()
+    ))
 }
 
 /// Returns the saved logs in the order of their transactions.
 pub fn list(instance: &Instance) -> Result<Vec<PathBuf>> {
-    Ok([instance.logs(&format!("{PREFIX}{BINARY_LOG}"))?, instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?].concat())
+    Ok([
+        instance.logs(&format!("{PREFIX}{BINARY_LOG}"))?,
+        instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?,
+    ]
+    .concat())
 }
 
 /// Saves the relay logs as hard links, because MariaDB only appends to them and deletes them. It reuses their names when
@@ -38,11 +45,21 @@ pub fn save_relay_logs(instance: &Instance) -> Result<()> {
     let inode = |log: &PathBuf| log.metadata().map(|found| found.ino()).ok();
     let saved = instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?;
     let known: Vec<_> = saved.iter().map(inode).collect();
-    let last = saved.last().and_then(|log| log_number(log.to_str()?)).unwrap_or(0);
-    for (log, number) in instance.logs(RELAY_LOG)?.iter().filter(|log| !known.contains(&inode(log))).zip(last + 1..) {
+    let last = saved
+        .last()
+        .and_then(|log| log_number(log.to_str()?))
+        .unwrap_or(0);
+    for (log, number) in instance
+        .logs(RELAY_LOG)?
+        .iter()
+        .filter(|log| !known.contains(&inode(log)))
+        .zip(last + 1..)
+    {
         let link = saved_path(log).with_extension(format!("{number:06}"));
         // The SQL thread deletes a log that it has applied.
-        instance.owner.access(log, |log| unless_missing(std::fs::hard_link(log, link)))?;
+        instance
+            .owner
+            .access(log, |log| unless_missing(std::fs::hard_link(log, link)))?;
     }
     instance.owner.sync(&instance.data)
 }
@@ -72,7 +89,9 @@ fn at_risk<'a>(logs: &'a [PathBuf], checkpoint: Option<&str>) -> &'a [PathBuf] {
 /// earlier attempt has failed, because MariaDB refuses to start rather than truncate a non-transactional statement.
 pub fn save_binary_log(instance: &Instance) -> Result<bool> {
     let (logs, owner) = (instance.logs(BINARY_LOG)?, &instance.owner);
-    let Some(last) = logs.last().filter(|last| !saved_path(last).exists()) else { return Ok(false) };
+    let Some(last) = logs.last().filter(|last| !saved_path(last).exists()) else {
+        return Ok(false);
+    };
     if !binlog::is_in_use(owner.access(last, |last| File::open(last))?) {
         return Ok(false);
     }
@@ -81,7 +100,10 @@ pub fn save_binary_log(instance: &Instance) -> Result<bool> {
     }
     let partial = instance.data.join("hotspare.partial");
     let checkpoint = owner.access(last, |last| binlog::first_checkpoint(File::open(last)?))?;
-    for log in at_risk(&logs, checkpoint.as_deref()).iter().filter(|log| !saved_path(log).exists()) {
+    for log in at_risk(&logs, checkpoint.as_deref())
+        .iter()
+        .filter(|log| !saved_path(log).exists())
+    {
         owner.access(log, |log| {
             std::fs::copy(log, &partial)?;
             File::open(&partial)?.sync_all()?;
@@ -101,9 +123,14 @@ pub fn has_displaced_commit(instance: &Instance, applied: &Position) -> Result<b
     let current = instance.logs(BINARY_LOG)?;
     // Recovery deletes only the newest files. Older ones may have expired.
     let oldest = current.first().and_then(number);
-    for saved in instance.logs(&format!("{PREFIX}{BINARY_LOG}"))?.iter().filter(|log| number(log) >= oldest) {
+    for saved in instance
+        .logs(&format!("{PREFIX}{BINARY_LOG}"))?
+        .iter()
+        .filter(|log| number(log) >= oldest)
+    {
         let is_reused = instance.owner.access(saved, |path| {
-            let kept: Box<dyn Read> = match current.iter().find(|log| number(log) == number(saved)) {
+            let kept: Box<dyn Read> = match current.iter().find(|log| number(log) == number(saved))
+            {
                 Some(log) => Box::new(BufReader::new(File::open(log)?)),
                 None => Box::new(std::io::empty()),
             };
@@ -136,9 +163,14 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
     if extractor.position != applied {
         owner.write(&instance.data.join(REPLAYING), "")?;
         owner.sync(&instance.data)?;
-        eprintln!("replaying {} transactions from saved logs", extractor.position.count() - applied.count());
+        eprintln!(
+            "replaying {} transactions from saved logs",
+            extractor.position.count() - applied.count()
+        );
         let mut decoder = instance.program("mariadb-binlog");
-        decoder.args(["--no-defaults", "--verify-binlog-checksum"]).arg(&path);
+        decoder
+            .args(["--no-defaults", "--verify-binlog-checksum"])
+            .arg(&path);
         let mut client = instance.local_client();
         client.arg(SESSION_OPTIONS);
         pipe::run(decoder, client, &mut || {
@@ -152,8 +184,14 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
 pub fn discard(instance: &Instance) -> Result<()> {
     let logs = list(instance)?;
     logs.iter().try_for_each(|log| instance.owner.remove(log))?;
-    [REPLAYING, REPLAY].iter().try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
-    if logs.is_empty() { Ok(()) } else { instance.owner.sync(&instance.data) }
+    [REPLAYING, REPLAY]
+        .iter()
+        .try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
+    if logs.is_empty() {
+        Ok(())
+    } else {
+        instance.owner.sync(&instance.data)
+    }
 }
 
 #[cfg(test)]
@@ -162,7 +200,9 @@ mod tests {
 
     #[test]
     fn every_log_since_the_checkpoint_is_saved() {
-        let logs: Vec<PathBuf> = (1..=5).map(|number| format!("/data/hotspare-bin.{number:06}").into()).collect();
+        let logs: Vec<PathBuf> = (1..=5)
+            .map(|number| format!("/data/hotspare-bin.{number:06}").into())
+            .collect();
         assert_eq!(at_risk(&logs, Some("hotspare-bin.000002")), &logs[1..]);
         assert_eq!(at_risk(&logs, Some("hotspare-bin.000005")), &logs[3..]);
         assert_eq!(at_risk(&logs, None), &logs[3..]);

@@ -33,7 +33,13 @@ impl Stamps {
     pub fn open(instance: &Instance) -> Result<Stamps> {
         let client = Client::open(instance.admin_client(), LOCAL_TIMEOUT)?;
         let now = Instant::now();
-        let mut stamps = Stamps { client, pending: 0, checked_at: now, progress_at: now, log_end: None };
+        let mut stamps = Stamps {
+            client,
+            pending: 0,
+            checked_at: now,
+            progress_at: now,
+            log_end: None,
+        };
         stamps.send("SET sql_log_bin = 1;");
         Ok(stamps)
     }
@@ -64,12 +70,18 @@ impl Stamps {
         let size = |log: PathBuf| std::fs::metadata(&log).ok().map(|found| (log, found.len()));
         let log_end = instance.logs(BINARY_LOG)?.pop().and_then(size);
         self.checked_at = Instant::now();
-        if waits.number("Rpl_semi_sync_master_wait_sessions") > 0 || waits.is_on("locked") || log_end != self.log_end {
+        if waits.number("Rpl_semi_sync_master_wait_sessions") > 0
+            || waits.is_on("locked")
+            || log_end != self.log_end
+        {
             self.progress_at = self.checked_at;
         }
         self.log_end = log_end;
         if self.progress_at.elapsed() > LOCAL_TIMEOUT {
-            return Err(error(format!("MariaDB has not completed a write for {} s", LOCAL_TIMEOUT.as_secs())));
+            return Err(error(format!(
+                "MariaDB has not completed a write for {} s",
+                LOCAL_TIMEOUT.as_secs()
+            )));
         }
         Ok(())
     }

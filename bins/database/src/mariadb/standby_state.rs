@@ -24,29 +24,50 @@ pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watc
 }
 
 /// Returns the connection if the standby durably acknowledges this primary's log, and nobody else does.
-pub fn connection(instance: &Instance, node: &str, primary: &Values, standby: &Values) -> Option<Connection> {
-    let acknowledges = ["Slave_IO_Running", "Rpl_semi_sync_slave_status", "syncs"].iter().all(|it| standby.is_on(it))
+pub fn connection(
+    instance: &Instance,
+    node: &str,
+    primary: &Values,
+    standby: &Values,
+) -> Option<Connection> {
+    let acknowledges = ["Slave_IO_Running", "Rpl_semi_sync_slave_status", "syncs"]
+        .iter()
+        .all(|it| standby.is_on(it))
         && standby.text("Master_Server_Id") == primary.text("id")
         && standby.number("Last_SQL_Errno") == 0
         && standby.text("misconfigured").is_empty()
         && options::dropping_filter(standby).is_none()
         && primary.number("Rpl_semi_sync_master_clients") == 1;
     // Two generations can have different transactions under the same GTID.
-    let related = standby.stamp().is_none() || standby.text("generation") == primary.text("generation");
+    let related =
+        standby.stamp().is_none() || standby.text("generation") == primary.text("generation");
     (acknowledges && related).then(|| Connection {
         node: node.into(),
         stored: Position::parse(standby.text("Gtid_IO_Pos")).count(),
         applied: Position::parse(standby.text("applied")).count(),
         applying: standby.is_applying(),
         lag_bytes: lag_bytes(instance, primary, standby),
-        stamp: Some(if standby.is_on("replicated") { standby.number("number") } else { 0 }),
+        stamp: Some(if standby.is_on("replicated") {
+            standby.number("number")
+        } else {
+            0
+        }),
     })
 }
 
 fn lag_bytes(instance: &Instance, primary: &Values, standby: &Values) -> u64 {
-    let Some(last) = log_number(primary.text("Binlog_snapshot_file")) else { return 0 };
+    let Some(last) = log_number(primary.text("Binlog_snapshot_file")) else {
+        return 0;
+    };
     let first = log_number(standby.text("Relay_Master_Log_File")).unwrap_or(last);
-    let size = |number| std::fs::metadata(instance.data.join(format!("{BINARY_LOG}.{number:06}"))).map(|it| it.len());
-    let earlier: u64 = (first..last).rev().map_while(|number| size(number).ok()).sum();
-    (earlier + primary.number("Binlog_snapshot_position")).saturating_sub(standby.number("Exec_Master_Log_Pos"))
+    let size = |number| {
+        std::fs::metadata(instance.data.join(format!("{BINARY_LOG}.{number:06}")))
+            .map(|it| it.len())
+    };
+    let earlier: u64 = (first..last)
+        .rev()
+        .map_while(|number| size(number).ok())
+        .sum();
+    (earlier + primary.number("Binlog_snapshot_position"))
+        .saturating_sub(standby.number("Exec_Master_Log_Pos"))
 }

@@ -24,24 +24,50 @@ const LOCAL: &str = "*dir *_dirs *_path *_file *_filename *_basename *socket ssl
     innodb_log_* innodb_*_aio innodb_open_files open_files_limit large_page* slave_parallel_workers \
     gtid_*_pos gtid_binlog_state gtid_domain_id auto_increment_offset relay_log* max_relay_log_size rpl_semi_sync_*";
 /// These match [`LOCAL`], but decide whether a client's login or statement succeeds.
-const NOT_LOCAL: [&str; 3] = ["log_bin_trust_function_creators", "max_binlog_*cache_size", "tls_version"];
+const NOT_LOCAL: [&str; 3] = [
+    "log_bin_trust_function_creators",
+    "max_binlog_*cache_size",
+    "tls_version",
+];
 const SECRETS: [&str; 3] = ["*password", "*key", "*token"];
 
 fn is_compared(name: &str) -> bool {
-    let own = START_OPTIONS.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
+    let own = START_OPTIONS
+        .lines()
+        .filter_map(|line| Some(line.split_once(" = ")?.0));
     matches_any(name, NOT_LOCAL) || !matches_any(name, LOCAL.split(' ').chain(own))
 }
 
 pub fn version(variables: &Values) -> Vec<u32> {
-    variables.text("version").split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+    variables
+        .text("version")
+        .split(['.', '-'])
+        .map_while(|part| part.parse().ok())
+        .collect()
 }
 
 pub fn settings(variables: &Values) -> Settings {
-    let show = |name, value| if matches_any(name, SECRETS) { hidden(value) } else { hidden_unless_simple(value) };
+    let show = |name, value| {
+        if matches_any(name, SECRETS) {
+            hidden(value)
+        } else {
+            hidden_unless_simple(value)
+        }
+    };
     let compared = variables.iter().filter(|(name, _)| is_compared(name));
-    let mut settings: Settings = compared.map(|(name, value)| (name.into(), show(name, value))).collect();
-    settings.extend(variables.iter().filter_map(|(name, path)| tls_file(name, path)));
-    let series: Vec<String> = version(variables).iter().take(2).map(u32::to_string).collect();
+    let mut settings: Settings = compared
+        .map(|(name, value)| (name.into(), show(name, value)))
+        .collect();
+    settings.extend(
+        variables
+            .iter()
+            .filter_map(|(name, path)| tls_file(name, path)),
+    );
+    let series: Vec<String> = version(variables)
+        .iter()
+        .take(2)
+        .map(u32::to_string)
+        .collect();
     settings.insert(MAJOR_VERSION.into(), series.join("."));
     // The server keeps the abbreviation from its start, which changes with daylight saving time. The offset replaces it.
     settings.remove("system_time_zone");

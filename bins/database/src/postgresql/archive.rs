@@ -18,8 +18,13 @@ const GIVE_UP: &str = "take a new base backup, and run: DELETE FROM hotspare.arc
 /// `pg_upgrade` keeps the table, but starts another WAL under a new identifier.
 const SYSTEM: &str = "(SELECT system_identifier FROM pg_control_system())";
 /// The suffixes of compressed files, and the programs that read them.
-const COMPRESSORS: [(&str, &str); 5] =
-    [(".gz", "gzip"), (".zst", "zstd"), (".xz", "xz"), (".lz4", "lz4"), (".bz2", "bzip2")];
+const COMPRESSORS: [(&str, &str); 5] = [
+    (".gz", "gzip"),
+    (".zst", "zstd"),
+    (".xz", "xz"),
+    (".lz4", "lz4"),
+    (".bz2", "bzip2"),
+];
 
 /// The oldest file and the oldest segment that are not known to be archived.
 #[derive(PartialEq, Eq)]
@@ -44,15 +49,26 @@ fn is_segment(name: &str) -> bool {
 
 /// Returns whether these files of a WAL directory start after `segment`, on whichever timeline.
 fn starts_after<'a>(files: impl Iterator<Item = &'a str>, segment: &str) -> bool {
-    let oldest = files.filter(|name| is_segment(name)).map(|name| name.get(TIMELINE_DIGITS..)).min();
+    let oldest = files
+        .filter(|name| is_segment(name))
+        .map(|name| name.get(TIMELINE_DIGITS..))
+        .min();
     oldest.is_none_or(|oldest| oldest > segment.get(TIMELINE_DIGITS..))
 }
 
 /// Returns the files with an archive status that standbys receive too. Their names sort in the order of their creation.
 fn with_status(server: &Postgresql, status: &str) -> Result<Vec<String>> {
-    let entries = server.instance.owner.list(&server.instance.data.join("pg_wal/archive_status"))?;
-    let names = entries.iter().filter_map(|entry| entry.strip_suffix(status)?.strip_suffix('.'));
-    Ok(names.filter(|name| is_segment(name) || name.ends_with(".history")).map(str::to_owned).collect())
+    let entries = server
+        .instance
+        .owner
+        .list(&server.instance.data.join("pg_wal/archive_status"))?;
+    let names = entries
+        .iter()
+        .filter_map(|entry| entry.strip_suffix(status)?.strip_suffix('.'));
+    Ok(names
+        .filter(|name| is_segment(name) || name.ends_with(".history"))
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Returns the segments among `files` that lack a status in `statuses`, unless a later timeline has replaced them.
@@ -60,25 +76,43 @@ fn with_status(server: &Postgresql, status: &str) -> Result<Vec<String>> {
 /// A standby sets the status only when it has the whole file, but a segment is complete with its switch record, which
 /// is followed by megabytes of padding. A power cut can also lose a status, because PostgreSQL does not sync it.
 fn without_status<'a>(files: &'a [String], statuses: &[String]) -> Vec<&'a String> {
-    let known: BTreeSet<&str> = statuses.iter().filter_map(|entry| Some(entry.rsplit_once('.')?.0)).collect();
+    let known: BTreeSet<&str> = statuses
+        .iter()
+        .filter_map(|entry| Some(entry.rsplit_once('.')?.0))
+        .collect();
     // The files are sorted, so the last timeline remains.
     let segments = files.iter().filter(|name| is_segment(name));
-    let latest: BTreeMap<&str, &String> = segments.map(|name| (&name[TIMELINE_DIGITS..], name)).collect();
-    latest.into_values().filter(|name| !known.contains(name.as_str())).collect()
+    let latest: BTreeMap<&str, &String> = segments
+        .map(|name| (&name[TIMELINE_DIGITS..], name))
+        .collect();
+    latest
+        .into_values()
+        .filter(|name| !known.contains(name.as_str()))
+        .collect()
 }
 
 /// Does nothing if the server has changed or removed the status meanwhile.
 fn change_status(server: &Postgresql, name: &str, from: &str, to: &str) -> Result<()> {
-    let status = server.instance.data.join(format!("pg_wal/archive_status/{name}.{from}"));
-    server.instance.owner.access(&status, |old| process::unless_missing(std::fs::rename(old, old.with_extension(to))))
+    let status = server
+        .instance
+        .data
+        .join(format!("pg_wal/archive_status/{name}.{from}"));
+    server.instance.owner.access(&status, |old| {
+        process::unless_missing(std::fs::rename(old, old.with_extension(to)))
+    })
 }
 
 fn read_mark(server: &mut Postgresql) -> Result<Option<Mark>> {
     if !server.holds("to_regclass('hotspare.archive') IS NOT NULL")? {
         return Ok(None);
     }
-    let row = server.query(&format!("SELECT file, segment FROM hotspare.archive WHERE system = {SYSTEM};"))?;
-    Ok(fields(&row).ok().map(|[file, segment]| Mark { file: file.into(), segment: segment.into() }))
+    let row = server.query(&format!(
+        "SELECT file, segment FROM hotspare.archive WHERE system = {SYSTEM};"
+    ))?;
+    Ok(fields(&row).ok().map(|[file, segment]| Mark {
+        file: file.into(),
+        segment: segment.into(),
+    }))
 }
 
 fn write_mark(server: &mut Postgresql, Mark { file, segment }: &Mark) -> Result<()> {
@@ -95,22 +129,46 @@ fn write_mark(server: &mut Postgresql, Mark { file, segment }: &Mark) -> Result<
 /// that succeeds if the archive has the same contents.
 fn comparison(template: &str, name: &str) -> Option<String> {
     let test = template.split_once("&&")?.0.trim();
-    let test = test.strip_prefix("test ").or_else(|| test.strip_prefix("[ ")?.strip_suffix(" ]"))?;
-    let target = test.strip_prefix("! -f ").or_else(|| test.strip_prefix("! -e ")).filter(|it| it.contains("%f"))?;
-    let target = target.split("%%").map(|part| part.replace("%f", name)).collect::<Vec<_>>().join("%");
-    let compressor = COMPRESSORS.iter().find(|(suffix, _)| target.trim_end_matches(['"', '\'']).ends_with(suffix));
+    let test = test
+        .strip_prefix("test ")
+        .or_else(|| test.strip_prefix("[ ")?.strip_suffix(" ]"))?;
+    let target = test
+        .strip_prefix("! -f ")
+        .or_else(|| test.strip_prefix("! -e "))
+        .filter(|it| it.contains("%f"))?;
+    let target = target
+        .split("%%")
+        .map(|part| part.replace("%f", name))
+        .collect::<Vec<_>>()
+        .join("%");
+    let compressor = COMPRESSORS
+        .iter()
+        .find(|(suffix, _)| target.trim_end_matches(['"', '\'']).ends_with(suffix));
     let read = compressor.map_or("cat".into(), |(_, program)| format!("{program} -dc"));
-    Some(format!("test -f {target} && test \"$({read} < {target} | sha256sum)\" = \"$(sha256sum < pg_wal/{name})\""))
+    Some(format!(
+        "test -f {target} && test \"$({read} < {target} | sha256sum)\" = \"$(sha256sum < pg_wal/{name})\""
+    ))
 }
 
 /// Returns those of `names` that are in the archive, but for which `archive_command` would fail.
 fn duplicates<'a>(server: &Postgresql, template: &str, names: &'a [String]) -> Vec<&'a String> {
     let is_archived = |name: &&String| {
-        comparison(template, name).is_some_and(|script| archiver::run(&server.instance, &script, &[]).is_ok())
+        comparison(template, name)
+            .is_some_and(|script| archiver::run(&server.instance, &script, &[]).is_ok())
     };
     // Segments are archived in order, and history files ahead of them.
-    let segments = names.iter().filter(|name| is_segment(name)).take_while(is_archived);
-    segments.chain(names.iter().filter(|name| !is_segment(name)).take_while(is_archived)).collect()
+    let segments = names
+        .iter()
+        .filter(|name| is_segment(name))
+        .take_while(is_archived);
+    segments
+        .chain(
+            names
+                .iter()
+                .filter(|name| !is_segment(name))
+                .take_while(is_archived),
+        )
+        .collect()
 }
 
 /// The archiver otherwise polls once a minute.
@@ -133,9 +191,18 @@ fn take_over(
     let files = server.instance.owner.list(&wal)?;
     let statuses = server.instance.owner.list(&wal.join("archive_status"))?;
     // These are treated like any other file that was received.
-    for name in without_status(&files, &statuses).into_iter().filter(|name| is_inherited(name)) {
-        server.instance.owner.access(&wal.join(name), padding::complete)?;
-        server.instance.owner.write(&wal.join(format!("archive_status/{name}.done")), "")?;
+    for name in without_status(&files, &statuses)
+        .into_iter()
+        .filter(|name| is_inherited(name))
+    {
+        server
+            .instance
+            .owner
+            .access(&wal.join(name), padding::complete)?;
+        server
+            .instance
+            .owner
+            .write(&wal.join(format!("archive_status/{name}.done")), "")?;
     }
     let mut left = with_status(server, "done")?;
     left.retain(is_inherited);
@@ -160,12 +227,18 @@ fn failing_file(server: &mut Postgresql) -> Result<Option<String>> {
          WHERE name LIKE '%.ready' AND greatest(modification, last_archived_time) < now() - interval '3 min')) \
          FROM pg_stat_archiver",
     )?;
-    Ok(with_status(server, "ready")?.into_iter().next().filter(|_| has_failed))
+    Ok(with_status(server, "ready")?
+        .into_iter()
+        .next()
+        .filter(|_| has_failed))
 }
 
 /// pgBackRest, WAL-G and archive libraries accept an identical file, so their failure is an outage.
 fn may_refuse_duplicate(template: &str, name: &str) -> bool {
-    let accepts = template.is_empty() || ["pgbackrest", "wal-g"].iter().any(|program| template.contains(program));
+    let accepts = template.is_empty()
+        || ["pgbackrest", "wal-g"]
+            .iter()
+            .any(|program| template.contains(program));
     !accepts && comparison(template, name).is_none()
 }
 
@@ -206,13 +279,17 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
     let mark = read_mark(server)?;
     // With `always`, a standby archives what it receives, but a clone has not received the older files.
     if mode == "off" {
-        mark.map(|_| server.query("DELETE FROM hotspare.archive;")).transpose()?;
+        mark.map(|_| server.query("DELETE FROM hotspare.archive;"))
+            .transpose()?;
         return Ok(None);
     }
     let timeline = &current[..TIMELINE_DIGITS];
     let promotion = format!("{started} {timeline}");
     let inherited = mark.as_ref().filter(|mark| mark.file.as_str() < timeline);
-    let earlier = server.takeover.as_ref().filter(|it| it.promotion == promotion);
+    let earlier = server
+        .takeover
+        .as_ref()
+        .filter(|it| it.promotion == promotion);
     let mut queued = earlier.map(|it| it.queued.clone()).unwrap_or_default();
     let mut has_gap = match (inherited, earlier) {
         (None, _) => false,
@@ -231,19 +308,36 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
         }
         wake_archiver(server)?;
     }
-    server.takeover = Some(Takeover { promotion, has_gap, queued });
+    server.takeover = Some(Takeover {
+        promotion,
+        has_gap,
+        queued,
+    });
     if let Some(Mark { segment, .. }) = inherited.filter(|_| has_gap) {
-        return Ok(Some(finding(format!("the WAL archive may lack {segment} ({GIVE_UP})"))));
+        return Ok(Some(finding(format!(
+            "the WAL archive may lack {segment} ({GIVE_UP})"
+        ))));
     }
     let waiting = with_status(server, "ready")?;
-    let segment = waiting.iter().find(|name| is_segment(name)).map_or(current, |name| name.as_str().min(current));
-    let file = waiting.first().map_or(segment, |name| name.as_str().min(segment));
-    let oldest = Mark { file: file.into(), segment: segment.into() };
+    let segment = waiting
+        .iter()
+        .find(|name| is_segment(name))
+        .map_or(current, |name| name.as_str().min(current));
+    let file = waiting
+        .first()
+        .map_or(segment, |name| name.as_str().min(segment));
+    let oldest = Mark {
+        file: file.into(),
+        segment: segment.into(),
+    };
     if mark.as_ref() != Some(&oldest) {
         write_mark(server, &oldest)?;
     }
     // An archiver that is only slow does not count as failing.
-    let is_kept = fits_kept_wal(server, waiting.iter().filter(|name| is_segment(name)).count())?;
+    let is_kept = fits_kept_wal(
+        server,
+        waiting.iter().filter(|name| is_segment(name)).count(),
+    )?;
     Ok((!is_kept).then(|| {
         finding(
             "the WAL archive is further behind than wal_keep_size, so a failover could leave a hole in it \
@@ -255,20 +349,32 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
 /// Marks the files that a successor has archived, so that this server does not archive them again.
 pub fn on_standby(server: &mut Postgresql) -> Result<()> {
     let archives = server.holds("current_setting('archive_mode') = 'always'")?;
-    let Some(mark) = read_mark(server)?.filter(|_| !archives) else { return Ok(()) };
+    let Some(mark) = read_mark(server)?.filter(|_| !archives) else {
+        return Ok(());
+    };
     let waiting = with_status(server, "ready")?;
-    waiting.iter().filter(|name| **name < mark.file).try_for_each(|name| change_status(server, name, "ready", "done"))
+    waiting
+        .iter()
+        .filter(|name| **name < mark.file)
+        .try_for_each(|name| change_status(server, name, "ready", "done"))
 }
 
 /// Describes the hole that a switchover to `standby` would leave in the archive.
-pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
+pub fn handover_obstacle(
+    server: &mut Postgresql,
+    cluster: &Cluster,
+    standby: &Peer,
+) -> Result<Option<String>> {
     let mut waiting = with_status(server, "ready")?;
     waiting.retain(|name| is_segment(name));
     if waiting.is_empty() || !server.holds("current_setting('archive_mode') <> 'off'")? {
         return Ok(None);
     }
     let is_kept = fits_kept_wal(server, waiting.len())?;
-    let files = server.instance.ask_standby(cluster, standby, "SELECT pg_ls_dir('pg_wal', true, false)");
+    let files =
+        server
+            .instance
+            .ask_standby(cluster, standby, "SELECT pg_ls_dir('pg_wal', true, false)");
     let lacks = files.is_ok_and(|files| starts_after(files.lines(), &waiting[0]));
     Ok((lacks || !is_kept).then(|| {
         format!(
@@ -286,29 +392,58 @@ mod tests {
     fn only_a_command_that_refuses_an_existing_file_needs_a_comparison() {
         assert_eq!(comparison("pgbackrest archive-push %p", "01"), None);
         assert_eq!(comparison("test ! -e /offline && cp %p /a/%f", "01"), None);
-        assert!(comparison("test ! -f /a/%f && cp %p /a/%f", "01").unwrap().contains("cat < /a/01 |"));
-        assert!(comparison("[ ! -f /%%f/%f.gz ] && gzip", "01").unwrap().contains("gzip -dc < /%f/01.gz |"));
+        assert!(
+            comparison("test ! -f /a/%f && cp %p /a/%f", "01")
+                .unwrap()
+                .contains("cat < /a/01 |")
+        );
+        assert!(
+            comparison("[ ! -f /%%f/%f.gz ] && gzip", "01")
+                .unwrap()
+                .contains("gzip -dc < /%f/01.gz |")
+        );
     }
 
     #[test]
     fn only_an_unknown_command_can_have_a_file_skipped() {
-        for template in ["", "pgbackrest archive-push %p", "wal-g wal-push %p", "test ! -f /a/%f && cp %p /a/%f"] {
+        for template in [
+            "",
+            "pgbackrest archive-push %p",
+            "wal-g wal-push %p",
+            "test ! -f /a/%f && cp %p /a/%f",
+        ] {
             assert!(!may_refuse_duplicate(template, "01"), "{template}");
         }
-        assert!(may_refuse_duplicate("/usr/local/bin/archive-wal %p %f", "01"));
+        assert!(may_refuse_duplicate(
+            "/usr/local/bin/archive-wal %p %f",
+            "01"
+        ));
     }
 
     #[test]
     fn a_segment_without_a_status_is_found_unless_it_was_replaced() {
         let segment = |timeline: u32, number: u32| format!("{timeline:08X}{number:016X}");
-        let files = [segment(1, 3), segment(1, 4), segment(1, 5), "00000002.history".to_owned(), segment(2, 5)];
-        let statuses = [format!("{}.done", segment(1, 3)), format!("{}.ready", segment(2, 5))];
+        let files = [
+            segment(1, 3),
+            segment(1, 4),
+            segment(1, 5),
+            "00000002.history".to_owned(),
+            segment(2, 5),
+        ];
+        let statuses = [
+            format!("{}.done", segment(1, 3)),
+            format!("{}.ready", segment(2, 5)),
+        ];
         assert_eq!(without_status(&files, &statuses), [&segment(1, 4)]);
     }
 
     #[test]
     fn a_segment_is_kept_on_any_timeline() {
-        let files = ["00000002.history", "000000020000000000000005", "archive_status"];
+        let files = [
+            "00000002.history",
+            "000000020000000000000005",
+            "archive_status",
+        ];
         assert!(!starts_after(files.into_iter(), "000000010000000000000005"));
         assert!(starts_after(files.into_iter(), "000000010000000000000004"));
     }

@@ -26,34 +26,60 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
     let mut found = Vec::new();
     let locale = server.query(MISSING_LOCALE)?;
     if !locale.is_empty() {
-        let text = format!("a database needs the locale {locale} (install it, and restart PostgreSQL)");
-        found.push(Reason { effect: EligibilityImpact::LastResort, ..finding(text) });
+        let text =
+            format!("a database needs the locale {locale} (install it, and restart PostgreSQL)");
+        found.push(Reason {
+            effect: EligibilityImpact::LastResort,
+            ..finding(text)
+        });
     } else if let Some(name) = server.query(OTHER_COLLATION)?.lines().next() {
         found.push(finding(format!(
             "the database {name} was indexed with another collation version (use one C library on all nodes, and reindex)"
         )));
     }
     if let Some(name) = server.query(PENDING)?.lines().next() {
-        let text = format!("the configured {name} is not in effect (restart PostgreSQL, on the primary first)");
+        let text = format!(
+            "the configured {name} is not in effect (restart PostgreSQL, on the primary first)"
+        );
         found.push(Reason::new(Cause::Notice, text));
     }
     found.extend(remove_apply_delay(server, role)?);
     found.extend(missing_tls(server)?);
     if server.holds(IS_FULL)? {
-        found.push(finding("all connections are in use (close some, or raise max_connections)"));
+        found.push(finding(
+            "all connections are in use (close some, or raise max_connections)",
+        ));
     }
-    found.extend(server.allow_replication(cluster).err().map(|failure| finding(failure.message)));
-    found.extend(inspect::capacity_problems(server, cluster.peers.len())?.into_iter().map(finding));
+    found.extend(
+        server
+            .allow_replication(cluster)
+            .err()
+            .map(|failure| finding(failure.message)),
+    );
+    found.extend(
+        inspect::capacity_problems(server, cluster.peers.len())?
+            .into_iter()
+            .map(finding),
+    );
     match role {
-        Role::Primary if server.holds("NOT pg_is_in_recovery() AND to_regclass('hotspare.stamp') IS NOT NULL")? => {
+        Role::Primary
+            if server.holds(
+                "NOT pg_is_in_recovery() AND to_regclass('hotspare.stamp') IS NOT NULL",
+            )? =>
+        {
             found.extend(namesakes(server, cluster)?);
             found.extend(consumers::on_primary(server)?);
-            found.extend(inspect::unprotected_commits(server)?.map(|text| Reason::new(Cause::Notice, text)));
+            found.extend(
+                inspect::unprotected_commits(server)?.map(|text| Reason::new(Cause::Notice, text)),
+            );
             found.extend(archive::on_primary(server)?);
         }
         Role::InSync(primary) => {
             // Its restore is complete, and a promotion must not depend on the archive.
-            server.instance.owner.remove(&server.instance.data.join(super::overrides::RECOVERY_SIGNAL))?;
+            server
+                .instance
+                .owner
+                .remove(&server.instance.data.join(super::overrides::RECOVERY_SIGNAL))?;
             found.extend(consumers::on_standby(server, cluster, primary)?);
             archive::on_standby(server)?;
         }
@@ -75,19 +101,30 @@ fn remove_apply_delay(server: &mut Postgresql, role: Role) -> Result<Option<Reas
         eprintln!("resetting {NAME}, which would delay a failover");
     }
     server.query("SELECT pg_reload_conf();")?;
-    Ok(Some(last_resort(role, format!("{NAME} would delay a failover (remove it from the server's command line)"))))
+    Ok(Some(last_resort(
+        role,
+        format!("{NAME} would delay a failover (remove it from the server's command line)"),
+    )))
 }
 
 /// Reports the user's replicas and subscribers that PostgreSQL would take for a candidate.
 fn namesakes(server: &mut Postgresql, cluster: &Cluster) -> Result<Vec<Reason>> {
-    let candidates = cluster.peers.iter().map(|peer| &peer.name).chain([&cluster.me]);
+    let candidates = cluster
+        .peers
+        .iter()
+        .map(|peer| &peer.name)
+        .chain([&cluster.me]);
     let names = server.query(&format!(
         "SELECT DISTINCT application_name FROM pg_stat_replication \
          WHERE lower(application_name) = ANY ({}) AND usename <> ALL ({});",
         array(candidates.map(|name| name.to_lowercase())),
         array(cluster.accounts.clone())
     ))?;
-    let describe = |name| finding(format!("another replica has the name of {name} (change its application_name)"));
+    let describe = |name| {
+        finding(format!(
+            "another replica has the name of {name} (change its application_name)"
+        ))
+    };
     Ok(names.lines().map(describe).collect())
 }
 
@@ -98,7 +135,10 @@ fn missing_tls(server: &mut Postgresql) -> Result<Option<Reason>> {
     let row = server.query(
         "SELECT pg_conf_load_time(), 'localhost:' || current_setting('port') WHERE current_setting('ssl') = 'on';",
     )?;
-    let Some((loaded_at, address)) = row.split_once('|').filter(|(at, _)| *at != server.tls_loaded_at) else {
+    let Some((loaded_at, address)) = row
+        .split_once('|')
+        .filter(|(at, _)| *at != server.tls_loaded_at)
+    else {
         return Ok(None);
     };
     let mut answer = [0];
@@ -112,7 +152,11 @@ fn missing_tls(server: &mut Postgresql) -> Result<Option<Reason>> {
             server.tls_loaded_at = loaded_at.into();
             None
         }
-        Ok(()) => Some(finding("ssl is on, but the server offers no TLS (see its log, correct the files, and reload)")),
-        Err(cause) => Some(finding(format!("cannot test TLS on {address}: {cause} (make it listen there)"))),
+        Ok(()) => Some(finding(
+            "ssl is on, but the server offers no TLS (see its log, correct the files, and reload)",
+        )),
+        Err(cause) => Some(finding(format!(
+            "cannot test TLS on {address}: {cause} (make it listen there)"
+        ))),
     })
 }

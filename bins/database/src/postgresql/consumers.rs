@@ -35,18 +35,41 @@ struct Slot {
 
 fn parse(rows: &str) -> Result<Vec<Slot>> {
     let slot = |row| {
-        let [name, logical, active, position, failover, synced, invalid, segment] = fields(row)?;
+        let [
+            name,
+            logical,
+            active,
+            position,
+            failover,
+            synced,
+            invalid,
+            segment,
+        ] = fields(row)?;
         let segment = (!segment.is_empty()).then(|| number(segment)).transpose()?;
         let [logical, active, failover, synced, invalid] =
             [logical, active, failover, synced, invalid].map(|flag| flag == "t");
-        Ok(Slot { name: name.into(), logical, active, position: position.into(), failover, synced, invalid, segment })
+        Ok(Slot {
+            name: name.into(),
+            logical,
+            active,
+            position: position.into(),
+            failover,
+            synced,
+            invalid,
+            segment,
+        })
     };
     rows.lines().map(slot).collect()
 }
 
 fn remember<'a>(server: &Postgresql, slots: impl Iterator<Item = &'a Slot>) -> Result<()> {
     let _lock = server.instance.lock()?;
-    server.instance.write_private(FILE, &slots.map(|slot| format!("{}\n", slot.name)).collect::<String>())
+    server.instance.write_private(
+        FILE,
+        &slots
+            .map(|slot| format!("{}\n", slot.name))
+            .collect::<String>(),
+    )
 }
 
 /// Adds a slot to the list, so that [`on_standby`] drops it when the primary no longer has it.
@@ -56,13 +79,24 @@ fn remember_copy(server: &Postgresql, name: &str) -> Result<()> {
     if known.lines().any(|line| line == name) {
         return Ok(());
     }
-    server.instance.write_private(FILE, &format!("{known}{name}\n"))
+    server
+        .instance
+        .write_private(FILE, &format!("{known}{name}\n"))
 }
 
 /// Describes the logical slots that do not survive a failover.
 pub fn notes(server: &mut Postgresql) -> Result<Vec<String>> {
-    let lost = parse(&server.query(SELECT)?)?.into_iter().filter(|slot| slot.logical && !slot.failover);
-    Ok(lost.map(|it| format!("a failover drops the logical slot {} (enable its failover option)", it.name)).collect())
+    let lost = parse(&server.query(SELECT)?)?
+        .into_iter()
+        .filter(|slot| slot.logical && !slot.failover);
+    Ok(lost
+        .map(|it| {
+            format!(
+                "a failover drops the logical slot {} (enable its failover option)",
+                it.name
+            )
+        })
+        .collect())
 }
 
 pub fn on_primary(server: &mut Postgresql) -> Result<Vec<Reason>> {
@@ -72,57 +106,96 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Vec<Reason>> {
     if slots.iter().any(|slot| slot.failover) {
         server.query("SELECT pg_log_standby_snapshot();")?;
     }
-    Ok(notes(server)?.into_iter().map(|text| Reason::new(Cause::Notice, text)).collect())
+    Ok(notes(server)?
+        .into_iter()
+        .map(|text| Reason::new(Cause::Notice, text))
+        .collect())
 }
 
 /// Returns whether the consumer of `slot` could continue with one of `copies`. A new copy starts at the standby's last
 /// restart point, which can be later than what the consumer needs.
 fn has_usable_copy(slot: &Slot, copies: &[Slot]) -> bool {
-    copies.iter().filter(|copy| copy.name == slot.name && copy.logical == slot.logical).any(|copy| {
-        let oldest = copy.segment.filter(|_| !copy.invalid);
-        match slot.logical {
-            true => copy.synced && oldest.is_some(),
-            false => slot.segment.is_none_or(|needed| oldest.is_some_and(|oldest| oldest <= needed)),
-        }
-    })
+    copies
+        .iter()
+        .filter(|copy| copy.name == slot.name && copy.logical == slot.logical)
+        .any(|copy| {
+            let oldest = copy.segment.filter(|_| !copy.invalid);
+            match slot.logical {
+                true => copy.synced && oldest.is_some(),
+                false => slot
+                    .segment
+                    .is_none_or(|needed| oldest.is_some_and(|oldest| oldest <= needed)),
+            }
+        })
 }
 
 /// Describes the physical slots of the primary that this standby could not continue.
 fn incomplete(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<Reason>> {
     let own = parse(&server.query(SELECT)?)?;
     let describe = |Slot { name, .. }: &Slot| {
-        finding(format!("it lacks WAL that the slot {name} needs (let its consumer catch up, or drop the slot)"))
+        finding(format!(
+            "it lacks WAL that the slot {name} needs (let its consumer catch up, or drop the slot)"
+        ))
     };
-    Ok(wanted.iter().filter(|slot| !slot.logical && !has_usable_copy(slot, &own)).map(describe).collect())
+    Ok(wanted
+        .iter()
+        .filter(|slot| !slot.logical && !has_usable_copy(slot, &own))
+        .map(describe)
+        .collect())
 }
 
 /// Describes the failover slots of the primary that this standby could not continue.
 fn unsynchronized(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<String>> {
-    let own = if server.holds(IS_SYNCING)? { parse(&server.query(SELECT)?)? } else { Vec::new() };
+    let own = if server.holds(IS_SYNCING)? {
+        parse(&server.query(SELECT)?)?
+    } else {
+        Vec::new()
+    };
     let describe = |Slot { name, .. }: &Slot| {
         format!(
             "the failover slot {name} is not synchronized (it needs sync_replication_slots, hot_standby_feedback and \
              a running subscriber)"
         )
     };
-    Ok(wanted.iter().filter(|slot| slot.failover && !has_usable_copy(slot, &own)).map(describe).collect())
+    Ok(wanted
+        .iter()
+        .filter(|slot| slot.failover && !has_usable_copy(slot, &own))
+        .map(describe)
+        .collect())
 }
 
 fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result<()> {
     for Slot { name, position, .. } in wanted.iter().filter(|slot| !slot.logical) {
         remember_copy(server, name)?;
-        server.query(&format!(include_str!("mirror.sql"), name = name, position = position))?;
+        server.query(&format!(
+            include_str!("mirror.sql"),
+            name = name,
+            position = position
+        ))?;
     }
     Ok(())
 }
 
 /// Mirrors the physical slots on a standby that is joining, and describes a slot that it still lacks.
-pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) -> Result<Option<Reason>> {
+pub fn awaited_slot(
+    server: &mut Postgresql,
+    cluster: &Cluster,
+    primary: &Peer,
+) -> Result<Option<Reason>> {
     let awaited = |text| last_resort(Role::Detached, text);
-    let pending = || Some(awaited(format!("it has not copied the replication slots of {} yet", primary.name)));
+    let pending = || {
+        Some(awaited(format!(
+            "it has not copied the replication slots of {} yet",
+            primary.name
+        )))
+    };
     let Ok(rows) = server.instance.ask(cluster, primary, SELECT) else {
         // `handover_obstacle` protects the physical slots in a switchover.
-        return Ok(if server.holds(SYNCS)? { pending() } else { None });
+        return Ok(if server.holds(SYNCS)? {
+            pending()
+        } else {
+            None
+        });
     };
     let wanted = parse(&rows)?;
     if wanted.iter().any(|slot| !slot.logical) {
@@ -144,7 +217,10 @@ pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) 
 /// Keeps the copies of slots on a standby that is catching up from retaining its WAL.
 pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result<()> {
     if server.holds("EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")?
-        && let Some(rows) = cluster.peers.iter().find_map(|peer| server.instance.ask(cluster, peer, SELECT).ok())
+        && let Some(rows) = cluster
+            .peers
+            .iter()
+            .find_map(|peer| server.instance.ask(cluster, peer, SELECT).ok())
     {
         mirror(server, &parse(&rows)?)?;
     }
@@ -152,7 +228,11 @@ pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result<()> 
 }
 
 /// Describes a slot whose consumer could not continue on `standby`.
-pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &Peer) -> Result<Option<String>> {
+pub fn handover_obstacle(
+    server: &mut Postgresql,
+    cluster: &Cluster,
+    standby: &Peer,
+) -> Result<Option<String>> {
     let syncs = server.holds(SYNCS)?;
     let mut wanted = parse(&server.query(SELECT)?)?;
     wanted.retain(|slot| !slot.invalid && (!slot.logical || (slot.failover && syncs)));
@@ -174,7 +254,9 @@ pub fn handover_obstacle(server: &mut Postgresql, cluster: &Cluster, standby: &P
 fn misplaced(slot: &Slot, on_primary: &[Slot]) -> Option<Reason> {
     let problem = match on_primary.iter().find(|other| other.name == slot.name) {
         None if !slot.active && !slot.position.is_empty() => "is unused and retains WAL (drop it)",
-        Some(other) if slot.active && !slot.logical && !other.active && !other.position.is_empty() => {
+        Some(other)
+            if slot.active && !slot.logical && !other.active && !other.position.is_empty() =>
+        {
             "is used here, but retains WAL on the primary (connect its consumer to the service address)"
         }
         _ => return None,
@@ -182,29 +264,54 @@ fn misplaced(slot: &Slot, on_primary: &[Slot]) -> Option<Reason> {
     Some(finding(format!("the slot {} {problem}", slot.name)))
 }
 
-pub fn on_standby(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) -> Result<Vec<Reason>> {
+pub fn on_standby(
+    server: &mut Postgresql,
+    cluster: &Cluster,
+    primary: &Peer,
+) -> Result<Vec<Reason>> {
     // The comparison of the settings reports a failed login.
-    let Ok(rows) = server.instance.ask(cluster, primary, SELECT) else { return Ok(Vec::new()) };
+    let Ok(rows) = server.instance.ask(cluster, primary, SELECT) else {
+        return Ok(Vec::new());
+    };
     let wanted = parse(&rows)?;
     let own = parse(&server.query(SELECT)?)?;
     let known = server.instance.read_private(FILE)?;
     let syncs = server.holds(SYNCS)?;
     let is_stranded = |slot: &&Slot| {
-        let is_kept = if slot.logical { slot.synced && syncs } else { wanted.iter().any(|it| it.name == slot.name) };
+        let is_kept = if slot.logical {
+            slot.synced && syncs
+        } else {
+            wanted.iter().any(|it| it.name == slot.name)
+        };
         !is_kept && (slot.failover || known.lines().any(|name| name == slot.name))
     };
     let mut found = Vec::new();
-    for Slot { name, logical, synced, .. } in own.iter().filter(is_stranded).filter(|slot| !slot.active) {
+    for Slot {
+        name,
+        logical,
+        synced,
+        ..
+    } in own.iter().filter(is_stranded).filter(|slot| !slot.active)
+    {
         if *logical && *synced {
-            found.push(finding(format!("the slot {name} retains WAL here (set sync_replication_slots = on)")));
+            found.push(finding(format!(
+                "the slot {name} retains WAL here (set sync_replication_slots = on)"
+            )));
         } else {
             eprintln!("dropping the replication slot {name}, which belongs to the primary");
             server.query(&format!("SELECT pg_drop_replication_slot('{name}');"))?;
         }
     }
-    found.extend(own.iter().filter(|slot| !is_stranded(slot)).filter_map(|slot| misplaced(slot, &wanted)));
+    found.extend(
+        own.iter()
+            .filter(|slot| !is_stranded(slot))
+            .filter_map(|slot| misplaced(slot, &wanted)),
+    );
     let busy = own.iter().filter(is_stranded).filter(|slot| slot.active);
-    remember(server, wanted.iter().filter(|slot| !slot.logical).chain(busy))?;
+    remember(
+        server,
+        wanted.iter().filter(|slot| !slot.logical).chain(busy),
+    )?;
     mirror(server, &wanted)?;
     found.extend(incomplete(server, &wanted)?);
     found.extend(unsynchronized(server, &wanted)?.into_iter().map(finding));
@@ -217,20 +324,33 @@ mod tests {
 
     #[test]
     fn a_slot_that_nothing_advances_is_reported() {
-        let is_reported = |own, primary| misplaced(&parse(own).unwrap()[0], &parse(primary).unwrap()).is_some();
+        let is_reported =
+            |own, primary| misplaced(&parse(own).unwrap()[0], &parse(primary).unwrap()).is_some();
         let [idle, used] = ["own|f|f|0/1||||0", "own|f|t|0/1||||0"];
         assert!(is_reported(idle, "") && is_reported(used, idle));
-        assert!(!is_reported(idle, used) && !is_reported(used, "") && !is_reported("own|f|f|||||", ""));
+        assert!(
+            !is_reported(idle, used) && !is_reported(used, "") && !is_reported("own|f|f|||||", "")
+        );
     }
 
     #[test]
     fn a_copy_counts_only_with_the_wal_that_the_consumer_needs() {
-        let is_usable = |slot, copy| has_usable_copy(&parse(slot).unwrap()[0], &parse(copy).unwrap());
+        let is_usable =
+            |slot, copy| has_usable_copy(&parse(slot).unwrap()[0], &parse(copy).unwrap());
         let logical = "sub|t|t|0/1|t|f|f|0";
-        assert!(is_usable(logical, "sub|t|f|0/1|t|t|f|0") && !is_usable(logical, "sub|t|f|0/1|t|t|t|0"));
+        assert!(
+            is_usable(logical, "sub|t|f|0/1|t|t|f|0") && !is_usable(logical, "sub|t|f|0/1|t|t|t|0")
+        );
         assert!(!is_usable(logical, logical), "a former primary's own slot");
         let [physical, unreserved] = ["own|f|f|0/3000000||||3", "own|f|f|||||"];
-        assert!(is_usable(physical, "own|f|f|0/3000028||||3") && !is_usable(physical, "own|f|f|0/4000000||||4"));
-        assert!(is_usable(unreserved, unreserved) && !is_usable(physical, unreserved) && !is_usable(unreserved, ""));
+        assert!(
+            is_usable(physical, "own|f|f|0/3000028||||3")
+                && !is_usable(physical, "own|f|f|0/4000000||||4")
+        );
+        assert!(
+            is_usable(unreserved, unreserved)
+                && !is_usable(physical, unreserved)
+                && !is_usable(unreserved, "")
+        );
     }
 }

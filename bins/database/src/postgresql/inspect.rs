@@ -21,14 +21,25 @@ const EXTENSIONS: &str = "SELECT concat_ws(' ', name, default_version) COLLATE \
     WHERE file LIKE '%.so' ORDER BY 1;";
 
 pub fn publish(instance: &Instance, settings: &Settings) -> Result<()> {
-    instance.write_private(PUBLISHED, &serde_json::to_string(settings).expect("serialization cannot fail"))
+    instance.write_private(
+        PUBLISHED,
+        &serde_json::to_string(settings).expect("serialization cannot fail"),
+    )
 }
 
 /// Returns the primary's settings, unless it has just started or runs release 0.3.0.
-pub fn published(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<Option<Settings>> {
-    let read = format!("SELECT convert_from(pg_read_binary_file('{PRIVATE}/{PUBLISHED}', 0, 1000000, true), 'UTF8')");
+pub fn published(
+    instance: &Instance,
+    cluster: &Cluster,
+    primary: &Peer,
+) -> Result<Option<Settings>> {
+    let read = format!(
+        "SELECT convert_from(pg_read_binary_file('{PRIVATE}/{PUBLISHED}', 0, 1000000, true), 'UTF8')"
+    );
     let text = Some(instance.ask(cluster, primary, &read)?).filter(|text| !text.is_empty());
-    text.map(|text| serde_json::from_str(&text)).transpose().map_err(Exit::Protocol.context("its settings are invalid"))
+    text.map(|text| serde_json::from_str(&text))
+        .transpose()
+        .map_err(Exit::Protocol.context("its settings are invalid"))
 }
 
 /// Describes the databases, roles and subscriptions whose commits do not wait for a standby.
@@ -40,8 +51,9 @@ pub fn unprotected_commits(server: &mut Postgresql) -> Result<Option<String>> {
          UNION ALL SELECT 'the subscription ' || subname, 'synchronous_commit=' || subsynccommit FROM pg_subscription \
          ) AS own (name, setting) WHERE setting ~* '^synchronous_commit=(?!on|true|yes|1|remote_apply)';",
     )?;
-    Ok((!names.is_empty())
-        .then(|| format!("a failover can lose commits of {names} (set its synchronous_commit to on)")))
+    Ok((!names.is_empty()).then(|| {
+        format!("a failover can lose commits of {names} (set its synchronous_commit to on)")
+    }))
 }
 
 /// Describes the limits of which the user's own consumers leave too little. Each standby needs a slot and a WAL sender,
@@ -55,7 +67,10 @@ pub fn capacity_problems(server: &mut Postgresql, standbys: usize) -> Result<Vec
     ))?;
     let problem = |row| {
         let [name, needed] = fields(row)?;
-        Ok(format!("{name} leaves no room for a standby; raise it to at least {}, and restart", number(needed)?))
+        Ok(format!(
+            "{name} leaves no room for a standby; raise it to at least {}, and restart",
+            number(needed)?
+        ))
     };
     rows.lines().map(problem).collect()
 }
@@ -63,12 +78,19 @@ pub fn capacity_problems(server: &mut Postgresql, standbys: usize) -> Result<Vec
 pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     let is_active = server.instance.unit.state()? == "active";
     let is_managed = server.instance.data.join(ORIGIN).exists();
-    let mut found = parameters::inspect(&server.instance, &mut server.parameters, is_active, is_managed)?;
+    let mut found = parameters::inspect(
+        &server.instance,
+        &mut server.parameters,
+        is_active,
+        is_managed,
+    )?;
     inspect_files(&server.instance, &mut found);
     let unit = server.instance.unit.0.clone();
     if !is_active {
         if server.instance.data.join("PG_VERSION").exists() {
-            found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
+            found.problems.push(format!(
+                "{unit} has data but is not running; run: systemctl start {unit}"
+            ));
         }
         return Ok(found);
     }
@@ -79,47 +101,81 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
          AND EXISTS (SELECT FROM pg_replication_slots WHERE database = 'postgres'));",
     )?;
     let [writable, identity, has_data, publication] = fields(&row)?;
-    (found.writable, found.identity, found.has_data) = (writable == "t", identity.into(), has_data == "t");
+    (found.writable, found.identity, found.has_data) =
+        (writable == "t", identity.into(), has_data == "t");
     if !publication.is_empty() {
         found.problems.push(format!(
             "the publication {publication} includes hotspare's tables, which stops its subscribers; use FOR TABLES IN SCHEMA"
         ));
     }
-    found.problems.extend(local_archive::problem(&server.instance)?);
+    found
+        .problems
+        .extend(local_archive::problem(&server.instance)?);
     inspect_rules(server, &mut found)?;
-    found.settings.insert("the list of installed extensions".into(), hidden(&server.query(EXTENSIONS)?));
-    let icu =
-        server.query("SELECT pg_collation_actual_version(oid) FROM pg_collation WHERE collname = 'und-x-icu';")?;
-    found.settings.insert("the version of ICU's collations".into(), icu);
+    found.settings.insert(
+        "the list of installed extensions".into(),
+        hidden(&server.query(EXTENSIONS)?),
+    );
+    let icu = server.query(
+        "SELECT pg_collation_actual_version(oid) FROM pg_collation WHERE collname = 'und-x-icu';",
+    )?;
+    found
+        .settings
+        .insert("the version of ICU's collations".into(), icu);
     // The audit repeats this with the number of standbys.
     if !is_managed {
         found.problems.extend(capacity_problems(server, 1)?);
         if server.holds("current_setting('synchronous_standby_names') <> ''")? {
-            found
-                .notes
-                .push("hotspare replaces synchronous_standby_names, so commits wait only for candidates.".into());
+            found.notes.push(
+                "hotspare replaces synchronous_standby_names, so commits wait only for candidates."
+                    .into(),
+            );
         }
     }
     let tablespaces = server.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace;")?;
     let instance = &server.instance;
-    for path in
-        tablespaces.lines().map(Path::new).filter(|path| path.is_absolute()).chain(instance.wal_directory().as_deref())
+    for path in tablespaces
+        .lines()
+        .map(Path::new)
+        .filter(|path| path.is_absolute())
+        .chain(instance.wal_directory().as_deref())
     {
-        found.problems.extend(match path.starts_with(&instance.data) {
-            true => Some(format!("{} cannot be cloned; move it out of the data directory", path.display())),
-            false => instance.external(path).clone_problem(),
-        });
+        found
+            .problems
+            .extend(match path.starts_with(&instance.data) {
+                true => Some(format!(
+                    "{} cannot be cloned; move it out of the data directory",
+                    path.display()
+                )),
+                false => instance.external(path).clone_problem(),
+            });
     }
     let base = instance.data.join("base");
-    let databases = instance.owner.list(&base)?.into_iter().map(|name| base.join(name));
-    for link in databases.chain(repair::DATA.map(|name| instance.data.join(name))).filter(|path| path.is_symlink()) {
+    let databases = instance
+        .owner
+        .list(&base)?
+        .into_iter()
+        .map(|name| base.join(name));
+    for link in databases
+        .chain(repair::DATA.map(|name| instance.data.join(name)))
+        .filter(|path| path.is_symlink())
+    {
         if !link.ends_with(PRIVATE) {
-            found.problems.push(format!("a clone would omit the link {}; use a tablespace", link.display()));
+            found.problems.push(format!(
+                "a clone would omit the link {}; use a tablespace",
+                link.display()
+            ));
         }
     }
-    found.notes.push("Unlogged tables are emptied whenever PostgreSQL restarts or fails over.".into());
-    let risks = consumers::notes(server)?.into_iter().chain(unprotected_commits(server)?);
-    found.notes.extend(risks.map(|text| format!("Warning: {text}.")));
+    found
+        .notes
+        .push("Unlogged tables are emptied whenever PostgreSQL restarts or fails over.".into());
+    let risks = consumers::notes(server)?
+        .into_iter()
+        .chain(unprotected_commits(server)?);
+    found
+        .notes
+        .extend(risks.map(|text| format!("Warning: {text}.")));
     Ok(found)
 }
 
@@ -127,14 +183,21 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
 fn inspect_rules(server: &mut Postgresql, found: &mut Inspection) -> Result<()> {
     let hba = "pg_hba_file_rules rule WHERE user_name IS DISTINCT FROM '{+hotspare}'";
     let ident = "pg_ident_file_mappings rule WHERE true";
-    for (file, source, key) in [("pg_hba.conf", hba, "type"), ("pg_ident.conf", ident, "map_name")] {
+    for (file, source, key) in [
+        ("pg_hba.conf", hba, "type"),
+        ("pg_ident.conf", ident, "map_name"),
+    ] {
         let rules = server.query(&format!(
             "SELECT to_jsonb(rule) - '{{rule_number,map_number,file_name,line_number,error}}'::text[] FROM {source};"
         ))?;
         found.settings.insert(file.into(), hidden(&rules));
-        let line = server.query(&format!("SELECT line_number FROM {source} AND {key} IS NULL LIMIT 1;"))?;
+        let line = server.query(&format!(
+            "SELECT line_number FROM {source} AND {key} IS NULL LIMIT 1;"
+        ))?;
         if !line.is_empty() {
-            found.problems.push(format!("{file} or a file that it includes is invalid; correct line {line}"));
+            found.problems.push(format!(
+                "{file} or a file that it includes is invalid; correct line {line}"
+            ));
         }
     }
     Ok(())
@@ -143,7 +206,9 @@ fn inspect_rules(server: &mut Postgresql, found: &mut Inspection) -> Result<()> 
 fn inspect_files(instance: &Instance, found: &mut Inspection) {
     if instance.directory().has_database() {
         let path = instance.wal_directory().unwrap_or_else(|| "pg_wal".into());
-        found.settings.insert(WAL_DIRECTORY.into(), path.display().to_string());
+        found
+            .settings
+            .insert(WAL_DIRECTORY.into(), path.display().to_string());
     }
     found.problems.extend(instance.directory().clone_problem());
 }

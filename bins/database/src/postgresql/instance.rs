@@ -38,7 +38,9 @@ impl Instance {
     /// Understands Debian's `postgresql@VERSION-NAME.service`, and any unit that sets `PGDATA`.
     pub fn locate(name: &str) -> Result<Instance> {
         let unit = Unit(name.into());
-        let debian = name.strip_prefix("postgresql@").and_then(|rest| rest.strip_suffix(".service")?.split_once('-'));
+        let debian = name
+            .strip_prefix("postgresql@")
+            .and_then(|rest| rest.strip_suffix(".service")?.split_once('-'));
         let (config, programs) = match debian {
             Some((version, name)) => (
                 format!("/etc/postgresql/{version}/{name}").into(),
@@ -47,7 +49,14 @@ impl Instance {
             None => from_environment(&unit)?,
         };
         let owner = Owner::named("postgres")?;
-        let mut instance = Instance { unit, owner, data: config.clone(), config, primary_port: None, programs };
+        let mut instance = Instance {
+            unit,
+            owner,
+            data: config.clone(),
+            config,
+            primary_port: None,
+            programs,
+        };
         if debian.is_some() {
             instance.data = instance.setting("data_directory")?.into();
         }
@@ -55,7 +64,11 @@ impl Instance {
     }
 
     pub fn directory(&self) -> DataDirectory<'_> {
-        DataDirectory { path: &self.data, parent_owner: &self.owner, witness: "PG_VERSION" }
+        DataDirectory {
+            path: &self.data,
+            parent_owner: &self.owner,
+            witness: "PG_VERSION",
+        }
     }
 
     pub fn program(&self, name: &str) -> Command {
@@ -64,39 +77,71 @@ impl Instance {
 
     /// Reads a parameter from the configuration files. The server need not run.
     pub fn setting(&self, name: &str) -> Result<String> {
-        process::output(self.program("postgres").args(["-C", name, "-D"]).arg(&self.config))
+        process::output(
+            self.program("postgres")
+                .args(["-C", name, "-D"])
+                .arg(&self.config),
+        )
     }
 
     /// Returns the lines of postmaster.pid.
     fn lock_file(&self) -> Result<Vec<String>> {
-        Ok(self.owner.read(&self.data.join("postmaster.pid"))?.lines().map(str::to_owned).collect())
+        Ok(self
+            .owner
+            .read(&self.data.join("postmaster.pid"))?
+            .lines()
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Prepares psql for the local server's socket.
     pub fn local_psql(&self, application: &str) -> Result<Command> {
         let lines = self.lock_file()?;
-        let [_, _, _, port, directory, ..] = lines.as_slice() else { return Err(error("the server is not running")) };
+        let [_, _, _, port, directory, ..] = lines.as_slice() else {
+            return Err(error("the server is not running"));
+        };
         let mut psql = self.psql();
-        psql.args(["-h", directory, "-p", port, "-U", "postgres", "-d", "postgres"]);
-        psql.env("PGAPPNAME", application).env("PGOPTIONS", format!("{} {SUPERUSER_OPTIONS}", self.options()));
+        psql.args([
+            "-h", directory, "-p", port, "-U", "postgres", "-d", "postgres",
+        ]);
+        psql.env("PGAPPNAME", application).env(
+            "PGOPTIONS",
+            format!("{} {SUPERUSER_OPTIONS}", self.options()),
+        );
         psql.env("PGCONNECT_TIMEOUT", LOGIN_TIMEOUT.as_secs().to_string());
         Ok(psql)
     }
 
     pub fn psql(&self) -> Command {
         let mut psql = self.program("psql");
-        psql.args(["-XqAtw", "-v", "ON_ERROR_STOP=1"]).env("PGOPTIONS", self.options());
+        psql.args(["-XqAtw", "-v", "ON_ERROR_STOP=1"])
+            .env("PGOPTIONS", self.options());
         psql
     }
 
     fn options(&self) -> String {
-        let version = self.owner.read(&self.data.join("PG_VERSION")).ok().and_then(|it| it.trim().parse::<u32>().ok());
-        format!("{SESSION_OPTIONS}{}", if version >= Some(17) { " -c transaction_timeout=0" } else { "" })
+        let version = self
+            .owner
+            .read(&self.data.join("PG_VERSION"))
+            .ok()
+            .and_then(|it| it.trim().parse::<u32>().ok());
+        format!(
+            "{SESSION_OPTIONS}{}",
+            if version >= Some(17) {
+                " -c transaction_timeout=0"
+            } else {
+                ""
+            }
+        )
     }
 
     /// Makes a running server reread its configuration, even if it accepts no connections yet.
     pub fn reload(&self) {
-        if let Some(pid) = self.lock_file().ok().and_then(|lines| lines.into_iter().next()) {
+        if let Some(pid) = self
+            .lock_file()
+            .ok()
+            .and_then(|lines| lines.into_iter().next())
+        {
             self.signal(&pid, Signal::SIGHUP);
         }
     }
@@ -105,7 +150,8 @@ impl Instance {
     pub fn signal(&self, pid: &str, signal: Signal) {
         // The number can be stale, and the server's user can forge it.
         let is_server = |pid: &i32| {
-            std::fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|path| path.contains(&self.unit.0))
+            std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
+                .is_ok_and(|path| path.contains(&self.unit.0))
         };
         if let Some(pid) = pid.parse().ok().filter(is_server) {
             let _ = kill(Pid::from_raw(pid), signal);
@@ -121,10 +167,18 @@ impl Instance {
         if !std::fs::read_to_string(&passfile).is_ok_and(|text| text == passwords) {
             self.owner.write_secret(&passfile, &passwords)?;
         }
-        let hosts = links.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
+        let hosts = links
+            .iter()
+            .map(IpAddr::to_string)
+            .collect::<Vec<_>>()
+            .join(",");
         // An empty data directory may have held the configuration too.
         let configured = || self.setting("port").unwrap_or_else(|_| DEFAULT_PORT.into());
-        let port = self.primary_port.clone().or(self.lock_file()?.into_iter().nth(3)).unwrap_or_else(configured);
+        let port = self
+            .primary_port
+            .clone()
+            .or(self.lock_file()?.into_iter().nth(3))
+            .unwrap_or_else(configured);
         Ok(format!(
             "host={hosts} port={port} dbname=postgres user={} passfile={} target_session_attrs=primary \
              connect_timeout=2 keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000",
@@ -135,12 +189,19 @@ impl Instance {
 
     /// Runs SQL on the primary in a new session.
     pub fn ask(&self, cluster: &Cluster, primary: &Peer, sql: &str) -> Result<String> {
-        process::output(self.psql().args([&self.conninfo(cluster, primary, &primary.links)?, "-c", sql]))
+        process::output(self.psql().args([
+            &self.conninfo(cluster, primary, &primary.links)?,
+            "-c",
+            sql,
+        ]))
     }
 
     /// Runs SQL on a standby in a new session.
     pub fn ask_standby(&self, cluster: &Cluster, standby: &Peer, sql: &str) -> Result<String> {
-        let target = format!("{} target_session_attrs=standby", self.conninfo(cluster, standby, &standby.links)?);
+        let target = format!(
+            "{} target_session_attrs=standby",
+            self.conninfo(cluster, standby, &standby.links)?
+        );
         process::output(self.psql().args([&target, "-c", sql]))
     }
 
@@ -170,7 +231,11 @@ impl Instance {
 
     /// Returns the WAL directory or a tablespace, which a clone replaces together with the data directory.
     pub fn external<'a>(&'a self, path: &'a Path) -> DataDirectory<'a> {
-        DataDirectory { path, parent_owner: &self.owner, witness: "." }
+        DataDirectory {
+            path,
+            parent_owner: &self.owner,
+            witness: ".",
+        }
     }
 
     /// Changes postgresql.auto.conf, and returns whether it differed.
@@ -179,14 +244,19 @@ impl Instance {
             return Ok(false);
         }
         let _lock = self.lock()?;
-        self.edit(&self.data.join(AUTO_CONF), |text| conf::with_settings(text, settings))
+        self.edit(&self.data.join(AUTO_CONF), |text| {
+            conf::with_settings(text, settings)
+        })
     }
 
     /// Admits the other candidates in pg_hba.conf, and returns whether it changed. A read-only file, as on NixOS, must
     /// have the rules already.
     pub fn allow_replication(&self, cluster: &Cluster, path: &Path) -> Result<bool> {
         let _lock = self.lock()?;
-        let links = cluster.peers.iter().flat_map(|peer| peer.links.iter().copied());
+        let links = cluster
+            .peers
+            .iter()
+            .flat_map(|peer| peer.links.iter().copied());
         match self.edit(path, |text| conf::with_replication_rules(text, links)) {
             Err(_) if self.owner.read(path)?.contains("+hotspare") => Ok(false),
             edited => edited,
@@ -206,7 +276,11 @@ impl Instance {
 /// Returns the data directory and the directory of the programs, from a unit's `Environment=`.
 fn from_environment(unit: &Unit) -> Result<(PathBuf, PathBuf)> {
     let environment = unit.property("Environment")?;
-    let variable = |name: &str| environment.split_whitespace().find_map(|pair| pair.strip_prefix(name));
+    let variable = |name: &str| {
+        environment
+            .split_whitespace()
+            .find_map(|pair| pair.strip_prefix(name))
+    };
     let data = variable("PGDATA=").ok_or_else(|| {
         error(format!(
             "cannot find the data directory of {}: the unit does not set PGDATA\nOn Debian, name the instance, such \
@@ -215,9 +289,21 @@ fn from_environment(unit: &Unit) -> Result<(PathBuf, PathBuf)> {
         ))
     })?;
     let start = unit.property("ExecStart")?;
-    let server = start.split_whitespace().find_map(|word| Path::new(word.strip_prefix("path=")?).parent());
-    let mut directories = server.into_iter().chain(variable("PATH=").unwrap_or_default().split(':').map(Path::new));
+    let server = start
+        .split_whitespace()
+        .find_map(|word| Path::new(word.strip_prefix("path=")?).parent());
+    let mut directories = server.into_iter().chain(
+        variable("PATH=")
+            .unwrap_or_default()
+            .split(':')
+            .map(Path::new),
+    );
     let programs = directories.find(|directory| directory.join("pg_rewind").exists());
-    let programs = programs.ok_or_else(|| error(format!("cannot find pg_rewind next to the server of {}", unit.0)))?;
+    let programs = programs.ok_or_else(|| {
+        error(format!(
+            "cannot find pg_rewind next to the server of {}",
+            unit.0
+        ))
+    })?;
     Ok((data.into(), programs.into()))
 }

@@ -22,14 +22,24 @@ impl ControlFile {
     pub fn read(instance: &Instance) -> Result<ControlFile> {
         let text = process::output(instance.program("pg_controldata").arg(&instance.data))?;
         let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Ok(ControlFile(fields.map(|(name, value)| (name.replace(" setting", ""), value.trim().into())).collect()))
+        Ok(ControlFile(
+            fields
+                .map(|(name, value)| (name.replace(" setting", ""), value.trim().into()))
+                .collect(),
+        ))
     }
 
     /// Returns the limits whose recorded value is higher than what `current` returns, with the recorded value.
-    pub fn above(&self, mut current: impl FnMut(&str) -> Result<String>) -> Result<Vec<(&'static str, String)>> {
+    pub fn above(
+        &self,
+        mut current: impl FnMut(&str) -> Result<String>,
+    ) -> Result<Vec<(&'static str, String)>> {
         let mut found = Vec::new();
         for (name, label) in LIMITS {
-            let recorded = self.0.get(label).ok_or_else(|| error(format!("pg_controldata does not show {label}")))?;
+            let recorded = self
+                .0
+                .get(label)
+                .ok_or_else(|| error(format!("pg_controldata does not show {label}")))?;
             if recorded.parse::<u64>().ok() > current(name)?.parse().ok() {
                 found.push((name, recorded.clone()));
             }
@@ -42,11 +52,18 @@ impl ControlFile {
 pub fn for_start(instance: &Instance, is_primary: bool) -> Result<Vec<(&'static str, String)>> {
     let control = ControlFile::read(instance)?;
     let lowered = control.above(|name| instance.setting(name))?;
-    let is_clean = control.0.get("Database cluster state").is_some_and(|state| state == "shut down");
+    let is_clean = control
+        .0
+        .get("Database cluster state")
+        .is_some_and(|state| state == "shut down");
     if !lowered.is_empty() && is_primary && is_clean {
         // Single-user mode accepts no connection, and exits at the end of its input.
         match process::output(
-            instance.program("postgres").args(["--single", "-D"]).arg(&instance.config).arg("postgres"),
+            instance
+                .program("postgres")
+                .args(["--single", "-D"])
+                .arg(&instance.config)
+                .arg("postgres"),
         ) {
             Ok(_) => return Ok(Vec::new()),
             Err(failure) => eprintln!("cannot record the lower limits: {}", failure.message),

@@ -7,11 +7,20 @@ use std::path::Path;
 
 /// The programs that write only to the paths in their arguments. Any other one may send the file to another machine.
 const PLAIN_PROGRAMS: [&str; 16] = [
-    "test", "[", "cp", "rsync", "install", "mv", "cat", "sync", "mkdir", "chmod", "gzip", "pigz", "zstd", "xz", "lz4",
-    "bzip2",
+    "test", "[", "cp", "rsync", "install", "mv", "cat", "sync", "mkdir", "chmod", "gzip", "pigz",
+    "zstd", "xz", "lz4", "bzip2",
 ];
 /// The file systems that only one node can have mounted, as `stat` names them. It takes ext4 for ext2/ext3.
-const LOCAL_FILE_SYSTEMS: [&str; 8] = ["ext2/ext3", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "overlayfs"];
+const LOCAL_FILE_SYSTEMS: [&str; 8] = [
+    "ext2/ext3",
+    "xfs",
+    "btrfs",
+    "zfs",
+    "f2fs",
+    "bcachefs",
+    "tmpfs",
+    "overlayfs",
+];
 
 /// Returns the paths in a command that does nothing but copy files on this machine, and none for any other command.
 /// The path of a WAL file is shortened to its directory.
@@ -22,11 +31,21 @@ fn targets(template: &str) -> Vec<&str> {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for step in template.split("2>&1").flat_map(|part| part.split(['&', '|', ';'])) {
-        let words = step.split([' ', '\t', '<', '>']).map(|word| word.trim_matches(['"', '\'']));
+    for step in template
+        .split("2>&1")
+        .flat_map(|part| part.split(['&', '|', ';']))
+    {
+        let words = step
+            .split([' ', '\t', '<', '>'])
+            .map(|word| word.trim_matches(['"', '\'']));
         let mut words = words.filter(|word| !word.is_empty());
-        let Some(program) = words.next() else { continue };
-        if !PLAIN_PROGRAMS.iter().any(|name| Path::new(program).ends_with(name)) {
+        let Some(program) = words.next() else {
+            continue;
+        };
+        if !PLAIN_PROGRAMS
+            .iter()
+            .any(|name| Path::new(program).ends_with(name))
+        {
             return Vec::new();
         }
         if matches!(program, "test" | "[") {
@@ -69,7 +88,12 @@ impl Location {
 /// Describes a directory of the parameter `name` that is unusable, or a local one if none is shared. Nothing else would
 /// report that on a standby, because its archiver does not run.
 fn describe(name: &str, directories: &[(&str, Location)]) -> Option<String> {
-    let find = |wanted: Location| directories.iter().find(|(_, location)| *location == wanted).map(|(path, _)| *path);
+    let find = |wanted: Location| {
+        directories
+            .iter()
+            .find(|(_, location)| *location == wanted)
+            .map(|(path, _)| *path)
+    };
     if let Some(path) = find(Location::Unusable) {
         return Some(format!(
             "{name} cannot write to {path} on this node; check the mount, the permissions and the server's user ID"
@@ -89,9 +113,14 @@ pub fn problem(instance: &Instance) -> Result<Option<String>> {
     if instance.setting("archive_mode")? == "off" {
         return Ok(None);
     }
-    let is_module =
-        Path::new(&instance.setting("archive_library")?).file_stem().is_some_and(|it| it == "basic_archive");
-    let name = if is_module { "basic_archive.archive_directory" } else { "archive_command" };
+    let is_module = Path::new(&instance.setting("archive_library")?)
+        .file_stem()
+        .is_some_and(|it| it == "basic_archive");
+    let name = if is_module {
+        "basic_archive.archive_directory"
+    } else {
+        "archive_command"
+    };
     let value = instance.setting(name)?;
     let paths: Vec<String> = match pgbackrest::directories(instance, &value) {
         Ok(Some(repositories)) => repositories,
@@ -99,11 +128,23 @@ pub fn problem(instance: &Instance) -> Result<Option<String>> {
         Ok(None) => targets(&value).into_iter().map(str::to_owned).collect(),
         Err(failure) => {
             let fix = "install it, and let the server's user read its configuration";
-            return Ok(Some(format!("pgBackRest could not archive on this node ({}); {fix}", failure.message)));
+            return Ok(Some(format!(
+                "pgBackRest could not archive on this node ({}); {fix}",
+                failure.message
+            )));
         }
     };
-    let locate = |path: &str| Location::parse(archiver::run(instance, PROBE, &[Path::new(path)]).ok().as_deref());
-    let directories: Vec<(&str, Location)> = paths.iter().map(|path| (path.as_str(), locate(path))).collect();
+    let locate = |path: &str| {
+        Location::parse(
+            archiver::run(instance, PROBE, &[Path::new(path)])
+                .ok()
+                .as_deref(),
+        )
+    };
+    let directories: Vec<(&str, Location)> = paths
+        .iter()
+        .map(|path| (path.as_str(), locate(path)))
+        .collect();
     Ok(describe(name, &directories))
 }
 
@@ -114,7 +155,10 @@ mod tests {
     #[test]
     fn only_a_share_that_the_server_can_write_to_is_accepted() {
         let judge = |outputs: &[Option<&str>]| {
-            let directories: Vec<_> = outputs.iter().map(|output| ("/wal", Location::parse(*output))).collect();
+            let directories: Vec<_> = outputs
+                .iter()
+                .map(|output| ("/wal", Location::parse(*output)))
+                .collect();
             describe("archive_command", &directories).unwrap_or_default()
         };
         assert_eq!(judge(&[]), "");
@@ -137,8 +181,14 @@ mod tests {
         ] {
             assert_eq!(targets(template), ["/srv/wal/"], "{template}");
         }
-        assert_eq!(targets("mkdir -p /srv/wal && pigz < %p > /srv/wal/%f.gz"), ["/srv/wal", "/srv/wal/"]);
-        assert_eq!(targets("cp %p ../wal/%f && cp %p /mnt/share"), ["../wal/", "/mnt/share"]);
+        assert_eq!(
+            targets("mkdir -p /srv/wal && pigz < %p > /srv/wal/%f.gz"),
+            ["/srv/wal", "/srv/wal/"]
+        );
+        assert_eq!(
+            targets("cp %p ../wal/%f && cp %p /mnt/share"),
+            ["../wal/", "/mnt/share"]
+        );
     }
 
     #[test]

@@ -14,7 +14,11 @@ pub const NAMES: &str = "synchronous_standby_names";
 pub const SLOTS: &str = "synchronized_standby_slots";
 /// A restore leaves these behind, and a plain primary ignores them. Here, every start is a recovery, which would follow
 /// the timeline of a test restore, wait for the archive, or delete from it.
-pub const RECOVERY_COMMANDS: [&str; 3] = ["restore_command", "archive_cleanup_command", "recovery_end_command"];
+pub const RECOVERY_COMMANDS: [&str; 3] = [
+    "restore_command",
+    "archive_cleanup_command",
+    "recovery_end_command",
+];
 pub const RECOVERY_SIGNAL: &str = "recovery.signal";
 const FILE: &str = "hotspare.conf";
 /// `ALTER SYSTEM` commands come in bursts, and one that runs during an edit would be lost.
@@ -25,20 +29,34 @@ fn include_line() -> String {
 }
 
 fn without_overrides(text: &str) -> String {
-    let text = conf::with_settings(text, &[(NAMES, None), (SLOTS, None)]).replace(&include_line(), "");
-    RECOVERY_COMMANDS.iter().fold(text, |text, name| text.replace(&format!("\n{name} = ''\n"), "\n"))
+    let text =
+        conf::with_settings(text, &[(NAMES, None), (SLOTS, None)]).replace(&include_line(), "");
+    RECOVERY_COMMANDS.iter().fold(text, |text, name| {
+        text.replace(&format!("\n{name} = ''\n"), "\n")
+    })
 }
 
 fn include(instance: &Instance) -> Result<()> {
-    instance.edit(&instance.data.join(AUTO_CONF), |text| without_overrides(text) + &include_line()).map(drop)
+    instance
+        .edit(&instance.data.join(AUTO_CONF), |text| {
+            without_overrides(text) + &include_line()
+        })
+        .map(drop)
 }
 
 /// Replaces all overrides. The server does not reload them.
 pub fn store(instance: &Instance, settings: &[(&str, Option<&str>)]) -> Result<()> {
     let _lock = instance.lock()?;
     // A restore that the operator has requested needs the archive.
-    let kept = instance.data.join(RECOVERY_SIGNAL).exists().then_some("restore_command");
-    let commands = conf::with_settings("", &RECOVERY_COMMANDS.map(|name| (name, (kept != Some(name)).then_some(""))));
+    let kept = instance
+        .data
+        .join(RECOVERY_SIGNAL)
+        .exists()
+        .then_some("restore_command");
+    let commands = conf::with_settings(
+        "",
+        &RECOVERY_COMMANDS.map(|name| (name, (kept != Some(name)).then_some(""))),
+    );
     instance.write_private(FILE, &conf::with_settings(&commands, settings))?;
     include(instance)
 }
@@ -57,12 +75,23 @@ pub fn stored(instance: &Instance, name: &str) -> Result<Option<String>> {
 /// Removes the limits that only the start needed, and restores the include line.
 pub fn tidy(instance: &Instance) -> Result<()> {
     let _lock = instance.lock()?;
-    let text = conf::with_settings(&instance.read_private(FILE)?, &LIMITS.map(|(name, _)| (name, None)));
+    let text = conf::with_settings(
+        &instance.read_private(FILE)?,
+        &LIMITS.map(|(name, _)| (name, None)),
+    );
     // Release 0.3.0, which manages the primary until the first switchover after an upgrade, uses `ALTER SYSTEM`.
-    let Some(names) = conf::settings(&text).remove(NAMES) else { return Ok(()) };
+    let Some(names) = conf::settings(&text).remove(NAMES) else {
+        return Ok(());
+    };
     instance.write_private(FILE, &text)?;
-    let modified = instance.owner.access(&instance.data.join(AUTO_CONF), |file| file.metadata()?.modified())?;
-    if !modified.elapsed().is_ok_and(|age| age < QUIET_PERIOD) && stored_names(instance)? == Some(names) {
+    let modified = instance
+        .owner
+        .access(&instance.data.join(AUTO_CONF), |file| {
+            file.metadata()?.modified()
+        })?;
+    if !modified.elapsed().is_ok_and(|age| age < QUIET_PERIOD)
+        && stored_names(instance)? == Some(names)
+    {
         include(instance)?;
     }
     Ok(())

@@ -18,7 +18,9 @@ pub fn complete(segment: &Path) -> std::io::Result<()> {
         let mut header = [0; PAGE_SIZE + 4];
         file.read_exact_at(&mut header, offset).map(|()| header)
     };
-    let address = |header: &[u8]| u64::from_ne_bytes(header[PAGE_ADDRESS..][..8].try_into().expect("8 bytes"));
+    let address = |header: &[u8]| {
+        u64::from_ne_bytes(header[PAGE_ADDRESS..][..8].try_into().expect("8 bytes"))
+    };
     let first = read(0)?;
     let size = u32::from_ne_bytes(first[PAGE_SIZE..].try_into().expect("4 bytes"));
     if !size.is_power_of_two() || size > 1 << 16 {
@@ -46,7 +48,11 @@ mod tests {
             page
         };
         let path = std::env::temp_dir().join(format!("hotspare-segment-{}", std::process::id()));
-        std::fs::write(&path, [page(8192), page(9216), vec![0; 1024], page(3072)].concat()).unwrap();
+        std::fs::write(
+            &path,
+            [page(8192), page(9216), vec![0; 1024], page(3072)].concat(),
+        )
+        .unwrap();
         complete(&path).unwrap();
         let completed = std::fs::read(&path).unwrap();
         std::fs::remove_file(&path).unwrap();

@@ -48,13 +48,22 @@ const UNSUITABLE: [(&str, &[&str], &str); 6] = [
     ("wal_level", &["minimal"], "replica"),
     ("max_wal_senders", &["0", "1", "2"], "10"),
     ("max_replication_slots", &["0", "1"], "10"),
-    ("synchronous_commit", &["off", "local", "remote_write"], "on"),
+    (
+        "synchronous_commit",
+        &["off", "local", "remote_write"],
+        "on",
+    ),
     ("fsync", &["off"], "on"),
     ("full_page_writes", &["off"], "on"),
 ];
 /// A primary ignores these, but every start under hotspare is a recovery, which would stop at the target.
-const RECOVERY_TARGETS: [&str; 5] =
-    ["recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid"];
+const RECOVERY_TARGETS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
 
 /// A parameter of the running server.
 struct Parameter {
@@ -72,7 +81,10 @@ struct Parameter {
 pub struct Cache(Option<(String, Inspection)>);
 
 fn is_compared(name: &str) -> bool {
-    let own = START_SETTINGS.map(|(name, _)| name).into_iter().chain(overrides::RECOVERY_COMMANDS);
+    let own = START_SETTINGS
+        .map(|(name, _)| name)
+        .into_iter()
+        .chain(overrides::RECOVERY_COMMANDS);
     !matches_any(name, own.chain(LOCAL).chain(VARIABLE))
 }
 
@@ -87,13 +99,21 @@ fn display(name: &str, value: &str, unit: &str) -> String {
     }
 }
 
-pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_managed: bool) -> Result<Inspection> {
+pub fn inspect(
+    instance: &Instance,
+    cache: &mut Cache,
+    is_active: bool,
+    is_managed: bool,
+) -> Result<Inspection> {
     if !is_active {
         return inspect_configured(instance);
     }
     // The adapter's own session options would hide the server's values.
     let mut psql = instance.local_psql("hotspare")?;
-    let answer = process::output(psql.env_remove("PGOPTIONS").args(["-c", include_str!("parameters.sql")]))?;
+    let answer = process::output(
+        psql.env_remove("PGOPTIONS")
+            .args(["-c", include_str!("parameters.sql")]),
+    )?;
     // Reading a configured value starts a process, so it is repeated only after a change.
     let key = format!("{is_managed}{answer}");
     if let Some((_, found)) = cache.0.as_ref().filter(|(earlier, _)| *earlier == key) {
@@ -103,54 +123,94 @@ pub fn inspect(instance: &Instance, cache: &mut Cache, is_active: bool, is_manag
     // A clone copies the values from `ALTER SYSTEM`, so `setup` need not find them on the other nodes.
     let cloned = conf::settings(&instance.owner.read(&instance.data.join(AUTO_CONF))?);
     let mut custom = Vec::new();
-    for (name, Parameter { value, text, unit, may_differ }) in parse(&answer)? {
+    for (
+        name,
+        Parameter {
+            value,
+            text,
+            unit,
+            may_differ,
+        },
+    ) in parse(&answer)?
+    {
         if !is_managed && cloned.contains_key(&name.to_lowercase()) {
             continue;
         }
         if !is_compared(&name) {
-            found.settings.extend(tls_file(&name, value.as_ref().unwrap_or(&text)));
+            found
+                .settings
+                .extend(tls_file(&name, value.as_ref().unwrap_or(&text)));
             continue;
         }
         if value.is_none() || name.contains('.') {
-            found.settings.insert(format!("the configured {name}"), hidden(&text));
+            found
+                .settings
+                .insert(format!("the configured {name}"), hidden(&text));
         }
         let Some(value) = value else {
             custom.extend(name.contains('.').then_some(name));
             continue;
         };
         // `inspect_configured` has checked the files.
-        if UNSUITABLE.iter().any(|(known, bad, _)| *known == name && bad.contains(&value.as_str()))
+        if UNSUITABLE
+            .iter()
+            .any(|(known, bad, _)| *known == name && bad.contains(&value.as_str()))
             && instance.setting(&name)? != value
         {
             if !may_differ {
-                found.problems.push(format!("{name} is '{value}'; remove it from the server's command line"));
+                found.problems.push(format!(
+                    "{name} is '{value}'; remove it from the server's command line"
+                ));
             } else if is_managed {
-                found.problems.push(format!("{name} is still '{value}'; run: systemctl reload {}", instance.unit.0));
+                found.problems.push(format!(
+                    "{name} is still '{value}'; run: systemctl reload {}",
+                    instance.unit.0
+                ));
             }
         }
         // `postgres -C` loads no extension, so it knows neither the default nor the spelling of their parameters.
-        let configured = if may_differ && !name.contains('.') { instance.setting(&name)? } else { value.clone() };
+        let configured = if may_differ && !name.contains('.') {
+            instance.setting(&name)?
+        } else {
+            value.clone()
+        };
         let mut shown = display(&name, &configured, &unit);
         // `setup` restarts the servers.
         if is_managed && value.trim() != configured.trim() {
-            shown = format!("{} ({shown} after a reload or restart)", display(&name, &value, &unit));
+            shown = format!(
+                "{} ({shown} after a reload or restart)",
+                display(&name, &value, &unit)
+            );
         }
         found.settings.insert(name, shown);
     }
     // `setup` compares only the settings that all nodes list.
     if !is_managed {
-        found.settings.insert("the list of custom parameters".into(), format!("[{}]", custom.join(", ")));
+        found.settings.insert(
+            "the list of custom parameters".into(),
+            format!("[{}]", custom.join(", ")),
+        );
     }
     Ok(cache.0.insert((key, found)).1.clone())
 }
 
 fn parse(answer: &str) -> Result<BTreeMap<String, Parameter>> {
     type Row = (Option<String>, String, bool, String);
-    let rows: BTreeMap<String, Row> =
-        serde_json::from_str(answer).map_err(Exit::Protocol.context("PostgreSQL returned invalid parameters"))?;
+    let rows: BTreeMap<String, Row> = serde_json::from_str(answer)
+        .map_err(Exit::Protocol.context("PostgreSQL returned invalid parameters"))?;
     Ok(rows
         .into_iter()
-        .map(|(name, (value, unit, may_differ, text))| (name, Parameter { value, text, unit, may_differ }))
+        .map(|(name, (value, unit, may_differ, text))| {
+            (
+                name,
+                Parameter {
+                    value,
+                    text,
+                    unit,
+                    may_differ,
+                },
+            )
+        })
         .collect())
 }
 
@@ -158,22 +218,33 @@ fn inspect_configured(instance: &Instance) -> Result<Inspection> {
     let mut found = Inspection::default();
     let file = instance.config.join("postgresql.conf");
     let file = file.display();
-    let version: u32 = instance.setting("server_version_num")?.parse().unwrap_or_default();
+    let version: u32 = instance
+        .setting("server_version_num")?
+        .parse()
+        .unwrap_or_default();
     if version / 10_000 < VERSION_MIN {
-        found.problems.push(format!("PostgreSQL {VERSION_MIN} or later is required"));
+        found
+            .problems
+            .push(format!("PostgreSQL {VERSION_MIN} or later is required"));
     }
-    found.settings.insert(MAJOR_VERSION.into(), (version / 10_000).to_string());
+    found
+        .settings
+        .insert(MAJOR_VERSION.into(), (version / 10_000).to_string());
     for name in EQUAL.into_iter().chain(LIMITS.map(|(name, _)| name)) {
         found.settings.insert(name.into(), instance.setting(name)?);
     }
     for (name, unsuitable, good) in UNSUITABLE {
         let value = instance.setting(name)?;
         if unsuitable.contains(&value.as_str()) {
-            found.problems.push(format!("{name} is '{value}'; set it to '{good}' in {file}"));
+            found
+                .problems
+                .push(format!("{name} is '{value}'; set it to '{good}' in {file}"));
         }
     }
-    for (name, default) in
-        RECOVERY_TARGETS.map(|name| (name, "")).into_iter().chain([("recovery_target_timeline", "latest")])
+    for (name, default) in RECOVERY_TARGETS
+        .map(|name| (name, ""))
+        .into_iter()
+        .chain([("recovery_target_timeline", "latest")])
     {
         let value = instance.setting(name)?;
         if value != default {
@@ -192,9 +263,22 @@ mod tests {
 
     #[test]
     fn everything_is_compared_that_is_not_local() {
-        let compared = ["ssl", "archive_command", "archive_library", "shared_preload_libraries", "TimeZone", "a.b"];
+        let compared = [
+            "ssl",
+            "archive_command",
+            "archive_library",
+            "shared_preload_libraries",
+            "TimeZone",
+            "a.b",
+        ];
         assert!(compared.into_iter().all(is_compared));
-        let local = ["ssl_key_file", "wal_buffers", "primary_conninfo", "restore_command", "recovery_target_time"];
+        let local = [
+            "ssl_key_file",
+            "wal_buffers",
+            "primary_conninfo",
+            "restore_command",
+            "recovery_target_time",
+        ];
         assert!(!local.into_iter().any(is_compared));
     }
 

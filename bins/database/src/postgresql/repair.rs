@@ -20,8 +20,11 @@ const WAL_BYTES_MIN: u64 = 32 << 20;
 /// Returns the first link on which the primary would accept this node's replication connection.
 pub fn probe(instance: &mut Instance, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
     // No repair helps a server whose configuration is invalid.
-    let is_configured = instance.directory().ensure_whole().is_ok() && instance.config.join("postgresql.conf").exists();
-    let configured = is_configured.then(|| instance.setting("port")).transpose()?;
+    let is_configured = instance.directory().ensure_whole().is_ok()
+        && instance.config.join("postgresql.conf").exists();
+    let configured = is_configured
+        .then(|| instance.setting("port"))
+        .transpose()?;
     instance.primary_port = None;
     let before = instance.conninfo(cluster, primary, &[])?;
     probe_links(instance, cluster, primary).or_else(|failure| {
@@ -35,14 +38,24 @@ pub fn probe(instance: &mut Instance, cluster: &Cluster, primary: &Peer) -> Resu
 }
 
 fn probe_links(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
-    let is_free = format!("SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'", slot(cluster.id));
+    let is_free = format!(
+        "SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'",
+        slot(cluster.id)
+    );
     let mut failure = error("it has no link");
     for link in &primary.links {
         let source = instance.conninfo(cluster, primary, &[*link])?;
-        let run =
-            |more: &str, sql: &str| process::output(instance.psql().args([&format!("{source} {more}"), "-c", sql]));
+        let run = |more: &str, sql: &str| {
+            process::output(
+                instance
+                    .psql()
+                    .args([&format!("{source} {more}"), "-c", sql]),
+            )
+        };
         match run("", &is_free) {
-            Ok(free) if free == "t" => return run("replication=true", "IDENTIFY_SYSTEM").map(|_| *link),
+            Ok(free) if free == "t" => {
+                return run("replication=true", "IDENTIFY_SYSTEM").map(|_| *link);
+            }
             Ok(_) => return Err(error("its replication slot is not available yet")),
             Err(refused) => failure = refused,
         }
@@ -52,8 +65,18 @@ fn probe_links(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result
 
 /// Returns the names and targets of the links to files in the data directory, such as postgresql.conf on NixOS.
 fn linked_files(instance: &Instance) -> Result<Vec<(String, PathBuf)>> {
-    let names = instance.owner.list(&instance.data)?.into_iter().filter(|name| instance.data.join(name).is_file());
-    Ok(names.filter_map(|name| std::fs::read_link(instance.data.join(&name)).ok().map(|to| (name, to))).collect())
+    let names = instance
+        .owner
+        .list(&instance.data)?
+        .into_iter()
+        .filter(|name| instance.data.join(name).is_file());
+    Ok(names
+        .filter_map(|name| {
+            std::fs::read_link(instance.data.join(&name))
+                .ok()
+                .map(|to| (name, to))
+        })
+        .collect())
 }
 
 pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<()> {
@@ -61,19 +84,30 @@ pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<
     let source = instance.conninfo(cluster, primary, &primary.links)?;
     // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
     process::output(instance.psql().args([&source, "-c", "CHECKPOINT"]))?;
-    let config = instance.owner.access(&instance.config.join("postgresql.conf"), Path::canonicalize)?;
+    let config = instance
+        .owner
+        .access(&instance.config.join("postgresql.conf"), Path::canonicalize)?;
     let run = |more: &[&str]| {
         let mut rewind = instance.program("pg_rewind");
-        rewind.arg("-D").arg(&instance.data).arg("--config-file").arg(&config);
+        rewind
+            .arg("-D")
+            .arg(&instance.data)
+            .arg("--config-file")
+            .arg(&config);
         process::output(rewind.args(["--source-server", &source]).args(more))
     };
     // pg_rewind sees the primary's links as files, and refuses to replace a link with a file.
     let links = linked_files(instance)?;
-    let unlinked = links.iter().try_for_each(|(name, _)| instance.owner.remove(&instance.data.join(name)));
+    let unlinked = links
+        .iter()
+        .try_for_each(|(name, _)| instance.owner.remove(&instance.data.join(name)));
     // Most failures show in a dry run, which leaves the data usable.
-    let rewound =
-        unlinked.and_then(|()| run(&["--dry-run"])).and_then(|_| instance.directory().change(|| run(&[]).map(drop)));
-    links.iter().try_for_each(|(name, target)| instance.owner.link(&instance.data.join(name), target))?;
+    let rewound = unlinked
+        .and_then(|()| run(&["--dry-run"]))
+        .and_then(|_| instance.directory().change(|| run(&[]).map(drop)));
+    links
+        .iter()
+        .try_for_each(|(name, target)| instance.owner.link(&instance.data.join(name), target))?;
     rewound
 }
 
@@ -95,33 +129,64 @@ fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64
     for row in instance.ask(cluster, primary, tablespaces)?.lines() {
         let [oid, bytes, path] = fields(row)?;
         if path.starts_with('/') {
-            externals.push(External { link: format!("pg_tblspc/{oid}"), path: path.into(), bytes: number(bytes)? });
+            externals.push(External {
+                link: format!("pg_tblspc/{oid}"),
+                path: path.into(),
+                bytes: number(bytes)?,
+            });
         } else {
             inside += number(bytes)?;
         }
     }
-    let on_primary =
-        inspect::published(instance, cluster, primary)?.and_then(|mut it| it.remove(inspect::WAL_DIRECTORY));
-    match instance.wal_directory().or(on_primary.map(PathBuf::from).filter(|path| path.is_absolute())) {
-        Some(path) => externals.push(External { link: "pg_wal".into(), path, bytes: WAL_BYTES_MIN }),
+    let on_primary = inspect::published(instance, cluster, primary)?
+        .and_then(|mut it| it.remove(inspect::WAL_DIRECTORY));
+    match instance.wal_directory().or(on_primary
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute()))
+    {
+        Some(path) => externals.push(External {
+            link: "pg_wal".into(),
+            path,
+            bytes: WAL_BYTES_MIN,
+        }),
         None => inside += WAL_BYTES_MIN,
     }
     Ok((inside, externals))
 }
 
 /// Copies the primary into new directories, and swaps the directories when the copy is complete.
-pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+pub fn clone(
+    instance: &Instance,
+    cluster: &Cluster,
+    primary: &Peer,
+    progress: &mut dyn FnMut(u8),
+) -> Result<()> {
     let (bytes, externals) = layout(instance, cluster, primary)?;
     let fresh = instance.directory().clone_path()?;
     let slot = slot(cluster.id);
-    let source = format!("{} application_name={slot}", instance.conninfo(cluster, primary, &primary.links)?);
+    let source = format!(
+        "{} application_name={slot}",
+        instance.conninfo(cluster, primary, &primary.links)?
+    );
     let mut backup = instance.program("pg_basebackup");
     // The slot retains the WAL from the end of the backup until the server has started.
-    backup.args(["-d", &source, "--slot", &slot, "--checkpoint=fast", "--progress", "--no-password", "--no-manifest"]);
+    backup.args([
+        "-d",
+        &source,
+        "--slot",
+        &slot,
+        "--checkpoint=fast",
+        "--progress",
+        "--no-password",
+        "--no-manifest",
+    ]);
     backup.arg("-D").arg(&fresh);
     let mut needs = vec![(fresh.parent().unwrap_or(&fresh), bytes)];
     for External { link, path, bytes } in &externals {
-        instance.external(path).clone_problem().map_or(Ok(()), |problem| Err(error(problem)))?;
+        instance
+            .external(path)
+            .clone_problem()
+            .map_or(Ok(()), |problem| Err(error(problem)))?;
         let copy = instance.external(path).clone_path()?;
         let escaped = |path: &Path| path.display().to_string().replace('=', "\\=");
         backup.arg(match link.as_str() {
@@ -135,17 +200,30 @@ pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &
         // pg_basebackup leaves tablespaces behind, and everything after a checksum error. They could fill the disk,
         // which would prevent the next attempt.
         instance.directory().clone_path()?;
-        externals.iter().try_for_each(|it| instance.external(&it.path).clone_path().map(drop))?;
+        externals
+            .iter()
+            .try_for_each(|it| instance.external(&it.path).clone_path().map(drop))?;
         return Err(failure);
     }
-    linked_files(instance)?.iter().try_for_each(|(name, target)| instance.owner.link(&fresh.join(name), target))?;
-    externals.iter().try_for_each(|it| instance.owner.link(&fresh.join(&it.link), &it.path))?;
+    linked_files(instance)?
+        .iter()
+        .try_for_each(|(name, target)| instance.owner.link(&fresh.join(name), target))?;
+    externals
+        .iter()
+        .try_for_each(|it| instance.owner.link(&fresh.join(&it.link), &it.path))?;
     instance.directory().change(|| {
         let old_data = instance.directory().swap_in_clone()?;
         for External { link, path, .. } in &externals {
-            let old_link = old_data.as_ref().map(|old| old.join(link)).filter(|link| link.is_symlink());
-            let Some(old) = instance.external(path).swap_in_clone()? else { continue };
-            old_link.iter().try_for_each(|link| instance.owner.link(link, &old))?;
+            let old_link = old_data
+                .as_ref()
+                .map(|old| old.join(link))
+                .filter(|link| link.is_symlink());
+            let Some(old) = instance.external(path).swap_in_clone()? else {
+                continue;
+            };
+            old_link
+                .iter()
+                .try_for_each(|link| instance.owner.link(link, &old))?;
             // Other major versions can have their directories in the same tablespace.
             for name in instance.owner.list(&old)? {
                 if name.starts_with("PG_") && !path.join(&name).exists() {
@@ -167,7 +245,11 @@ fn run_backup(mut backup: Command, progress: &mut dyn FnMut(u8)) -> Result<()> {
             None => messages.push_str(&format!("{line} ")),
         }
     }
-    if !backup.wait().map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?.success() || omits_data(&messages)
+    if !backup
+        .wait()
+        .map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?
+        .success()
+        || omits_data(&messages)
     {
         return Err(error(one_line(&messages)));
     }
@@ -177,7 +259,12 @@ fn run_backup(mut backup: Command, progress: &mut dyn FnMut(u8)) -> Result<()> {
 /// pg_basebackup skips a link with only a warning, which is in the server's language.
 fn omits_data(messages: &str) -> bool {
     let mut paths = messages.split(|it: char| !it.is_ascii_alphanumeric() && !"./_-".contains(it));
-    paths.any(|path| path.contains("/PG_") || DATA.iter().any(|name| Path::new(path).starts_with(format!("./{name}"))))
+    paths.any(|path| {
+        path.contains("/PG_")
+            || DATA
+                .iter()
+                .any(|name| Path::new(path).starts_with(format!("./{name}")))
+    })
 }
 
 /// Parses a progress line of pg_basebackup.
@@ -189,13 +276,23 @@ fn percent(line: &str) -> Option<u8> {
 mod tests {
     #[test]
     fn a_clone_may_skip_other_links_but_no_data() {
-        assert!(super::omits_data("WARNING:  skipping special file \"./base/20000\""));
-        assert!(!super::omits_data("WARNING:  skipping special file \"./basebackups\""));
+        assert!(super::omits_data(
+            "WARNING:  skipping special file \"./base/20000\""
+        ));
+        assert!(!super::omits_data(
+            "WARNING:  skipping special file \"./basebackups\""
+        ));
     }
 
     #[test]
     fn progress_lines_are_told_from_errors() {
-        assert_eq!(super::percent(" 9876/23000 kB (42%), 0/1 tablespace"), Some(42));
-        assert_eq!(super::percent("pg_basebackup: error: disk is 100% full"), None);
+        assert_eq!(
+            super::percent(" 9876/23000 kB (42%), 0/1 tablespace"),
+            Some(42)
+        );
+        assert_eq!(
+            super::percent("pg_basebackup: error: disk is 100% full"),
+            None
+        );
     }
 }

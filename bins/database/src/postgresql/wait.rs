@@ -30,19 +30,39 @@ impl Postgresql {
     pub(super) fn request_wait(&mut self, wait: &Wait) -> Result<()> {
         let names = setting(wait);
         let is_set = format!("current_setting('synchronous_standby_names') = '{names}'");
-        if self.holds(&is_set)? && overrides::stored_names(&self.instance)?.as_ref() == Some(&names) {
+        if self.holds(&is_set)? && overrides::stored_names(&self.instance)?.as_ref() == Some(&names)
+        {
             return Ok(());
         }
-        let nodes = if let Wait::All(nodes) = wait { nodes.as_slice() } else { &[] };
-        let slots = nodes.iter().map(|node| slot(NodeId::from_name(node).0)).collect::<Vec<_>>().join(",");
-        let slots = self.holds("current_setting('server_version_num')::int >= 170000")?.then_some(slots);
-        overrides::store(&self.instance, &[(overrides::NAMES, Some(&names)), (overrides::SLOTS, slots.as_deref())])?;
+        let nodes = if let Wait::All(nodes) = wait {
+            nodes.as_slice()
+        } else {
+            &[]
+        };
+        let slots = nodes
+            .iter()
+            .map(|node| slot(NodeId::from_name(node).0))
+            .collect::<Vec<_>>()
+            .join(",");
+        let slots = self
+            .holds("current_setting('server_version_num')::int >= 170000")?
+            .then_some(slots);
+        overrides::store(
+            &self.instance,
+            &[
+                (overrides::NAMES, Some(&names)),
+                (overrides::SLOTS, slots.as_deref()),
+            ],
+        )?;
         self.query("SELECT pg_reload_conf();")?;
         self.poll(|this| this.holds(&is_set))
     }
 
     pub(super) fn confirm_wait(&mut self, wait: &Wait) -> Result<()> {
-        let (waited, waits) = (self.confirmed.take().map(|names| !names.is_empty()), *wait != Wait::None);
+        let (waited, waits) = (
+            self.confirmed.take().map(|names| !names.is_empty()),
+            *wait != Wait::None,
+        );
         if waited != Some(waits) {
             self.request_wait(if waits { &Wait::Forever } else { wait })?;
             self.poll(|this| Ok(this.test_commit_waits()? == waits))?;
@@ -65,14 +85,28 @@ impl Postgresql {
     /// Commits a transaction that only writes to the WAL, and returns whether it waits for a standby.
     fn test_commit_waits(&mut self) -> Result<bool> {
         let mut psql = self.instance.local_psql("hotspare_test")?;
-        psql.args(["-c", "SET synchronous_commit = on", "-c", "SELECT pg_logical_emit_message(true, 'hotspare', '')"]);
-        let psql = psql.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        psql.args([
+            "-c",
+            "SET synchronous_commit = on",
+            "-c",
+            "SELECT pg_logical_emit_message(true, 'hotspare', '')",
+        ]);
+        let psql = psql
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
         let mut psql = psql.map_err(Exit::OsErr.context("cannot run psql"))?;
         let waiting = "FROM pg_stat_activity WHERE application_name = 'hotspare_test' AND wait_event = 'SyncRep'";
         let mut waits = false;
         let polled = self.poll(|this| {
-            waits |= !this.query(&format!("SELECT pg_terminate_backend(pid) {waiting};"))?.is_empty();
-            match psql.try_wait().map_err(Exit::OsErr.context("cannot wait for psql"))? {
+            waits |= !this
+                .query(&format!("SELECT pg_terminate_backend(pid) {waiting};"))?
+                .is_empty();
+            match psql
+                .try_wait()
+                .map_err(Exit::OsErr.context("cannot wait for psql"))?
+            {
                 Some(status) if !status.success() && !waits => Err(error("a test commit failed")),
                 status => Ok(status.is_some()),
             }
@@ -86,7 +120,9 @@ impl Postgresql {
         let began = Instant::now();
         while !condition(self)? {
             if began.elapsed() > TIMEOUT {
-                return Err(error("PostgreSQL does not apply the new synchronous_standby_names"));
+                return Err(error(
+                    "PostgreSQL does not apply the new synchronous_standby_names",
+                ));
             }
             notify::ping_watchdog();
             std::thread::sleep(POLL_INTERVAL);

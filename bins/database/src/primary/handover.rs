@@ -23,15 +23,26 @@ pub fn serve(cluster: &Cluster, standbys: &Standbys) {
         let mut client = Client::leased();
         let mut flushed = None;
         while let Ok(client) = &mut client
-            && let Ok(ControlReply::Flush) =
-                client.call(&ControlRequest::AwaitFlush { group: cluster.group.clone(), flushed })
+            && let Ok(ControlReply::Flush) = client.call(&ControlRequest::AwaitFlush {
+                group: cluster.group.clone(),
+                flushed,
+            })
         {
             // A server that does not work must still be able to hand over.
-            if let Err(failure) = select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint()) {
-                eprintln!("cannot write a checkpoint before the switchover: {}", failure.message);
+            if let Err(failure) =
+                select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint())
+            {
+                eprintln!(
+                    "cannot write a checkpoint before the switchover: {}",
+                    failure.message
+                );
             }
             let result = await_consumers(cluster, standbys).and_then(|()| await_standbys(standbys));
-            flushed = Some(result.inspect_err(|it| eprintln!("aborting the switchover: {}", it.message)).is_ok());
+            flushed = Some(
+                result
+                    .inspect_err(|it| eprintln!("aborting the switchover: {}", it.message))
+                    .is_ok(),
+            );
         }
         std::thread::sleep(Duration::from_secs(1));
     }
@@ -39,14 +50,25 @@ pub fn serve(cluster: &Cluster, standbys: &Standbys) {
 
 /// Waits until every standby could serve the other consumers of the log. A check that fails does not prevent a switchover.
 fn await_consumers(cluster: &Cluster, standbys: &Standbys) -> Result<()> {
-    let Ok(mut adapter) = select::open_for(cluster) else { return Ok(()) };
+    let Ok(mut adapter) = select::open_for(cluster) else {
+        return Ok(());
+    };
     let began = Instant::now();
     loop {
-        let connections = standbys.lock().expect("no thread panics with the lock").connections.clone();
-        let obstacle = connections.iter().filter_map(|standby| cluster.peer(&standby.node)).find_map(|standby| {
-            let checked = adapter.handover_obstacle(cluster, standby);
-            checked.inspect_err(|it| eprintln!("cannot check {}: {}", standby.name, it.message)).ok()?
-        });
+        let connections = standbys
+            .lock()
+            .expect("no thread panics with the lock")
+            .connections
+            .clone();
+        let obstacle = connections
+            .iter()
+            .filter_map(|standby| cluster.peer(&standby.node))
+            .find_map(|standby| {
+                let checked = adapter.handover_obstacle(cluster, standby);
+                checked
+                    .inspect_err(|it| eprintln!("cannot check {}: {}", standby.name, it.message))
+                    .ok()?
+            });
         match obstacle {
             None => return Ok(()),
             Some(obstacle) if began.elapsed() > CONSUMER_TIMEOUT => return Err(error(obstacle)),
@@ -57,7 +79,12 @@ fn await_consumers(cluster: &Cluster, standbys: &Standbys) -> Result<()> {
 
 /// Waits for the standbys that are working through a backlog. One that is blocked is released by its promotion.
 fn await_standbys(standbys: &Standbys) -> Result<()> {
-    let read = || standbys.lock().expect("no thread panics with the lock").clone();
+    let read = || {
+        standbys
+            .lock()
+            .expect("no thread panics with the lock")
+            .clone()
+    };
     let began = Instant::now();
     loop {
         let before = read();
@@ -68,9 +95,18 @@ fn await_standbys(standbys: &Standbys) -> Result<()> {
             behind = read().connections;
             behind.retain(|standby| standby.applied < before.position);
         }
-        let has_moved =
-            |now: &Connection| before.connections.iter().any(|it| it.node == now.node && it.applied < now.applied);
-        let Some(busy) = behind.iter().find(|standby| standby.applying || has_moved(standby)) else { return Ok(()) };
+        let has_moved = |now: &Connection| {
+            before
+                .connections
+                .iter()
+                .any(|it| it.node == now.node && it.applied < now.applied)
+        };
+        let Some(busy) = behind
+            .iter()
+            .find(|standby| standby.applying || has_moved(standby))
+        else {
+            return Ok(());
+        };
         if began.elapsed() > CATCH_UP_TIMEOUT {
             return Err(error(format!(
                 "{} is still applying its backlog\nTry again when it has caught up.",

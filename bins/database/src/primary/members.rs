@@ -51,7 +51,16 @@ pub struct Members {
 impl Members {
     pub fn new(position: u64, grace: Duration, now: Instant) -> Members {
         let (awaited, in_sync, behind, stalled) = Default::default();
-        Members { awaited, in_sync, pending: None, stamped_at: now, target: (position, now), behind, stalled, grace }
+        Members {
+            awaited,
+            in_sync,
+            pending: None,
+            stamped_at: now,
+            target: (position, now),
+            behind,
+            stalled,
+            grace,
+        }
     }
 
     pub fn awaited(&self) -> &[String] {
@@ -71,12 +80,24 @@ impl Members {
     pub fn find_stalled(&mut self, replication: &Replication, now: Instant) -> Option<String> {
         let previous = std::mem::take(&mut self.stalled);
         for standby in &replication.connections {
-            if self.awaited.contains(&standby.node) && standby.applied < standby.stored && !standby.applying {
-                let unchanged = previous.get(&standby.node).copied().filter(|earlier| earlier.0 == standby.applied);
-                self.stalled.insert(standby.node.clone(), unchanged.unwrap_or((standby.applied, now)));
+            if self.awaited.contains(&standby.node)
+                && standby.applied < standby.stored
+                && !standby.applying
+            {
+                let unchanged = previous
+                    .get(&standby.node)
+                    .copied()
+                    .filter(|earlier| earlier.0 == standby.applied);
+                self.stalled.insert(
+                    standby.node.clone(),
+                    unchanged.unwrap_or((standby.applied, now)),
+                );
             }
         }
-        let overdue = self.stalled.iter().find(|(_, (_, since))| now.duration_since(*since) > APPLY_STALL_MAX);
+        let overdue = self
+            .stalled
+            .iter()
+            .find(|(_, (_, since))| now.duration_since(*since) > APPLY_STALL_MAX);
         overdue.map(|(node, _)| node.clone())
     }
 
@@ -87,19 +108,32 @@ impl Members {
             self.in_sync.retain(|other| *other != node);
             self.behind.remove(&node);
             self.target = (replication.position, now);
-            return Some(Step::Drop { node, in_sync: self.in_sync.clone() });
+            return Some(Step::Drop {
+                node,
+                in_sync: self.in_sync.clone(),
+            });
         }
         if let Some((stamp, position)) = self.pending {
             let has_it = |node: &String| {
-                let standby = replication.connections.iter().find(|standby| standby.node == *node);
-                standby.is_some_and(|standby| standby.stamp.map_or(standby.stored >= position, |has| has >= stamp))
+                let standby = replication
+                    .connections
+                    .iter()
+                    .find(|standby| standby.node == *node);
+                standby.is_some_and(|standby| {
+                    standby
+                        .stamp
+                        .map_or(standby.stored >= position, |has| has >= stamp)
+                })
             };
             return self.awaited.iter().all(has_it).then(|| {
                 (self.pending, self.in_sync) = (None, self.awaited.clone());
                 Step::Record { stamp }
             });
         }
-        let mut outside = replication.connections.iter().filter(|standby| !self.awaited.contains(&standby.node));
+        let mut outside = replication
+            .connections
+            .iter()
+            .filter(|standby| !self.awaited.contains(&standby.node));
         if let Some(standby) = outside.find(|standby| standby.applied >= self.target.0) {
             self.awaited.insert(0, standby.node.clone());
             return Some(Step::Add);
@@ -113,7 +147,9 @@ impl Members {
     /// Returns an awaited standby that has disconnected, or has been behind without progress for the grace period.
     fn find_lost(&mut self, replication: &Replication, now: Instant) -> Option<String> {
         for node in &self.awaited {
-            let Some(stored) = stored(replication, node) else { return Some(node.clone()) };
+            let Some(stored) = stored(replication, node) else {
+                return Some(node.clone());
+            };
             if stored >= replication.position {
                 self.behind.remove(node);
                 continue;
@@ -130,7 +166,11 @@ impl Members {
 }
 
 fn stored(replication: &Replication, node: &str) -> Option<u64> {
-    replication.connections.iter().find(|standby| standby.node == node).map(|standby| standby.stored)
+    replication
+        .connections
+        .iter()
+        .find(|standby| standby.node == node)
+        .map(|standby| standby.stored)
 }
 
 #[cfg(test)]
@@ -147,16 +187,34 @@ mod tests {
             applied: *at,
             ..Connection::default()
         };
-        Replication { position, connections: standbys.iter().map(connection).collect(), clones: Vec::new() }
+        Replication {
+            position,
+            connections: standbys.iter().map(connection).collect(),
+            clones: Vec::new(),
+        }
     }
 
     fn with_beta(now: Instant) -> Members {
         let mut members = Members::new(10, GRACE, now);
-        assert_eq!(members.next(&log(10, &[("beta", 9)]), now), None, "it has not caught up");
-        assert_eq!(members.next(&log(12, &[("beta", 10)]), now), Some(Step::Add));
+        assert_eq!(
+            members.next(&log(10, &[("beta", 9)]), now),
+            None,
+            "it has not caught up"
+        );
+        assert_eq!(
+            members.next(&log(12, &[("beta", 10)]), now),
+            Some(Step::Add)
+        );
         members.stamped(5, 20, now);
-        assert_eq!(members.next(&log(20, &[("beta", 19)]), now), None, "it lacks writes that did not wait for it");
-        assert_eq!(members.next(&log(20, &[("beta", 20)]), now), Some(Step::Record { stamp: 5 }));
+        assert_eq!(
+            members.next(&log(20, &[("beta", 19)]), now),
+            None,
+            "it lacks writes that did not wait for it"
+        );
+        assert_eq!(
+            members.next(&log(20, &[("beta", 20)]), now),
+            Some(Step::Record { stamp: 5 })
+        );
         members
     }
 
@@ -164,14 +222,34 @@ mod tests {
     fn a_standby_is_dropped_only_without_progress() {
         let now = Instant::now();
         let mut members = with_beta(now);
-        assert_eq!(members.next(&log(20, &[("beta", 20)]), now + GRACE), None, "an idle standby is not behind");
+        assert_eq!(
+            members.next(&log(20, &[("beta", 20)]), now + GRACE),
+            None,
+            "an idle standby is not behind"
+        );
         assert_eq!(members.next(&log(90, &[("beta", 20)]), now + GRACE), None);
-        assert_eq!(members.next(&log(90, &[("beta", 30)]), now + GRACE * 2), None, "it is slow but alive");
-        let dropped = Step::Drop { node: "beta".into(), in_sync: Vec::new() };
-        assert_eq!(members.next(&log(90, &[("beta", 30)]), now + GRACE * 3), Some(dropped));
+        assert_eq!(
+            members.next(&log(90, &[("beta", 30)]), now + GRACE * 2),
+            None,
+            "it is slow but alive"
+        );
+        let dropped = Step::Drop {
+            node: "beta".into(),
+            in_sync: Vec::new(),
+        };
+        assert_eq!(
+            members.next(&log(90, &[("beta", 30)]), now + GRACE * 3),
+            Some(dropped)
+        );
         members.stamped(6, 91, now);
-        assert_eq!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Record { stamp: 6 }));
-        assert_ne!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Add));
+        assert_eq!(
+            members.next(&log(91, &[("beta", 30)]), now + GRACE * 3),
+            Some(Step::Record { stamp: 6 })
+        );
+        assert_ne!(
+            members.next(&log(91, &[("beta", 30)]), now + GRACE * 3),
+            Some(Step::Add)
+        );
     }
 
     #[test]
@@ -182,13 +260,18 @@ mod tests {
             let mut replication = log(90, &[("beta", 90)]);
             replication.connections[0].applied = applied;
             replication.connections[0].applying = applying;
-            members.find_stalled(&replication, now + APPLY_STALL_MAX * periods).is_some()
+            members
+                .find_stalled(&replication, now + APPLY_STALL_MAX * periods)
+                .is_some()
         };
         assert!(!is_stalled(20, false, 0));
         assert!(is_stalled(20, false, 2));
         assert!(!is_stalled(30, false, 4), "it is slow but alive");
         assert!(!is_stalled(30, true, 6), "it is in a long transaction");
-        assert!(!is_stalled(90, false, 8) && !is_stalled(90, false, 10), "it has no backlog");
+        assert!(
+            !is_stalled(90, false, 8) && !is_stalled(90, false, 10),
+            "it has no backlog"
+        );
     }
 
     #[test]
@@ -198,19 +281,30 @@ mod tests {
         members.stamped(6, 20, now);
         replication.connections[0].stamp = Some(5);
         assert_eq!(members.next(&replication, now), None);
-        assert!(!members.is_stamp_overdue(now) && members.is_stamp_overdue(now + STAMP_DELAY_MAX * 2));
+        assert!(
+            !members.is_stamp_overdue(now) && members.is_stamp_overdue(now + STAMP_DELAY_MAX * 2)
+        );
         replication.connections[0].stamp = Some(6);
-        assert_eq!(members.next(&replication, now), Some(Step::Record { stamp: 6 }));
+        assert_eq!(
+            members.next(&replication, now),
+            Some(Step::Record { stamp: 6 })
+        );
     }
 
     #[test]
     fn a_drop_does_not_record_a_standby_that_is_still_joining() {
         let now = Instant::now();
         let mut members = with_beta(now);
-        assert_eq!(members.next(&log(20, &[("beta", 20), ("gamma", 15)]), now), Some(Step::Add));
+        assert_eq!(
+            members.next(&log(20, &[("beta", 20), ("gamma", 15)]), now),
+            Some(Step::Add)
+        );
         members.stamped(6, 30, now);
         assert_eq!(members.awaited(), ["gamma", "beta"]);
-        let dropped = Step::Drop { node: "beta".into(), in_sync: Vec::new() };
+        let dropped = Step::Drop {
+            node: "beta".into(),
+            in_sync: Vec::new(),
+        };
         assert_eq!(members.next(&log(30, &[("gamma", 15)]), now), Some(dropped));
         assert_eq!(members.awaited(), ["gamma"]);
     }

@@ -35,8 +35,18 @@ impl ConsumerCheck {
         }
     }
 
-    pub fn update(&mut self, adapter: &mut dyn Adapter, cluster: &Cluster, record: &ReplicaRecord, seen: &Observation) {
-        let Some(primary) = record.holder.as_deref().and_then(|holder| cluster.peer(holder)) else {
+    pub fn update(
+        &mut self,
+        adapter: &mut dyn Adapter,
+        cluster: &Cluster,
+        record: &ReplicaRecord,
+        seen: &Observation,
+    ) {
+        let Some(primary) = record
+            .holder
+            .as_deref()
+            .and_then(|holder| cluster.peer(holder))
+        else {
             self.checked = None;
             return self.reporter.send(Vec::new());
         };
@@ -45,7 +55,11 @@ impl ConsumerCheck {
             self.joined_at = Instant::now();
         }
         let has_connected = seen.stream.is_some() && seen.stream != self.stream;
-        if self.checked == subject && self.retry_at.is_none_or(|at| Instant::now() < at && !has_connected) {
+        if self.checked == subject
+            && self
+                .retry_at
+                .is_none_or(|at| Instant::now() < at && !has_connected)
+        {
             return;
         }
         let missing = adapter

@@ -17,7 +17,12 @@ pub struct DataCheck {
 
 impl DataCheck {
     /// Returns why the data of the node `me` must not be promoted.
-    pub fn find_problem(&mut self, seen: &Observation, record: &ReplicaRecord, me: &str) -> Option<String> {
+    pub fn find_problem(
+        &mut self,
+        seen: &Observation,
+        record: &ReplicaRecord,
+        me: &str,
+    ) -> Option<String> {
         if seen.damage.is_some() {
             return seen.damage.clone();
         }
@@ -36,10 +41,18 @@ impl DataCheck {
         if self.verified == identity {
             // A copy of the data directory has this node's connection settings, so the primary cannot tell them apart.
             let is_replaced = is_in_sync && record.stamp > self.received + UNSEEN_STAMPS_MAX;
-            return is_replaced.then(|| "another server replicates in its place (stop any copy of its data)".into());
+            return is_replaced.then(|| {
+                "another server replicates in its place (stop any copy of its data)".into()
+            });
         }
-        let cause = if is_in_sync && !seen.backlog { ", so it was restored or emptied" } else { "" };
-        Some(format!("its data is older than the last recorded write{cause}"))
+        let cause = if is_in_sync && !seen.backlog {
+            ", so it was restored or emptied"
+        } else {
+            ""
+        };
+        Some(format!(
+            "its data is older than the last recorded write{cause}"
+        ))
     }
 }
 
@@ -49,9 +62,17 @@ mod tests {
     use crate::adapter::Stamp;
 
     /// Checks a standby that has applied stamp 5 and has a backlog.
-    fn problem(check: &mut DataCheck, recorded: u64, in_sync: &str, is_connected: bool) -> Option<String> {
+    fn problem(
+        check: &mut DataCheck,
+        recorded: u64,
+        in_sync: &str,
+        is_connected: bool,
+    ) -> Option<String> {
         let seen = Observation {
-            stamp: Some(Stamp { generation: "ab".into(), number: 5 }),
+            stamp: Some(Stamp {
+                generation: "ab".into(),
+                number: 5,
+            }),
             backlog: true,
             stream: is_connected.then(|| "17".to_owned()),
             ..Observation::default()
@@ -68,18 +89,34 @@ mod tests {
     #[test]
     fn a_backlog_is_harmless_once_the_server_is_verified() {
         let mut check = DataCheck::default();
-        assert!(problem(&mut check, 6, "beta", true).unwrap().contains("older"));
+        assert!(
+            problem(&mut check, 6, "beta", true)
+                .unwrap()
+                .contains("older")
+        );
         assert_eq!(problem(&mut check, 5, "beta", true), None);
         assert_eq!(problem(&mut check, 90, "beta", true), None);
-        assert_eq!(problem(&mut check, 91, "beta", false), None, "the primary has failed after one more stamp");
+        assert_eq!(
+            problem(&mut check, 91, "beta", false),
+            None,
+            "the primary has failed after one more stamp"
+        );
     }
 
     #[test]
     fn a_disconnected_server_is_unfit_if_stamps_are_confirmed_in_its_name() {
         let mut check = DataCheck::default();
         assert_eq!(problem(&mut check, 5, "beta", true), None);
-        assert_eq!(problem(&mut check, 8, "alpha", false), None, "the primary writes alone");
-        assert!(problem(&mut check, 9, "beta", false).unwrap().contains("in its place"));
+        assert_eq!(
+            problem(&mut check, 8, "alpha", false),
+            None,
+            "the primary writes alone"
+        );
+        assert!(
+            problem(&mut check, 9, "beta", false)
+                .unwrap()
+                .contains("in its place")
+        );
         assert_eq!(problem(&mut check, 10, "beta", true), None);
     }
 }

@@ -14,8 +14,16 @@ pub struct FailedClones {
 
 impl FailedClones {
     pub fn add(&mut self, epoch: u64, cause: &str) {
-        let earlier = if epoch == self.epoch && is_same_problem(cause, &self.cause) { self.count } else { 0 };
-        *self = FailedClones { epoch, cause: cause.into(), count: earlier + 1 };
+        let earlier = if epoch == self.epoch && is_same_problem(cause, &self.cause) {
+            self.count
+        } else {
+            0
+        };
+        *self = FailedClones {
+            epoch,
+            cause: cause.into(),
+            count: earlier + 1,
+        };
     }
 
     /// Returns why another attempt in this epoch is pointless.
@@ -31,7 +39,11 @@ mod tests {
     #[test]
     fn three_equal_failures_end_the_attempts_until_the_primary_changes() {
         let mut failed = FailedClones::default();
-        for cause in ["connection lost", "log overwritten at 17", "log overwritten at 230"] {
+        for cause in [
+            "connection lost",
+            "log overwritten at 17",
+            "log overwritten at 230",
+        ] {
             failed.add(1, cause);
             assert_eq!(failed.persistent_cause(1), None);
         }

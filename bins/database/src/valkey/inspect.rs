@@ -11,13 +11,28 @@ use hotspare_local::replica::Inspection;
 
 /// The first version with `WAITAOF`. Valkey reports it too.
 const VERSION_MIN: [u32; 2] = [7, 2];
-const COMMANDS: [&str; 9] = ["ACL", "COMMAND", "CONFIG", "FUNCTION", "INFO", "PING", "PSYNC", "REPLCONF", "REPLICAOF"];
+const COMMANDS: [&str; 9] = [
+    "ACL",
+    "COMMAND",
+    "CONFIG",
+    "FUNCTION",
+    "INFO",
+    "PING",
+    "PSYNC",
+    "REPLCONF",
+    "REPLICAOF",
+];
 
 /// Returns whether a user's stored rules have the password of the running server, which lists its hash or `nopass`.
 fn keeps_password(rules: &str, password: &str, running: &[String]) -> bool {
-    rules.split_whitespace().any(|rule| match rule.strip_prefix('#').or((rule == "nopass").then_some(rule)) {
-        Some(listed) => running.iter().any(|word| word == listed),
-        None => rule.strip_prefix('>') == Some(password),
+    rules.split_whitespace().any(|rule| {
+        match rule
+            .strip_prefix('#')
+            .or((rule == "nopass").then_some(rule))
+        {
+            Some(listed) => running.iter().any(|word| word == listed),
+            None => rule.strip_prefix('>') == Some(password),
+        }
     })
 }
 
@@ -25,10 +40,17 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let mut found = Inspection::default();
     let (settings, unit) = (server.instance.settings()?, server.instance.unit.0.clone());
     let file = server.instance.config.display().to_string();
-    found.settings.insert("port".into(), settings.port().to_string());
-    found.settings.insert("databases".into(), settings.get("databases", "16").into());
-    found.settings.insert(PASSWORD.into(), hidden(settings.get(PASSWORD, "")));
-    let is_open = settings.get("protected-mode", "yes") == "no" || !settings.get("requirepass", "").is_empty();
+    found
+        .settings
+        .insert("port".into(), settings.port().to_string());
+    found
+        .settings
+        .insert("databases".into(), settings.get("databases", "16").into());
+    found
+        .settings
+        .insert(PASSWORD.into(), hidden(settings.get(PASSWORD, "")));
+    let is_open = settings.get("protected-mode", "yes") == "no"
+        || !settings.get("requirepass", "").is_empty();
     let conditions = [
         (
             settings.get("tls-replication", "no") == "yes",
@@ -38,27 +60,41 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
             !settings.get(WILDCARD_INCLUDE, "").is_empty(),
             "`include` with a wildcard is not supported; name each included file",
         ),
-        (!is_open, "protected mode refuses other nodes; set `requirepass`"),
-        (settings.port() == 0, "replication over TLS is not supported; set `port`"),
-        (settings.get("cluster-enabled", "no") == "yes", "cluster mode is not supported; remove `cluster-enabled`"),
+        (
+            !is_open,
+            "protected mode refuses other nodes; set `requirepass`",
+        ),
+        (
+            settings.port() == 0,
+            "replication over TLS is not supported; set `port`",
+        ),
+        (
+            settings.get("cluster-enabled", "no") == "yes",
+            "cluster mode is not supported; remove `cluster-enabled`",
+        ),
         (
             settings.get("appendonly", "no") != "yes",
             "the append-only file is off; run `CONFIG SET appendonly yes`, and then set `appendonly yes`",
         ),
     ];
-    found
-        .problems
-        .extend(conditions.iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{text} in {file}")));
+    found.problems.extend(
+        conditions
+            .iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, text)| format!("{text} in {file}")),
+    );
     for directive in COMMANDS.map(|command| format!("rename-command {command}")) {
         if settings.get(&directive, "no") == "yes" {
-            found
-                .problems
-                .push(format!("the adapter needs a command that is renamed; remove `{directive}` from {file}"));
+            found.problems.push(format!(
+                "the adapter needs a command that is renamed; remove `{directive}` from {file}"
+            ));
         }
     }
     if server.instance.unit.state()? != "active" {
         if !server.instance.data_files()?.is_empty() {
-            found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
+            found.problems.push(format!(
+                "{unit} has data but is not running; run: systemctl start {unit}"
+            ));
         }
         return Ok(found);
     }
@@ -66,25 +102,40 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
         Ok(reply) => Fields::from_info(&reply),
         Err(failure) => {
             let fix = "the default user must have all rights on 127.0.0.1, with the password in `requirepass`";
-            found.problems.push(format!("cannot query the server ({}); {fix}", failure.message));
+            found.problems.push(format!(
+                "cannot query the server ({}); {fix}",
+                failure.message
+            ));
             return Ok(found);
         }
     };
-    let version: Vec<u32> = info.text("redis_version").split('.').map_while(|part| part.parse().ok()).collect();
+    let version: Vec<u32> = info
+        .text("redis_version")
+        .split('.')
+        .map_while(|part| part.parse().ok())
+        .collect();
     if version.as_slice() < VERSION_MIN.as_slice() {
-        found.problems.push("Valkey, or Redis 7.2 or later, is required".into());
+        found
+            .problems
+            .push("Valkey, or Redis 7.2 or later, is required".into());
     }
     match server.with(parameters::read) {
         Ok(running) => found.settings.extend(running),
-        Err(failure) => found.problems.push(format!("cannot read the parameters: {}", failure.message)),
+        Err(failure) => found
+            .problems
+            .push(format!("cannot read the parameters: {}", failure.message)),
     }
     let rules = settings.get(DEFAULT_USER, "");
     if !rules.is_empty()
-        && !keeps_password(rules, settings.get(PASSWORD, ""), &server.call(&["ACL", "GETUSER", "default"])?)
+        && !keeps_password(
+            rules,
+            settings.get(PASSWORD, ""),
+            &server.call(&["ACL", "GETUSER", "default"])?,
+        )
     {
-        found
-            .problems
-            .push(format!("a restart would change the password; update `user default` in {file} or its aclfile"));
+        found.problems.push(format!(
+            "a restart would change the password; update `user default` in {file} or its aclfile"
+        ));
     }
     // A restart would load the missing or incomplete append-only file instead of the snapshot.
     // A managed server had a complete file when it started, so only a routine rewrite or a synchronization can be running.
@@ -92,7 +143,10 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
         && info.text("aof_last_write_status") == "ok"
         && (info.number("aof_enabled") == 1 || info.text("master_link_status") == "down");
     if settings.get("appendonly", "no") == "yes" && !super::is_persistent(&info) && !is_routine {
-        found.problems.push("the append-only file is not complete; run `CONFIG SET appendonly yes`, and wait".into());
+        found.problems.push(
+            "the append-only file is not complete; run `CONFIG SET appendonly yes`, and wait"
+                .into(),
+        );
     }
     (found.writable, found.has_data) = (info.text("role") == "master", info.has_keys());
     found.identity = info.text("master_replid").into();

@@ -39,14 +39,26 @@ impl Settings {
     }
 
     fn data_files(&self) -> [&str; 2] {
-        [self.get("appenddirname", "appendonlydir"), self.get("dbfilename", "dump.rdb")]
+        [
+            self.get("appenddirname", "appendonlydir"),
+            self.get("dbfilename", "dump.rdb"),
+        ]
     }
 
     fn read(&mut self, path: &Path, depth: usize) -> Result<()> {
-        for (name, value) in Owner::of_parent(path)?.read(path)?.lines().filter_map(directive) {
+        for (name, value) in Owner::of_parent(path)?
+            .read(path)?
+            .lines()
+            .filter_map(directive)
+        {
             if name == "rename-command" {
-                let command = value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
-                self.0.insert(format!("{name} {}", command.to_uppercase()), "yes".into());
+                let command = value
+                    .split_whitespace()
+                    .next()
+                    .unwrap_or_default()
+                    .trim_matches(['"', '\'']);
+                self.0
+                    .insert(format!("{name} {}", command.to_uppercase()), "yes".into());
             } else if name == "user" && value.split_whitespace().next() == Some("default") {
                 self.0.insert(DEFAULT_USER.into(), value);
             } else if name != "include" && name != "aclfile" {
@@ -62,21 +74,41 @@ impl Settings {
 }
 
 fn directive(line: &str) -> Option<(String, String)> {
-    let (name, value) = line.trim().split_once([' ', '\t']).filter(|(name, _)| !name.starts_with('#'))?;
+    let (name, value) = line
+        .trim()
+        .split_once([' ', '\t'])
+        .filter(|(name, _)| !name.starts_with('#'))?;
     let value = value.trim();
     let quoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-    let unescape =
-        |text: &str| text.split("\\\\").map(|part| part.replace("\\\"", "\"")).collect::<Vec<_>>().join("\\");
-    Some((name.to_lowercase(), quoted('"').map(unescape).unwrap_or_else(|| quoted('\'').unwrap_or(value).into())))
+    let unescape = |text: &str| {
+        text.split("\\\\")
+            .map(|part| part.replace("\\\"", "\""))
+            .collect::<Vec<_>>()
+            .join("\\")
+    };
+    Some((
+        name.to_lowercase(),
+        quoted('"')
+            .map(unescape)
+            .unwrap_or_else(|| quoted('\'').unwrap_or(value).into()),
+    ))
 }
 
 impl Instance {
     pub fn locate(name: &str) -> Result<Instance> {
         let unit = Unit(name.into());
         let owner = unit.owner()?;
-        let config = unit.command_line()?.into_iter().find(|word| word.starts_with('/') && word.ends_with(".conf"));
-        let config = config.ok_or_else(|| error(format!("ExecStart= of {name} names no configuration file")))?;
-        Ok(Instance { unit, owner, config: config.into() })
+        let config = unit
+            .command_line()?
+            .into_iter()
+            .find(|word| word.starts_with('/') && word.ends_with(".conf"));
+        let config = config
+            .ok_or_else(|| error(format!("ExecStart= of {name} names no configuration file")))?;
+        Ok(Instance {
+            unit,
+            owner,
+            config: config.into(),
+        })
     }
 
     pub fn settings(&self) -> Result<Settings> {
@@ -87,8 +119,13 @@ impl Instance {
     /// Connects to the local server as the default user.
     pub fn connect(&self) -> Result<Connection> {
         let settings = self.settings()?;
-        let login = Some(("default", settings.get("requirepass", ""))).filter(|(_, password)| !password.is_empty());
-        Connection::open(SocketAddr::from((Ipv4Addr::LOCALHOST, settings.port())), login, LOCAL_TIMEOUT)
+        let login = Some(("default", settings.get("requirepass", "")))
+            .filter(|(_, password)| !password.is_empty());
+        Connection::open(
+            SocketAddr::from((Ipv4Addr::LOCALHOST, settings.port())),
+            login,
+            LOCAL_TIMEOUT,
+        )
     }
 
     fn override_file(&self) -> PathBuf {
@@ -104,34 +141,49 @@ impl Instance {
     pub fn override_settings(&self, text: &str) -> Result<()> {
         let owner = Owner::of_parent(&self.config)?;
         let path = self.override_file();
-        owner.access(&path, |path| hotspare_daemon::atomic_file::write(path, text.as_bytes(), 0o644))?;
+        owner.access(&path, |path| {
+            hotspare_daemon::atomic_file::write(path, text.as_bytes(), 0o644)
+        })?;
         let include = format!("include {}", path.display());
         if owner.read(&self.config)?.lines().next_back() == Some(&include) {
             return Ok(());
         }
         owner.access(&self.config, |config| {
             let mut file = std::fs::OpenOptions::new().append(true).open(config)?;
-            file.write_all(format!("\n{include}\n").as_bytes()).and_then(|()| file.sync_all())
+            file.write_all(format!("\n{include}\n").as_bytes())
+                .and_then(|()| file.sync_all())
         })
     }
 
     /// Returns the data files that exist.
     pub fn data_files(&self) -> Result<Vec<PathBuf>> {
         let settings = self.settings()?;
-        let files = settings.data_files().map(|name| Path::new(settings.get("dir", "/")).join(name));
+        let files = settings
+            .data_files()
+            .map(|name| Path::new(settings.get("dir", "/")).join(name));
         Ok(files.into_iter().filter(|file| file.exists()).collect())
     }
 
     /// Moves the data files into a subdirectory, so that the server starts empty.
     pub fn set_data_aside(&self) -> Result<()> {
         let files = self.data_files()?;
-        let Some(directory) = files.first().and_then(|file| file.parent()) else { return Ok(()) };
-        let old = place_for_old_data(&self.owner, |name| directory.join(format!("hotspare-{name}")))?;
+        let Some(directory) = files.first().and_then(|file| file.parent()) else {
+            return Ok(());
+        };
+        let old = place_for_old_data(&self.owner, |name| {
+            directory.join(format!("hotspare-{name}"))
+        })?;
         self.owner.create_directory_for(&self.owner, &old)?;
         for file in &files {
-            rename(&self.owner, file, &old.join(file.file_name().unwrap_or_default()))?;
+            rename(
+                &self.owner,
+                file,
+                &old.join(file.file_name().unwrap_or_default()),
+            )?;
         }
-        self.owner.sync(&old).and_then(|()| self.owner.sync(directory))
+        self.owner
+            .sync(&old)
+            .and_then(|()| self.owner.sync(directory))
     }
 }
 
@@ -143,7 +195,10 @@ mod tests {
     fn directives_are_unquoted() {
         let value = |line| directive(line).map(|(name, value)| format!("{name}={value}"));
         assert_eq!(value(" Port\t6380 ").unwrap(), "port=6380");
-        assert_eq!(value(r#"requirepass "a \"b\" \\""#).unwrap(), r#"requirepass=a "b" \"#);
+        assert_eq!(
+            value(r#"requirepass "a \"b\" \\""#).unwrap(),
+            r#"requirepass=a "b" \"#
+        );
         assert_eq!(value("dir '/srv/a b'").unwrap(), "dir=/srv/a b");
         assert_eq!(value("# port 1"), None);
     }

@@ -15,7 +15,9 @@ const LOCAL: &str = "dir *-dir *file *filename *dirname *-file-pass unixsocket \
     slave* masteruser masterauth primaryuser primaryauth min-replicas-* min-slaves-* repl-ping-*";
 
 fn is_compared(name: &str) -> bool {
-    let own = START_SETTINGS.lines().filter_map(|line| line.split(' ').next());
+    let own = START_SETTINGS
+        .lines()
+        .filter_map(|line| line.split(' ').next());
     !matches_any(name, LOCAL.split(' ').chain(own))
 }
 
@@ -27,21 +29,39 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
             settings.extend(tls_file(&pair[0], &pair[1]));
             continue;
         }
-        let show = if pair[0] == PASSWORD { hidden } else { hidden_unless_simple };
+        let show = if pair[0] == PASSWORD {
+            hidden
+        } else {
+            hidden_unless_simple
+        };
         settings.insert(pair[0].clone(), show(&pair[1]));
     }
     let mut users = connection.call(&["ACL", "LIST"])?;
     users.retain(|user| !user.starts_with("user hotspare_"));
     // Whether this default flag is listed depends on how the user was created.
-    settings.insert("the list of ACL users".into(), hidden(&users.join("\n").replace(" sanitize-payload", "")));
+    settings.insert(
+        "the list of ACL users".into(),
+        hidden(&users.join("\n").replace(" sanitize-payload", "")),
+    );
     let info = connection.call(&["INFO", "server", "modules"])?.concat();
-    let version = |label| info.lines().find_map(|line| line.strip_prefix(label)?.rsplit_once('.'));
-    let (series, _) = version("valkey_version:").or_else(|| version("redis_version:")).unwrap_or_default();
+    let version = |label| {
+        info.lines()
+            .find_map(|line| line.strip_prefix(label)?.rsplit_once('.'))
+    };
+    let (series, _) = version("valkey_version:")
+        .or_else(|| version("redis_version:"))
+        .unwrap_or_default();
     settings.insert(MAJOR_VERSION.into(), series.into());
-    let mut modules: Vec<_> = info.lines().filter_map(|line| line.strip_prefix("module:")?.split(',').next()).collect();
+    let mut modules: Vec<_> = info
+        .lines()
+        .filter_map(|line| line.strip_prefix("module:")?.split(',').next())
+        .collect();
     modules.sort_unstable();
     settings.insert("the list of modules".into(), hidden(&modules.join(" ")));
-    settings.insert("the list of commands".into(), hidden(&commands(connection)?.join(" ")));
+    settings.insert(
+        "the list of commands".into(),
+        hidden(&commands(connection)?.join(" ")),
+    );
     Ok(settings)
 }
 
@@ -50,15 +70,29 @@ fn commands(connection: &mut Connection) -> Result<Vec<String>> {
     let mut names = connection.call(&["COMMAND", "LIST"])?;
     names.retain(|name| !name.contains('|'));
     names.sort();
-    let requests: Vec<_> = names.iter().map(|name| ["COMMAND", "INFO", name.as_str()]).collect();
-    let replies = connection.pipeline(&requests.iter().map(|request| &request[..]).collect::<Vec<_>>())?;
-    Ok(replies.into_iter().filter_map(|reply| reply.map_or_else(Some, |info| info.into_iter().next())).collect())
+    let requests: Vec<_> = names
+        .iter()
+        .map(|name| ["COMMAND", "INFO", name.as_str()])
+        .collect();
+    let replies = connection.pipeline(
+        &requests
+            .iter()
+            .map(|request| &request[..])
+            .collect::<Vec<_>>(),
+    )?;
+    Ok(replies
+        .into_iter()
+        .filter_map(|reply| reply.map_or_else(Some, |info| info.into_iter().next()))
+        .collect())
 }
 
 /// Returns the start settings that `CONFIG SET` has changed, each with the value that it needs.
 pub fn changed(connection: &mut Connection) -> Result<Vec<&'static str>> {
     let mut changed = Vec::new();
-    for line in START_SETTINGS.lines().filter(|line| !matches_any(line, ["#*", "replicaof *"])) {
+    for line in START_SETTINGS
+        .lines()
+        .filter(|line| !matches_any(line, ["#*", "replicaof *"]))
+    {
         let name = line.split(' ').next().unwrap_or(line);
         if connection.call(&["CONFIG", "GET", name])?.join(" ") != line {
             changed.push(line);
@@ -76,16 +110,24 @@ mod tests {
     #[test]
     fn a_replica_that_ignores_disk_errors_or_evicts_keys_is_reported() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut connection = Connection::open(listener.local_addr().unwrap(), None, Duration::from_secs(5)).unwrap();
+        let mut connection =
+            Connection::open(listener.local_addr().unwrap(), None, Duration::from_secs(5)).unwrap();
         let (mut server, _) = listener.accept().unwrap();
         let running = START_SETTINGS.replace("write-errors no", "write-errors yes");
         // The comment and `replicaof` are not queried.
-        for line in running.replace("maxmemory yes", "maxmemory no").lines().skip(2) {
+        for line in running
+            .replace("maxmemory yes", "maxmemory no")
+            .lines()
+            .skip(2)
+        {
             server.write_all(format!("+{line}\r\n").as_bytes()).unwrap();
         }
         assert_eq!(
             changed(&mut connection).unwrap(),
-            ["replica-ignore-disk-write-errors no", "replica-ignore-maxmemory yes"]
+            [
+                "replica-ignore-disk-write-errors no",
+                "replica-ignore-maxmemory yes"
+            ]
         );
     }
 }

@@ -16,13 +16,18 @@ pub type Reply = std::result::Result<Vec<String>, String>;
 pub struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    pub fn open(address: SocketAddr, login: Option<(&str, &str)>, timeout: Duration) -> Result<Connection> {
+    pub fn open(
+        address: SocketAddr,
+        login: Option<(&str, &str)>,
+        timeout: Duration,
+    ) -> Result<Connection> {
         let stream = TcpStream::connect_timeout(&address, timeout).and_then(|stream| {
             stream.set_read_timeout(Some(timeout))?;
             stream.set_write_timeout(Some(timeout))?;
             stream.set_nodelay(true).map(|()| stream)
         });
-        let stream = stream.map_err(Exit::Unavailable.context(format!("cannot connect to {address}")))?;
+        let stream =
+            stream.map_err(Exit::Unavailable.context(format!("cannot connect to {address}")))?;
         let mut connection = Connection(BufReader::new(stream));
         if let Some((user, password)) = login {
             connection.call(&["AUTH", user, password])?;
@@ -35,15 +40,26 @@ impl Connection {
         let mut request = String::new();
         for command in commands {
             request.push_str(&format!("*{}\r\n", command.len()));
-            request.extend(command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())));
+            request.extend(
+                command
+                    .iter()
+                    .map(|word| format!("${}\r\n{word}\r\n", word.len())),
+            );
         }
         let sent = self.0.get_mut().write_all(request.as_bytes());
-        sent.and_then(|()| commands.iter().map(|_| read_reply(&mut self.0, 0)).collect())
-            .map_err(Exit::Unavailable.context("the server does not answer"))
+        sent.and_then(|()| {
+            commands
+                .iter()
+                .map(|_| read_reply(&mut self.0, 0))
+                .collect()
+        })
+        .map_err(Exit::Unavailable.context("the server does not answer"))
     }
 
     pub fn call(&mut self, command: &[&str]) -> Result<Vec<String>> {
-        self.pipeline(&[command])?.remove(0).map_err(|message| error(format!("{} failed: {message}", command[0])))
+        self.pipeline(&[command])?
+            .remove(0)
+            .map_err(|message| error(format!("{} failed: {message}", command[0])))
     }
 }
 
@@ -51,7 +67,10 @@ fn read_reply(input: &mut impl BufRead, depth: usize) -> std::io::Result<Reply> 
     let mut line = String::new();
     input.read_line(&mut line)?;
     let invalid = || Error::other("the connection was closed, or the reply is invalid");
-    let (kind, rest) = line.strip_suffix("\r\n").and_then(|line| line.split_at_checked(1)).ok_or_else(invalid)?;
+    let (kind, rest) = line
+        .strip_suffix("\r\n")
+        .and_then(|line| line.split_at_checked(1))
+        .ok_or_else(invalid)?;
     Ok(match (kind, rest.parse::<u64>()) {
         ("+" | ":", _) => Ok(vec![rest.into()]),
         ("-", _) => Err(rest.into()),
@@ -63,8 +82,13 @@ fn read_reply(input: &mut impl BufRead, depth: usize) -> std::io::Result<Reply> 
             Ok(vec![String::from_utf8_lossy(&text).into_owned()])
         }
         ("*", Ok(count)) if depth < DEPTH_MAX => {
-            let items = (0..count).map(|_| read_reply(input, depth + 1)).collect::<std::io::Result<Vec<_>>>()?;
-            items.into_iter().collect::<std::result::Result<Vec<_>, _>>().map(|items| items.concat())
+            let items = (0..count)
+                .map(|_| read_reply(input, depth + 1))
+                .collect::<std::io::Result<Vec<_>>>()?;
+            items
+                .into_iter()
+                .collect::<std::result::Result<Vec<_>, _>>()
+                .map(|items| items.concat())
         }
         _ => return Err(invalid()),
     })
@@ -76,12 +100,24 @@ pub struct Fields(BTreeMap<String, String>);
 
 impl Fields {
     pub fn from_info(reply: &[String]) -> Fields {
-        let fields = reply.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(':'));
-        Fields(fields.map(|(name, value)| (name.into(), value.into())).collect())
+        let fields = reply
+            .iter()
+            .flat_map(|text| text.lines())
+            .filter_map(|line| line.split_once(':'));
+        Fields(
+            fields
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
+        )
     }
 
     pub fn from_pairs(reply: &[String]) -> Fields {
-        Fields(reply.chunks(2).filter_map(|pair| Some((pair[0].clone(), pair.get(1)?.clone()))).collect())
+        Fields(
+            reply
+                .chunks(2)
+                .filter_map(|pair| Some((pair[0].clone(), pair.get(1)?.clone())))
+                .collect(),
+        )
     }
 
     pub fn text(&self, name: &str) -> &str {
@@ -94,7 +130,9 @@ impl Fields {
 
     /// Returns whether the keyspace section lists a database.
     pub fn has_keys(&self) -> bool {
-        self.0.iter().any(|(name, value)| name.starts_with("db") && value.starts_with("keys="))
+        self.0
+            .iter()
+            .any(|(name, value)| name.starts_with("db") && value.starts_with("keys="))
     }
 }
 
@@ -105,8 +143,16 @@ mod tests {
     #[test]
     fn replies_are_flattened_and_truncated_ones_are_errors() {
         let nested = b"*3\r\n$4\r\na\r\nb\r\n*2\r\n:7\r\n$-1\r\n+OK\r\n";
-        assert_eq!(read_reply(&mut &nested[..], 0).unwrap().unwrap(), ["a\r\nb", "7", "OK"]);
-        assert_eq!(read_reply(&mut &b"-LOADING wait\r\n"[..], 0).unwrap().unwrap_err(), "LOADING wait");
+        assert_eq!(
+            read_reply(&mut &nested[..], 0).unwrap().unwrap(),
+            ["a\r\nb", "7", "OK"]
+        );
+        assert_eq!(
+            read_reply(&mut &b"-LOADING wait\r\n"[..], 0)
+                .unwrap()
+                .unwrap_err(),
+            "LOADING wait"
+        );
         assert!((0..nested.len()).all(|end| read_reply(&mut &nested[..end], 0).is_err()));
         assert!(read_reply(&mut "*1\r\n".repeat(100).as_bytes(), 0).is_err());
     }

@@ -55,11 +55,19 @@ impl Disk {
     }
 
     fn open_exclusive(path: &Path, write: bool) -> Result<Disk, String> {
-        let file = File::options().read(true).write(write).custom_flags(nix::libc::O_EXCL).open(path);
+        let file = File::options()
+            .read(true)
+            .write(write)
+            .custom_flags(nix::libc::O_EXCL)
+            .open(path);
         let file = file.map_err(|error| match error.raw_os_error() {
             Some(nix::libc::EBUSY) => {
                 let users = block::users(path);
-                let users = if users.is_empty() { "no user found in /proc".into() } else { users.join(", ") };
+                let users = if users.is_empty() {
+                    "no user found in /proc".into()
+                } else {
+                    users.join(", ")
+                };
                 format!("the disk is in use on this node: {users}\nUnmount or close it first.")
             }
             _ => format!("cannot open the disk: {error}"),
@@ -76,18 +84,37 @@ impl Disk {
             );
         }
         let name = paths::multipath(&sysfs);
-        let (paths_open, dead) = if name.is_some() { paths::open(&sysfs) } else { Default::default() };
-        let mut paths_open: Vec<_> = paths_open.into_iter().map(|(name, file)| (name, DiskPath(file))).collect();
+        let (paths_open, dead) = if name.is_some() {
+            paths::open(&sysfs)
+        } else {
+            Default::default()
+        };
+        let mut paths_open: Vec<_> = paths_open
+            .into_iter()
+            .map(|(name, file)| (name, DiskPath(file)))
+            .collect();
         if name.is_none() {
-            paths_open.push(("disk".to_owned(), DiskPath(file.try_clone().map_err(|error| error.to_string())?)));
+            paths_open.push((
+                "disk".to_owned(),
+                DiskPath(file.try_clone().map_err(|error| error.to_string())?),
+            ));
         }
-        Ok(Disk { file, paths: Paths::new(paths_open, dead), name })
+        Ok(Disk {
+            file,
+            paths: Paths::new(paths_open, dead),
+            name,
+        })
     }
 
     /// Whether this process is permitted to issue reservation commands.
     pub fn is_permitted(&self) -> bool {
         self.paths.first().is_none_or(|path| {
-            let nothing = Registration { old: UNUSED_KEY, new: UNUSED_KEY, flags: 0, pad: 0 };
+            let nothing = Registration {
+                old: UNUSED_KEY,
+                new: UNUSED_KEY,
+                flags: 0,
+                pad: 0,
+            };
             // SAFETY: as in `request`.
             #[allow(unsafe_code)]
             let status = unsafe { ioctl::ioctl(&path.0, ReservationIoctl(nothing)) };
@@ -97,8 +124,17 @@ impl Disk {
 
     /// Makes `multipathd` register the key on paths that return later. Returns warnings for the operator.
     pub fn update_multipathd(&self, key: u64) -> Vec<String> {
-        let mut status: Vec<String> = self.paths.dead().iter().map(|why| format!("failed path {why}")).collect();
-        status.extend(self.name.as_ref().and_then(|name| paths::store_key(name, key).err()));
+        let mut status: Vec<String> = self
+            .paths
+            .dead()
+            .iter()
+            .map(|why| format!("failed path {why}"))
+            .collect();
+        status.extend(
+            self.name
+                .as_ref()
+                .and_then(|name| paths::store_key(name, key).err()),
+        );
         status
     }
 
@@ -124,19 +160,25 @@ impl DiskPath {
             match unsafe { ioctl::ioctl(&self.0, ReservationIoctl(request)) } {
                 Ok(0) => return Ok(ReservationStatus::Done),
                 Ok(CONFLICT) => return Ok(ReservationStatus::Conflict),
-                Ok(other) if other & NVME_STATUS == NVME_CONFLICT => return Ok(ReservationStatus::Conflict),
+                Ok(other) if other & NVME_STATUS == NVME_CONFLICT => {
+                    return Ok(ReservationStatus::Conflict);
+                }
                 Ok(other) if PATH_FAILED.contains(&other) => {
                     return Err(format!("{}: the path to the disk has failed", T::NAME));
                 }
                 Ok(other) => status = other,
-                Err(error) => match io::Error::from(error).raw_os_error() {
-                    Some(nix::libc::EBADE) => return Ok(ReservationStatus::Conflict), // before Linux 6.3
-                    Some(nix::libc::EOPNOTSUPP | nix::libc::ENOTTY) => {
-                        return Err("the disk does not support persistent reservations (SCSI-3 or NVMe)".into());
+                Err(error) => {
+                    match io::Error::from(error).raw_os_error() {
+                        Some(nix::libc::EBADE) => return Ok(ReservationStatus::Conflict), // before Linux 6.3
+                        Some(nix::libc::EOPNOTSUPP | nix::libc::ENOTTY) => {
+                            return Err("the disk does not support persistent reservations (SCSI-3 or NVMe)".into());
+                        }
+                        Some(nix::libc::EPERM) => {
+                            return Err("reservations require root and a whole disk".into());
+                        }
+                        _ => return Err(format!("{}: {error}", T::NAME)),
                     }
-                    Some(nix::libc::EPERM) => return Err("reservations require root and a whole disk".into()),
-                    _ => return Err(format!("{}: {error}", T::NAME)),
-                },
+                }
             }
         }
         Err(format!(
@@ -170,30 +212,58 @@ impl Reservations for Disk {
 
 impl Reservations for DiskPath {
     fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
-        self.request(Registration { old: 0, new: key, flags: IGNORE_KEY, pad: 0 })
+        self.request(Registration {
+            old: 0,
+            new: key,
+            flags: IGNORE_KEY,
+            pad: 0,
+        })
     }
 
     fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
-        self.request(Reservation { key, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
+        self.request(Reservation {
+            key,
+            kind: WRITE_EXCLUSIVE_REGISTRANTS,
+            flags: 0,
+        })
     }
 
     fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
-        self.request(Preemption { own: key, other, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
+        self.request(Preemption {
+            own: key,
+            other,
+            kind: WRITE_EXCLUSIVE_REGISTRANTS,
+            flags: 0,
+        })
     }
 
     // Replace the key with itself. This is a conflict for every initiator except its owner.
     fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
-        Ok(self.request(Registration { old: key, new: key, flags: 0, pad: 0 })? == ReservationStatus::Done)
+        Ok(self.request(Registration {
+            old: key,
+            new: key,
+            flags: 0,
+            pad: 0,
+        })? == ReservationStatus::Done)
     }
 
     fn keys(&mut self) -> Vec<u64> {
         const READ_KEYS: Opcode = opcode::read_write::<ReadKeys>(b'p', 206);
         let mut keys = vec![0_u64; KEYS_MAX];
         let count = u32::try_from(keys.len()).expect("KEYS_MAX fits");
-        let mut asked = ReadKeys { generation: 0, count, place: keys.as_mut_ptr() as u64 };
+        let mut asked = ReadKeys {
+            generation: 0,
+            count,
+            place: keys.as_mut_ptr() as u64,
+        };
         // SAFETY: `ReadKeys` is the structure that pr.h has for 206, and `place` has room for `count` keys and outlives the call.
         #[allow(unsafe_code)]
-        let _ = unsafe { ioctl::ioctl(&self.0, ioctl::Updater::<READ_KEYS, ReadKeys>::new(&mut asked)) }; // On failure, the list stays empty.
+        let _ = unsafe {
+            ioctl::ioctl(
+                &self.0,
+                ioctl::Updater::<READ_KEYS, ReadKeys>::new(&mut asked),
+            )
+        }; // On failure, the list stays empty.
         keys.retain(|key| *key != 0); // Unused entries.
         keys
     }
@@ -262,9 +332,18 @@ mod tests {
 
     #[test]
     fn structure_sizes_match_the_kernel() {
-        assert_eq!((size_of::<Registration>(), size_of::<Reservation>(), size_of::<Preemption>()), (24, 16, 24));
+        assert_eq!(
+            (
+                size_of::<Registration>(),
+                size_of::<Reservation>(),
+                size_of::<Preemption>()
+            ),
+            (24, 16, 24)
+        );
         assert_eq!(size_of::<ReadKeys>(), 16);
-        let status = Disk::open(Path::new("/dev/null")).err().expect("a character device");
+        let status = Disk::open(Path::new("/dev/null"))
+            .err()
+            .expect("a character device");
         assert!(status.contains("not a block device"), "{status}");
     }
 }

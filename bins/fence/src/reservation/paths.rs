@@ -33,7 +33,10 @@ impl<D: Reservations> Paths<D> {
     }
 
     /// Runs a command on every path and drops the paths that fail.
-    fn each<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T, String>) -> Result<Vec<T>, String> {
+    fn each<T>(
+        &mut self,
+        mut command: impl FnMut(&mut D) -> Result<T, String>,
+    ) -> Result<Vec<T>, String> {
         let (mut answers, mut last) = (Vec::new(), "no working path to the disk".to_owned());
         let dead = &mut self.dead;
         self.all.retain_mut(|(name, path)| match command(path) {
@@ -47,11 +50,18 @@ impl<D: Reservations> Paths<D> {
                 false
             }
         });
-        if answers.is_empty() { Err(last) } else { Ok(answers) }
+        if answers.is_empty() {
+            Err(last)
+        } else {
+            Ok(answers)
+        }
     }
 
     /// Runs a command on the first path that works.
-    fn any<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T, String>) -> Result<T, String> {
+    fn any<T>(
+        &mut self,
+        mut command: impl FnMut(&mut D) -> Result<T, String>,
+    ) -> Result<T, String> {
         let mut last = "no working path to the disk".to_owned();
         while let Some((name, path)) = self.all.first_mut() {
             match command(path) {
@@ -86,11 +96,16 @@ impl<D: Reservations> Reservations for Paths<D> {
     }
 
     fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
-        Ok(self.each(|path| path.is_registered_with(key))?.contains(&true))
+        Ok(self
+            .each(|path| path.is_registered_with(key))?
+            .contains(&true))
     }
 
     fn keys(&mut self) -> Vec<u64> {
-        self.all.first_mut().map(|(_, path)| path.keys()).unwrap_or_default()
+        self.all
+            .first_mut()
+            .map(|(_, path)| path.keys())
+            .unwrap_or_default()
     }
 }
 
@@ -102,15 +117,23 @@ pub fn sysfs(device: u64) -> PathBuf {
 
 /// Returns the map name if the device is a multipath device.
 pub fn multipath(sysfs: &Path) -> Option<String> {
-    let read = |file: &str| fs::read_to_string(sysfs.join("dm").join(file)).map(|text| text.trim().to_owned());
-    read("uuid").ok().filter(|uuid| uuid.starts_with("mpath-"))?;
+    let read = |file: &str| {
+        fs::read_to_string(sysfs.join("dm").join(file)).map(|text| text.trim().to_owned())
+    };
+    read("uuid")
+        .ok()
+        .filter(|uuid| uuid.starts_with("mpath-"))?;
     read("name").ok()
 }
 
 /// Opens the working paths of a multipath device, and returns errors for the others.
 pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
     let (mut paths, mut dead) = (Vec::new(), Vec::new());
-    for slave in fs::read_dir(sysfs.join("slaves")).into_iter().flatten().flatten() {
+    for slave in fs::read_dir(sysfs.join("slaves"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
         let name = slave.file_name().to_string_lossy().into_owned();
         let state = fs::read_to_string(slave.path().join("device/state")).unwrap_or_default();
         match state.trim() {
@@ -133,7 +156,10 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
 /// Fails if `multipathd` is unavailable or refuses.
 pub fn store_key(name: &str, key: u64) -> Result<(), String> {
     let key = format!("{key:#x}");
-    for words in [["setprkey", "map", name, "key", &key].as_slice(), &["setprstatus", "map", name]] {
+    for words in [
+        ["setprkey", "map", name, "key", &key].as_slice(),
+        &["setprstatus", "map", name],
+    ] {
         let output = Command::new("multipathd").args(words).output();
         let output = output.map_err(|error| format!("cannot run multipathd: {error}"))?;
         if !output.status.success() || String::from_utf8_lossy(&output.stdout).contains("fail") {

@@ -5,31 +5,93 @@ use clap::{Arg, Command, Subcommand};
 /// Headings, each with the names below it.
 type Sections<'a> = &'a [(&'a str, &'a [&'a str])];
 
-const FOOTER: &str = "`hotspare --help` lists all commands, and `hotspare help COMMAND` explains one.";
+const FOOTER: &str =
+    "`hotspare --help` lists all commands, and `hotspare help COMMAND` explains one.";
 
 const EVERYDAY_COMMANDS: Sections = &[
     ("Getting started", &["setup"]),
-    ("See it now, inspect it, try it", &["status", "doctor", "drill"]),
-    ("Operation", &["switchover", "out", "back", "pause", "resume", "timeline"]),
-    ("Changes and recovery", &["push", "add-node", "replace-node", "volume", "force"]),
+    (
+        "See it now, inspect it, try it",
+        &["status", "doctor", "drill"],
+    ),
+    (
+        "Operation",
+        &["switchover", "out", "back", "pause", "resume", "timeline"],
+    ),
+    (
+        "Changes and recovery",
+        &["push", "add-node", "replace-node", "volume", "force"],
+    ),
 ];
 
 const ALL_COMMANDS: Sections = &[
-    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "voters", "rotate-key", "dissolve"]),
-    ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
-    ("Operation", &["switchover", "pause", "resume", "out", "back"]),
-    ("Configuration", &["check", "push", "apply", "config", "explain"]),
+    (
+        "Nodes",
+        &[
+            "setup",
+            "add-node",
+            "remove-node",
+            "replace-node",
+            "voters",
+            "rotate-key",
+            "dissolve",
+        ],
+    ),
+    (
+        "Monitoring",
+        &[
+            "status", "health", "events", "timeline", "metrics", "notify",
+        ],
+    ),
+    (
+        "Operation",
+        &["switchover", "pause", "resume", "out", "back"],
+    ),
+    (
+        "Configuration",
+        &["check", "push", "apply", "config", "explain"],
+    ),
     ("Volumes", &["volume", "replace-peer"]),
-    ("Testing and recovery", &["doctor", "drift", "rehearse", "what-if", "drill", "force"]),
+    (
+        "Testing and recovery",
+        &["doctor", "drift", "rehearse", "what-if", "drill", "force"],
+    ),
     ("Installation", &["install", "keygen"]),
 ];
 
 const SETUP_OPTIONS: Sections = &[
-    ("Network", &["address", "interface", "attach", "addresses-first", "uplink"]),
-    ("Service", &["unit", "group", "hostname", "probe", "outage-budget"]),
+    (
+        "Network",
+        &[
+            "address",
+            "interface",
+            "attach",
+            "addresses-first",
+            "uplink",
+        ],
+    ),
+    (
+        "Service",
+        &["unit", "group", "hostname", "probe", "outage-budget"],
+    ),
     ("Database replication", &["database", "strict"]),
-    ("Cluster", &["name", "witness", "quorum-disk", "manual-failover"]),
-    ("Volume", &["data", "disk", "size", "format", "overwrite", "ignore-differences", "ignore-links", "align-ids"]),
+    (
+        "Cluster",
+        &["name", "witness", "quorum-disk", "manual-failover"],
+    ),
+    (
+        "Volume",
+        &[
+            "data",
+            "disk",
+            "size",
+            "format",
+            "overwrite",
+            "ignore-differences",
+            "ignore-links",
+            "align-ids",
+        ],
+    ),
 ];
 
 const EXAMPLES: &[&str] = &[
@@ -75,14 +137,24 @@ pub fn everyday_commands() -> String {
 /// Lists the commands for `--help`. A command without a heading comes last.
 pub fn all_commands() -> String {
     let all = subcommands();
-    let visible = all.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
-    let other: Vec<&str> = visible.filter(|name| heading_of(ALL_COMMANDS, name).is_none()).collect();
+    let visible = all
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+        .map(Command::get_name);
+    let other: Vec<&str> = visible
+        .filter(|name| heading_of(ALL_COMMANDS, name).is_none())
+        .collect();
     list_commands(&all, &[ALL_COMMANDS, &[("Other", &other)]].concat())
 }
 
 /// Renders the list itself, because clap cannot group subcommands.
 fn list_commands(all: &Command, sections: Sections) -> String {
-    let width = sections.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
+    let width = sections
+        .iter()
+        .flat_map(|(_, names)| *names)
+        .map(|name| name.len())
+        .max()
+        .unwrap_or_default();
     let header = all.get_styles().get_header();
     let literal = all.get_styles().get_literal();
 
@@ -90,31 +162,49 @@ fn list_commands(all: &Command, sections: Sections) -> String {
     for (heading, names) in sections.iter().filter(|(_, names)| !names.is_empty()) {
         text += &format!("\n {heading}\n");
         for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            text += &format!("  {literal}{:width$}{literal:#}  {about}\n", command.get_name());
+            let about = command
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            text += &format!(
+                "  {literal}{:width$}{literal:#}  {about}\n",
+                command.get_name()
+            );
         }
     }
     text.trim_end().into()
 }
 
 fn heading_of(sections: Sections<'static>, name: &str) -> Option<&'static str> {
-    sections.iter().find(|(_, names)| names.contains(&name)).map(|(heading, _)| *heading)
+    sections
+        .iter()
+        .find(|(_, names)| names.contains(&name))
+        .map(|(heading, _)| *heading)
 }
 
 pub fn group_setup_option(option: Arg) -> Arg {
-    let heading = option.get_long().and_then(|name| heading_of(SETUP_OPTIONS, name));
+    let heading = option
+        .get_long()
+        .and_then(|name| heading_of(SETUP_OPTIONS, name));
     option.help_heading(heading)
 }
 
 pub fn add_examples(command: Command) -> Command {
-    let own = EXAMPLES.iter().filter(|example| example.split(' ').next() == Some(command.get_name()));
-    let lines: String = own.map(|example| format!("\n  hotspare {example}")).collect();
+    let own = EXAMPLES
+        .iter()
+        .filter(|example| example.split(' ').next() == Some(command.get_name()));
+    let lines: String = own
+        .map(|example| format!("\n  hotspare {example}"))
+        .collect();
     if lines.is_empty() {
         return command;
     }
 
     let header = *command.get_styles().get_header();
-    let earlier = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    let earlier = command
+        .get_after_help()
+        .map(|text| format!("{text}\n\n"))
+        .unwrap_or_default();
     command.after_help(format!("{earlier}{header}Examples:{header:#}{lines}"))
 }
 

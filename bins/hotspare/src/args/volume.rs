@@ -161,5 +161,9 @@ fn parse_size(text: &str) -> Result<u64, String> {
 
 fn parse_directory(text: &str) -> Result<String, String> {
     let absolute = std::path::absolute(text).map_err(|error| error.to_string())?;
-    Ok(absolute.components().collect::<PathBuf>().display().to_string())
+    Ok(absolute
+        .components()
+        .collect::<PathBuf>()
+        .display()
+        .to_string())
 }

@@ -26,7 +26,10 @@ pub fn require_root() -> Result<(), Failure> {
 
 /// Applies `edit` to the configuration file.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result<(), Failure> {
-    write(&edited(&hotspare_config::read_as_standard_kdl(Path::new(PATH))?, edit)?)
+    write(&edited(
+        &hotspare_config::read_as_standard_kdl(Path::new(PATH))?,
+        edit,
+    )?)
 }
 
 /// Applies `edit` to a configuration, and validates the result.
@@ -60,8 +63,14 @@ pub fn write(text: &str) -> Result<(), Failure> {
     };
     let generated = written.map_err(Exit::CantCreate.context(format!("cannot write {PATH}")))?;
     if let Some(generated) = generated {
-        say!("{PATH} now overrides {} until the next boot or nixos-rebuild switch.", generated.display());
-        say!("Make the same change in this node's NixOS configuration before then (see {}).", manual::page("nixos.md"));
+        say!(
+            "{PATH} now overrides {} until the next boot or nixos-rebuild switch.",
+            generated.display()
+        );
+        say!(
+            "Make the same change in this node's NixOS configuration before then (see {}).",
+            manual::page("nixos.md")
+        );
     }
     Ok(())
 }
@@ -70,27 +79,48 @@ pub fn write(text: &str) -> Result<(), Failure> {
 pub fn reason(text: &str) -> KdlEntry {
     let mut entry = KdlEntry::new_prop("reason", text);
     let value_repr = quoted(text);
-    entry.set_format(KdlEntryFormat { value_repr, leading: " ".into(), autoformat_keep: true, ..Default::default() });
+    entry.set_format(KdlEntryFormat {
+        value_repr,
+        leading: " ".into(),
+        autoformat_keep: true,
+        ..Default::default()
+    });
     entry
 }
 
 /// Sets the public keys of the given nodes.
 pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
-    keys.iter().for_each(|(name, key)| set_node_property(document, name, "key", key));
+    keys.iter()
+        .for_each(|(name, key)| set_node_property(document, name, "key", key));
 }
 
 /// Adds a `node` line below the others, and returns its position.
-pub fn insert_node_line(document: &mut KdlDocument, name: &str, key: &str, links: &[IpAddr]) -> usize {
-    let inside: String = links.iter().map(|link| format!("link \"{link}\"; ")).collect();
+pub fn insert_node_line(
+    document: &mut KdlDocument,
+    name: &str,
+    key: &str,
+    links: &[IpAddr],
+) -> usize {
+    let inside: String = links
+        .iter()
+        .map(|link| format!("link \"{link}\"; "))
+        .collect();
     let line = format!("node {} key=\"{key}\" {{ {inside}}}\n", quoted(name));
     let fresh = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
-    let last = document.nodes().iter().rposition(|node| node.name().value() == "node").map_or(0, |at| at + 1);
+    let last = document
+        .nodes()
+        .iter()
+        .rposition(|node| node.name().value() == "node")
+        .map_or(0, |at| at + 1);
     document.nodes_mut().insert(last, fresh.nodes()[0].clone());
     last
 }
 
 fn find_node<'a>(document: &'a mut KdlDocument, name: &str) -> Option<&'a mut KdlNode> {
-    let mut nodes = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "node");
+    let mut nodes = document
+        .nodes_mut()
+        .iter_mut()
+        .filter(|node| node.name().value() == "node");
     nodes.find(|node| node.get(0).and_then(|value| value.as_string()) == Some(name))
 }
 
@@ -111,27 +141,50 @@ pub fn set_string(entry: &mut KdlEntry, value: &str) {
 
 /// Sets a property on the line of node `name`.
 pub fn set_node_property(document: &mut KdlDocument, name: &str, key: &str, value: &str) {
-    let Some(node) = find_node(document, name) else { return };
+    let Some(node) = find_node(document, name) else {
+        return;
+    };
     if node.entry(key).is_none() {
         node.push(KdlEntry::new_prop(key, value));
     }
-    node.entry_mut(key).into_iter().for_each(|entry| set_string(entry, value));
+    node.entry_mut(key)
+        .into_iter()
+        .for_each(|entry| set_string(entry, value));
 }
 
 /// Replaces the links of node `name` with the same number of addresses, or fewer.
 pub fn set_links(document: &mut KdlDocument, name: &str, links: &[Link]) {
-    let Some(children) = find_node(document, name).and_then(|node| node.children_mut().as_mut()) else { return };
+    let Some(children) = find_node(document, name).and_then(|node| node.children_mut().as_mut())
+    else {
+        return;
+    };
     let mut links = links.iter();
     children.nodes_mut().retain_mut(|child| {
         child.name().value() != "link"
-            || links.next().zip(child.entry_mut(0)).map(|(link, entry)| set_string(entry, &link.to_string())).is_some()
+            || links
+                .next()
+                .zip(child.entry_mut(0))
+                .map(|(link, entry)| set_string(entry, &link.to_string()))
+                .is_some()
     });
 }
 
 /// Removes a group's lines whose `node=` names a node that `is_leaving`, unless one has a block, which applies to all nodes.
-pub fn remove_node_lines(lines: &mut Vec<KdlNode>, is_leaving: impl Fn(&str) -> bool) -> Result<(), Failure> {
-    let leaving_node = |line: &KdlNode| line.get("node")?.as_string().filter(|name| is_leaving(name)).map(quoted);
-    if let Some(name) = lines.iter().filter(|line| line.children().is_some()).find_map(leaving_node) {
+pub fn remove_node_lines(
+    lines: &mut Vec<KdlNode>,
+    is_leaving: impl Fn(&str) -> bool,
+) -> Result<(), Failure> {
+    let leaving_node = |line: &KdlNode| {
+        line.get("node")?
+            .as_string()
+            .filter(|name| is_leaving(name))
+            .map(quoted)
+    };
+    if let Some(name) = lines
+        .iter()
+        .filter(|line| line.children().is_some())
+        .find_map(leaving_node)
+    {
         return Err(refusal(format!(
             "cannot remove the address line with node={name}: its block applies to all nodes\n\
              Move the block to another line for that address in {PATH}, and run: hotspare push"

@@ -2,7 +2,9 @@
 
 use crate::change::apply::is_safe_voter_change;
 use crate::change::voters::{self, progress};
-use crate::local::active::{has_voter_mismatch, last_applied, running_config, voter_status_of, voters_of};
+use crate::local::active::{
+    has_voter_mismatch, last_applied, running_config, voter_status_of, voters_of,
+};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
@@ -15,7 +17,10 @@ use std::path::Path;
 /// # Errors
 ///
 /// Fails with [`Exit::No`] if a group would go down or lose quorum, and with [`Exit::Config`] if the file is invalid.
-pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+pub fn predict(
+    file: &Path,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
     super::reversal::check_local(&hotspare_config::load(file)?)?;
     predict_as(file, &file.display().to_string(), call)
 }
@@ -43,14 +48,25 @@ pub fn predict_as(
     };
     let mut refused = quorum_refusals(&before, &after, &me, status.as_ref());
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
-    refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
+    refused.extend(
+        check_volume_ports(file)
+            .err()
+            .map(|failure| failure.message),
+    );
     refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
     // A NixOS generation also replaces the units, so the loaded ones say nothing about it.
     if !file.starts_with("/nix/store") {
-        refused.extend(crate::checks::ensure_gateable(&after, Some(&before)).err().map(|failure| failure.message));
+        refused.extend(
+            crate::checks::ensure_gateable(&after, Some(&before))
+                .err()
+                .map(|failure| failure.message),
+        );
     }
     if !refused.is_empty() {
-        return Err(Failure::new(Exit::No, format!("{name}: {}", refused.join("\n"))));
+        return Err(Failure::new(
+            Exit::No,
+            format!("{name}: {}", refused.join("\n")),
+        ));
     }
     for line in deferred_changes(&before, &after, status.as_ref()) {
         say!("{line}");
@@ -64,10 +80,20 @@ pub fn predict_as(
 }
 
 /// Lists the reasons why a change would endanger the leases or the votes of node `me`.
-pub fn quorum_refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatus>) -> Vec<String> {
+pub fn quorum_refusals(
+    before: &Config,
+    after: &Config,
+    me: &str,
+    status: Option<&NodeStatus>,
+) -> Vec<String> {
     let mut refused = refusals(before, after, me, status);
     let voter = voter_status_of(&before.cluster);
-    refused.extend(super::safeguards::refusals(before, after, status, voter.as_ref()));
+    refused.extend(super::safeguards::refusals(
+        before,
+        after,
+        status,
+        voter.as_ref(),
+    ));
     refused.extend(super::safeguards::outdated_registers(before, after));
     refused.extend(voter.and_then(|voter| premature_stage(before, after, &voter)));
     refused
@@ -75,7 +101,9 @@ pub fn quorum_refusals(before: &Config, after: &Config, me: &str, status: Option
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.
 pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
-    let Some(active) = running_config() else { return Ok(()) };
+    let Some(active) = running_config() else {
+        return Ok(());
+    };
     let text = hotspare_config::read_as_standard_kdl(file)?;
     let pinned = hotspare_config::keep_volume_ports(&active, &text);
     if pinned == text {
@@ -85,14 +113,18 @@ pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
     let changes = crate::ui::diff::difference(&text, &pinned);
     Err(Failure::new(
         Exit::No,
-        format!("the TCP port of an existing volume would change\n{help}\n{}", changes.trim_end()),
+        format!(
+            "the TCP port of an existing volume would change\n{help}\n{}",
+            changes.trim_end()
+        ),
     ))
 }
 
 /// Checks the stage of a configuration that is applied on this node alone.
 pub fn check_stage(after: &Config) -> Result<(), Failure> {
     let before = last_applied().filter(|before| before.unfinished_voter_change().is_some());
-    let why = before.and_then(|before| premature_stage(&before, after, &voter_status_of(&before.cluster)?));
+    let why = before
+        .and_then(|before| premature_stage(&before, after, &voter_status_of(&before.cluster)?));
     why.map_or(Ok(()), |why| Err(Failure::new(Exit::No, why)))
 }
 
@@ -100,16 +132,22 @@ pub fn check_stage(after: &Config) -> Result<(), Failure> {
 fn premature_stage(before: &Config, after: &Config, voter: &ClusterStatus) -> Option<String> {
     let me = &voter.node;
     let (generation, stage) = progress(before);
-    let finishes = stage == ChangeStage::Joint && progress(after) == (generation, ChangeStage::Done);
+    let finishes =
+        stage == ChangeStage::Joint && progress(after) == (generation, ChangeStage::Done);
     // A quorum override also ends the joint stage, but without the transfer, for which too few voters remain.
     let needs_transfer = finishes && before.era() == after.era() && after.runs_voter(me);
     let why = voters::obstacle(stage, Some(voter)).filter(|_| needs_transfer)?;
-    Some(format!("{me} is not ready for the new voters: {why}\nWait until `hotspare voters` succeeds on all nodes."))
+    Some(format!(
+        "{me} is not ready for the new voters: {why}\nWait until `hotspare voters` succeeds on all nodes."
+    ))
 }
 
 pub(super) fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
     let groups = status.into_iter().flat_map(|status| &status.groups);
-    groups.filter(|group| group.role == Role::Primary).map(|group| group.name.as_str()).collect()
+    groups
+        .filter(|group| group.role == Role::Primary)
+        .map(|group| group.name.as_str())
+        .collect()
 }
 
 /// Lists the reasons why node `me` must not change from `before` to `after`.
@@ -134,8 +172,12 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
         if super::regrouping::is_renamed(before, after, name) {
             continue;
         }
-        let stays =
-            after.group(name).is_some_and(|group| group.candidates.iter().any(|candidate| candidate.as_str() == me));
+        let stays = after.group(name).is_some_and(|group| {
+            group
+                .candidates
+                .iter()
+                .any(|candidate| candidate.as_str() == me)
+        });
         if !stays {
             lines.push(format!(
                 "{me} is primary for {name} but would not be a candidate of {name}\nRun this first: hotspare \
@@ -150,21 +192,28 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     voters.sort_unstable();
     let refused = status.is_some_and(has_voter_mismatch);
     // A witness has no quorum to lose, and may catch up on the stages that it has missed.
-    let catches_up = status.is_none() && after.voter_change.is_some() && progress(after) > progress(before);
+    let catches_up =
+        status.is_none() && after.voter_change.is_some() && progress(after) > progress(before);
     let is_checked = before.cluster == after.cluster && !refused && !catches_up;
     let digest = |config| identity::voter_list(config).digest();
     // A pair is its own joint list.
-    let becomes_joint =
-        progress(before).1 == ChangeStage::Prepare && progress(after) == (progress(before).0, ChangeStage::Joint);
+    let becomes_joint = progress(before).1 == ChangeStage::Prepare
+        && progress(after) == (progress(before).0, ChangeStage::Joint);
     if is_checked
         && status.is_some()
         && !becomes_joint
         && before.voters == after.voters
         && digest(before) != digest(after)
     {
-        lines.push(format!("it changes the `generation` of the voters, which would cost quorum\n{}", voters::HELP));
+        lines.push(format!(
+            "it changes the `generation` of the voters, which would cost quorum\n{}",
+            voters::HELP
+        ));
     }
-    if is_checked && !is_safe_voter_change(voters, &wanted, after) && !voters::ends_joint_stage(before, after) {
+    if is_checked
+        && !is_safe_voter_change(voters, &wanted, after)
+        && !voters::ends_joint_stage(before, after)
+    {
         lines.push(format!(
             "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
             voters.join(", "),
@@ -181,19 +230,54 @@ fn identity_change(old: &Node, new: &Node) -> Option<String> {
 }
 
 /// Lists the groups that the placement rules of `after` can move away from `me`, which is their primary.
-fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&str]) -> Vec<String> {
+fn placement_changes(
+    before: &Config,
+    after: &Config,
+    me: &str,
+    primary_for: &[&str],
+) -> Vec<String> {
     let rules = |config: &Config| {
-        let of_group = |it: &Group| (it.name.clone(), it.follows.clone(), it.apart.clone(), it.priority);
-        (config.groups.iter().filter(|it| !it.is_lock()).map(of_group).collect::<Vec<_>>(), config.capacities())
+        let of_group = |it: &Group| {
+            (
+                it.name.clone(),
+                it.follows.clone(),
+                it.apart.clone(),
+                it.priority,
+            )
+        };
+        (
+            config
+                .groups
+                .iter()
+                .filter(|it| !it.is_lock())
+                .map(of_group)
+                .collect::<Vec<_>>(),
+            config.capacities(),
+        )
     };
-    let mut here: Vec<&Group> = after.groups.iter().filter(|it| primary_for.contains(&it.name.as_str())).collect();
+    let mut here: Vec<&Group> = after
+        .groups
+        .iter()
+        .filter(|it| primary_for.contains(&it.name.as_str()))
+        .collect();
     here.sort_by_key(|group| -i64::from(group.priority));
-    let room = after.node(me).and_then(|node| node.room).unwrap_or(usize::MAX);
-    let has_rules = after.groups.iter().any(|it| it.follows.is_some() || it.apart.is_some()) || room != usize::MAX;
-    let fails_back = |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
+    let room = after
+        .node(me)
+        .and_then(|node| node.room)
+        .unwrap_or(usize::MAX);
+    let has_rules = after
+        .groups
+        .iter()
+        .any(|it| it.follows.is_some() || it.apart.is_some())
+        || room != usize::MAX;
+    let fails_back =
+        |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
     let moved = before.moved_resources(after);
     let line = |(rank, group): (usize, &&Group)| {
-        let why = if let Some(moved) = moved.iter().find(|it| it.from == group.name || it.to == group.name) {
+        let why = if let Some(moved) = moved
+            .iter()
+            .find(|it| it.from == group.name || it.to == group.name)
+        {
             format!("will restart, because {moved}")
         } else if rank >= room {
             format!("will be switched over, because {me} has room={room}")
@@ -211,7 +295,9 @@ fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&
 
 /// Lists the changes that would take effect only at the next switchover.
 fn deferred_changes(before: &Config, after: &Config, status: Option<&NodeStatus>) -> Vec<String> {
-    let changed = primary_groups(status).into_iter().filter(|name| before.group(name) != after.group(name));
+    let changed = primary_groups(status)
+        .into_iter()
+        .filter(|name| before.group(name) != after.group(name));
     let moved = before.moved_resources(after);
     changed
         .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
@@ -230,16 +316,24 @@ mod tests {
     const TEXT: &str = include_str!("../../../../kdl-examples/three-node.kdl");
 
     fn read(text: &str) -> Config {
-        Config::parse("cluster.kdl", text).unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+        Config::parse("cluster.kdl", text)
+            .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
     }
 
     #[test]
     fn a_lower_room_is_predicted_to_move_the_less_important_group() {
-        let two =
-            format!("{TEXT}group \"extra\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; priority -1; }}\n");
-        let (before, after) = (read(&two), read(&two.replace("node \"alpha\"", "node \"alpha\" room=1")));
+        let two = format!(
+            "{TEXT}group \"extra\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; priority -1; }}\n"
+        );
+        let (before, after) = (
+            read(&two),
+            read(&two.replace("node \"alpha\"", "node \"alpha\" room=1")),
+        );
         let lines = placement_changes(&before, &after, "alpha", &["default", "extra"]);
-        assert_eq!(lines.last().unwrap(), "extra will be switched over, because alpha has room=1");
+        assert_eq!(
+            lines.last().unwrap(),
+            "extra will be switched over, because alpha has room=1"
+        );
         assert!(placement_changes(&before, &before, "alpha", &["default", "extra"]).is_empty());
     }
 
@@ -271,11 +365,22 @@ mod tests {
             why: String::new(),
         };
         let groups = groups.iter().map(group).collect();
-        NodeStatus { cluster: "shop".into(), node: "alpha".into(), groups, ..NodeStatus::default() }
+        NodeStatus {
+            cluster: "shop".into(),
+            node: "alpha".into(),
+            groups,
+            ..NodeStatus::default()
+        }
     }
 
     fn refused(text: &str, primary_for: &[&str]) -> String {
-        refusals(&read(TEXT), &read(text), "alpha", Some(&primary_status(primary_for))).join("; ")
+        refusals(
+            &read(TEXT),
+            &read(text),
+            "alpha",
+            Some(&primary_status(primary_for)),
+        )
+        .join("; ")
     }
 
     #[test]
@@ -283,10 +388,15 @@ mod tests {
         assert_eq!(refused(TEXT, &["default"]), "");
         let other_unit = TEXT.replace("nginx.service", "httpd.service");
         assert_eq!(refused(&other_unit, &["default"]), "");
-        let waits = deferred_changes(&read(TEXT), &read(&other_unit), Some(&primary_status(&["default"])));
+        let waits = deferred_changes(
+            &read(TEXT),
+            &read(&other_unit),
+            Some(&primary_status(&["default"])),
+        );
         assert!(waits[0].contains("at the next switchover"), "{waits:?}");
         assert!(
-            deferred_changes(&read(TEXT), &read(&other_unit), Some(&primary_status(&[]))).is_empty(),
+            deferred_changes(&read(TEXT), &read(&other_unit), Some(&primary_status(&[])))
+                .is_empty(),
             "a standby applies it at once"
         );
     }
@@ -294,9 +404,17 @@ mod tests {
     #[test]
     fn disruptive_changes_are_refused_on_the_primary() {
         for (from, to, why) in [
-            ("cluster \"shop\"", "cluster \"shop\" port=7500", "cluster port"),
+            (
+                "cluster \"shop\"",
+                "cluster \"shop\" port=7500",
+                "cluster port",
+            ),
             ("192.0.2.1\"", "192.0.2.9\"", "the links"),
-            ("candidates \"alpha\" \"beta\"", "candidates \"beta\"", "not be a candidate"),
+            (
+                "candidates \"alpha\" \"beta\"",
+                "candidates \"beta\"",
+                "not be a candidate",
+            ),
             ("cluster \"shop\"", "cluster \"other\"", "cluster name"),
         ] {
             let changed = TEXT.replace(from, to);
@@ -311,28 +429,58 @@ mod tests {
     #[test]
     fn a_group_is_renamed_only_while_it_is_stopped_and_has_no_data() {
         let rename = |text: &str| text.replace("group \"default\"", "group \"web\"");
-        assert!(refused(&rename(TEXT), &["default"]).contains("systemctl start cluster-standby.target"));
+        assert!(
+            refused(&rename(TEXT), &["default"]).contains("systemctl start cluster-standby.target")
+        );
         assert_eq!(refused(&rename(TEXT), &[]), "");
         let volume = include_str!("../../../../kdl-examples/volume.kdl");
         let lines = refusals(&read(volume), &read(&rename(volume)), "alpha", None);
-        assert!(lines[0].starts_with("volume data moves from group default to group web"), "{lines:?}");
+        assert!(
+            lines[0].starts_with("volume data moves from group default to group web"),
+            "{lines:?}"
+        );
     }
 
     #[test]
     fn the_last_stage_waits_for_the_transfer_but_an_override_does_not() {
-        let text = voters::advance(include_str!("../../../../kdl-examples/voter-change.kdl")).unwrap();
+        let text =
+            voters::advance(include_str!("../../../../kdl-examples/voter-change.kdl")).unwrap();
         let joint = read(&text);
         let done = read(&voters::advance(&text).unwrap());
         let forced = Some(QuorumOverride::next(None, &["beta".into()], "fire"));
-        let overridden = Config { voter_change: None, forced, ..joint.clone() };
+        let overridden = Config {
+            voter_change: None,
+            forced,
+            ..joint.clone()
+        };
         assert_eq!(progress(&overridden), progress(&done));
         for phase in [Phase::Old, Phase::Sealed, Phase::New] {
-            let state = VotingState::Voting(VoterRecord { voter_change: Some(phase), ..VoterRecord::default() });
-            let group =
-                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-            let voter = ClusterStatus { node: "alpha".into(), groups: vec![group], ..ClusterStatus::default() };
-            assert_eq!(premature_stage(&joint, &done, &voter).is_none(), phase == Phase::New, "{phase:?}");
-            assert_eq!(premature_stage(&joint, &overridden, &voter), None, "{phase:?}");
+            let state = VotingState::Voting(VoterRecord {
+                voter_change: Some(phase),
+                ..VoterRecord::default()
+            });
+            let group = VoterGroup {
+                name: "default".into(),
+                state,
+                reports: vec![],
+                served_ms: None,
+                reachability: None,
+            };
+            let voter = ClusterStatus {
+                node: "alpha".into(),
+                groups: vec![group],
+                ..ClusterStatus::default()
+            };
+            assert_eq!(
+                premature_stage(&joint, &done, &voter).is_none(),
+                phase == Phase::New,
+                "{phase:?}"
+            );
+            assert_eq!(
+                premature_stage(&joint, &overridden, &voter),
+                None,
+                "{phase:?}"
+            );
         }
     }
 

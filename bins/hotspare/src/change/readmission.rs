@@ -15,17 +15,26 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns whether `name` was declared lost and does not vote again yet.
 pub fn lacks_vote(config: &Config, name: &str) -> bool {
-    config.forced.iter().any(|it| it.lost.iter().any(|lost| lost == name && !it.votes.contains(lost)))
+    config.forced.iter().any(|it| {
+        it.lost
+            .iter()
+            .any(|lost| lost == name && !it.votes.contains(lost))
+    })
 }
 
 /// Adds `name` to the list `back` or `votes` of the quorum override.
 pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
-    let Some(forced) = document.get_mut("forced") else { return };
+    let Some(forced) = document.get_mut("forced") else {
+        return;
+    };
     let lists = forced.ensure_children();
     if lists.get(list).is_none() {
         lists.nodes_mut().push(KdlNode::new(list));
     }
-    lists.get_mut(list).into_iter().for_each(|line| line.push(name));
+    lists
+        .get_mut(list)
+        .into_iter()
+        .for_each(|line| line.push(name));
     forced.autoformat();
 }
 
@@ -33,7 +42,10 @@ pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
 pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
     let retry = |why: &str| {
         let help = format!("Fix the cause, and run again: hotspare replace-node {name}");
-        Failure::new(Exit::TempFail, format!("cannot restore the vote of {name}: {why}\n{help}"))
+        Failure::new(
+            Exit::TempFail,
+            format!("cannot restore the vote of {name}: {why}\n{help}"),
+        )
     };
     let next = edited(text, |document| add_to_list(document, "votes", name))?;
     let rollout = Rollout::begin(&parse(&next)?)?;
@@ -52,19 +64,35 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
         }
         std::thread::sleep(Duration::from_secs(1));
     }
-    rollout.apply(&next, RolloutOptions { yes: true, is_step: true, ..RolloutOptions::default() }).map_err(
-        |failure| {
-            Failure::new(failure.exit, format!("{}\nFix the cause, and run: hotspare config sync", failure.message))
-        },
-    )?;
+    rollout
+        .apply(
+            &next,
+            RolloutOptions {
+                yes: true,
+                is_step: true,
+                ..RolloutOptions::default()
+            },
+        )
+        .map_err(|failure| {
+            Failure::new(
+                failure.exit,
+                format!(
+                    "{}\nFix the cause, and run: hotspare config sync",
+                    failure.message
+                ),
+            )
+        })?;
     say!("{name} is a voter again");
     Ok(Exit::Done)
 }
 
 fn join_obstacle(name: &str) -> Result<Option<String>, Failure> {
-    let status = match call(name, &NodeRequest::VoterStatus).map_err(|error| error.into_failure(name))? {
-        NodeReply::Text { text } => serde_json::from_str(&text).map_err(Exit::Protocol.context("invalid reply"))?,
-        _ => None,
-    };
+    let status =
+        match call(name, &NodeRequest::VoterStatus).map_err(|error| error.into_failure(name))? {
+            NodeReply::Text { text } => {
+                serde_json::from_str(&text).map_err(Exit::Protocol.context("invalid reply"))?
+            }
+            _ => None,
+        };
     Ok(obstacle(ChangeStage::Prepare, status.as_ref()))
 }

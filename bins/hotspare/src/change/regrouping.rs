@@ -9,12 +9,17 @@ use hotspare_daemon::Failure;
 
 /// Returns whether `after` drops the group `name` but keeps some of its resources.
 pub fn is_renamed(before: &Config, after: &Config, name: &str) -> bool {
-    after.group(name).is_none() && before.moved_resources(after).iter().any(|moved| moved.from == name)
+    after.group(name).is_none()
+        && before
+            .moved_resources(after)
+            .iter()
+            .any(|moved| moved.from == name)
 }
 
 /// Returns whether `after` leaves the group `name` without units and addresses.
 fn becomes_lock(before: &Config, after: &Config, name: &str) -> bool {
-    before.group(name).is_some_and(|it| !it.is_lock()) && after.group(name).is_some_and(Group::is_lock)
+    before.group(name).is_some_and(|it| !it.is_lock())
+        && after.group(name).is_some_and(Group::is_lock)
 }
 
 /// Lists the reasons why a node that is primary for `primary_for` must not change from `before` to `after`.
@@ -53,14 +58,25 @@ pub fn refusals(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<St
 pub fn check_local(after: &Config) -> Result<(), Failure> {
     let is_affected = |before: &Config| {
         !before.moved_resources(after).is_empty()
-            || before.groups.iter().any(|it| becomes_lock(before, after, &it.name))
+            || before
+                .groups
+                .iter()
+                .any(|it| becomes_lock(before, after, &it.name))
     };
     let Some(before) = active::last_applied().filter(is_affected) else {
         return Ok(());
     };
     let status = control::status(control::call);
-    let problems = refusals(&before, after, &super::impact::primary_groups(status.as_deref()));
-    if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
+    let problems = refusals(
+        &before,
+        after,
+        &super::impact::primary_groups(status.as_deref()),
+    );
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(preflight_error(&problems))
+    }
 }
 
 #[cfg(test)]
@@ -71,11 +87,18 @@ mod tests {
     fn a_group_becomes_a_lock_only_while_it_is_stopped() {
         let base = include_str!("../../../../kdl-examples/three-node.kdl");
         let with = |line: &str| {
-            Config::parse("cluster.kdl", &format!("{base}group \"a\" {{ candidates \"alpha\"; {line} }}\n")).unwrap()
+            Config::parse(
+                "cluster.kdl",
+                &format!("{base}group \"a\" {{ candidates \"alpha\"; {line} }}\n"),
+            )
+            .unwrap()
         };
         let service = with("unit \"a.service\";");
         let lock = with("");
-        assert!(refusals(&service, &lock, &["a"])[0].contains("systemctl start cluster-standby@a.target"));
+        assert!(
+            refusals(&service, &lock, &["a"])[0]
+                .contains("systemctl start cluster-standby@a.target")
+        );
         assert!(refusals(&service, &lock, &["default"]).is_empty());
         assert!(refusals(&lock, &lock, &["a"]).is_empty());
     }

@@ -20,10 +20,17 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
     let mut enabled = Vec::new();
     for group in groups {
         let units = group.units.iter().chain(members[&group.name].keys());
-        enabled.extend(units.filter(|unit| membership::is_enabled(&before, unit)).map(|unit| (&group.name, unit)));
+        enabled.extend(
+            units
+                .filter(|unit| membership::is_enabled(&before, unit))
+                .map(|unit| (&group.name, unit)),
+        );
     }
     // The outcome is checked below.
-    for (_, unit) in enabled.iter().filter(|(_, unit)| groups.iter().any(|group| group.units.contains(unit))) {
+    for (_, unit) in enabled
+        .iter()
+        .filter(|(_, unit)| groups.iter().any(|group| group.units.contains(unit)))
+    {
         output("systemctl", &["disable", "--no-reload", "--", unit]);
     }
     output("systemctl", &["daemon-reload"]);
@@ -33,7 +40,9 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
         if membership::is_enabled(&after, unit) || members[group].contains_key(unit) {
             changes.push(block(group, unit)?);
         } else {
-            changes.push(format!("disabled {unit}, because it may be running on another node"));
+            changes.push(format!(
+                "disabled {unit}, because it may be running on another node"
+            ));
         }
     }
     Ok(changes)
@@ -53,7 +62,8 @@ pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Fai
                 std::fs::write(record(unit), "").map_err(failed())?;
             }
             if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
-                std::fs::remove_file(drop_in(unit)).map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
+                std::fs::remove_file(drop_in(unit))
+                    .map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
                 has_unblocked = true;
             }
         }
@@ -67,7 +77,8 @@ fn record(unit: &str) -> PathBuf {
 
 fn is_gated(unit: &str) -> bool {
     // Only systemd knows all aliases.
-    has_generated(unit, "50-hotspare.conf") || property(unit, "DropInPaths").contains("/50-hotspare.conf")
+    has_generated(unit, "50-hotspare.conf")
+        || property(unit, "DropInPaths").contains("/50-hotspare.conf")
 }
 
 fn has_generated(unit: &str, drop_in: &str) -> bool {
@@ -83,8 +94,14 @@ fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
     while let Some(unit) = users.get(next) {
         for user in property(unit, &properties).split_whitespace() {
             let is_boot = ["sysinit.target", "basic.target", "multi-user.target"].contains(&user);
-            let is_foreign = foreign.iter().flat_map(|group| &group.units).any(|listed| listed == user);
-            if !is_boot && (!is_foreign || is_gated(user)) && !users.iter().any(|known| known == user) {
+            let is_foreign = foreign
+                .iter()
+                .flat_map(|group| &group.units)
+                .any(|listed| listed == user);
+            if !is_boot
+                && (!is_foreign || is_gated(user))
+                && !users.iter().any(|known| known == user)
+            {
                 users.push(user.to_owned());
             }
         }
@@ -99,14 +116,27 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
     let mut blocked = former::restricted(Path::new(former::DIRECTORY), config, me);
     blocked.retain(|unit| has_generated(unit, "50-hotspare-former.conf"));
     // A node that has left and returned still has its drop-ins.
-    let entries = std::fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".d")?.to_owned()));
+    let entries = std::fs::read_dir("/etc/systemd/system")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let names = entries
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".d")?.to_owned()));
     blocked.extend(names.filter(|unit| drop_in(unit).exists() && !is_gated(unit)));
     blocked.retain(|unit| !foreign.iter().any(|it| it.units.contains(unit)));
     let describe = |unit: &String| {
-        let user = users_of(unit, &foreign).into_iter().find(|user| units.contains(&user))?;
-        let file = if drop_in(unit).exists() { drop_in(unit) } else { record(unit) };
-        let release = format!("rm {}; systemctl daemon-reload", shell_quote(file.display()));
+        let user = users_of(unit, &foreign)
+            .into_iter()
+            .find(|user| units.contains(&user))?;
+        let file = if drop_in(unit).exists() {
+            drop_in(unit)
+        } else {
+            record(unit)
+        };
+        let release = format!(
+            "rm {}; systemctl daemon-reload",
+            shell_quote(file.display())
+        );
         Some(format!(
             "{user} needs {unit}, which is blocked because it may run on another node (list it in the group that \
              includes it; only if there is none: {release})"
@@ -117,7 +147,10 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
 
 /// Stops and names the units that the generator blocks.
 pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
-    for unit in former::restricted(Path::new(former::DIRECTORY), config, me).iter().filter(|unit| !is_gated(unit)) {
+    for unit in former::restricted(Path::new(former::DIRECTORY), config, me)
+        .iter()
+        .filter(|unit| !is_gated(unit))
+    {
         let path = shell_quote(record(unit).display());
         say!(
             "{unit} is blocked here, because it may be running on another node. To undo: rm {path}; systemctl \
@@ -136,9 +169,16 @@ pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Fail
     let mut units = former::restricted(Path::new(former::DIRECTORY), config, me);
     units.retain(|unit| !is_gated(unit));
     // No group has an empty name, so this gate never opens.
-    let mut lines: Vec<_> = units.iter().map(|unit| block("", unit)).collect::<Result<_, _>>()?;
+    let mut lines: Vec<_> = units
+        .iter()
+        .map(|unit| block("", unit))
+        .collect::<Result<_, _>>()?;
     let mut edited = generated_groups();
-    edited.retain(|loaded| config.groups_of(me).all(|group| group.name != loaded.name || group.units != loaded.units));
+    edited.retain(|loaded| {
+        config
+            .groups_of(me)
+            .all(|group| group.name != loaded.name || group.units != loaded.units)
+    });
     if !edited.is_empty() {
         lines.extend(disable_units(&Vec::from_iter(&edited))?);
     }
@@ -148,7 +188,10 @@ pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Fail
 
 /// Returns the groups as the generator last rendered them.
 fn generated_groups() -> Vec<Group> {
-    let sources = std::fs::read_dir("/run/systemd/generator/hotspare-sources").into_iter().flatten().flatten();
+    let sources = std::fs::read_dir("/run/systemd/generator/hotspare-sources")
+        .into_iter()
+        .flatten()
+        .flatten();
     let load = |path: PathBuf| {
         let name = path.file_name()?.to_str()?.strip_suffix(".kdl")?;
         hotspare_config::load(&path).ok()?.group(name).cloned()
@@ -160,7 +203,10 @@ fn generated_groups() -> Vec<Group> {
 pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
     // Stopping a group's target does not wait for its mounts, which hide the protected directories. A reconciliation
     // that is still running would protect them again.
-    let mounts = groups.iter().flat_map(|group| mounts::all(group)).map(Mount::unit);
+    let mounts = groups
+        .iter()
+        .flat_map(|group| mounts::all(group))
+        .map(Mount::unit);
     for unit in mounts.chain(["hotspare-reconcile.service".into()]) {
         output("systemctl", &["stop", "--", &unit]);
     }
@@ -170,7 +216,10 @@ pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
 /// Removes the drop-ins that [`disable_units`] may have left for `groups` earlier.
 pub fn unblock_units(groups: &[&Group]) {
     let members = membership::gated(groups);
-    for unit in groups.iter().flat_map(|group| group.units.iter().chain(members[&group.name].keys())) {
+    for unit in groups
+        .iter()
+        .flat_map(|group| group.units.iter().chain(members[&group.name].keys()))
+    {
         let _ = std::fs::remove_file(drop_in(unit));
     }
 }

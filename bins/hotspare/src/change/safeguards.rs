@@ -25,8 +25,12 @@ pub fn refusals(
     if before.cluster != after.cluster {
         return lines;
     }
-    let is_promised = |group: &&GroupStatus| group.pin.as_ref().is_some_and(|pin| pin.node.is_some());
-    let promised = lease.iter().flat_map(|status| &status.groups).filter(is_promised);
+    let is_promised =
+        |group: &&GroupStatus| group.pin.as_ref().is_some_and(|pin| pin.node.is_some());
+    let promised = lease
+        .iter()
+        .flat_map(|status| &status.groups)
+        .filter(is_promised);
     lines.extend(promised.filter(|group| voids_promises(before, after, &group.name)).map(|group| {
         format!(
             "cannot change the candidates, voters or resources of {} while it is pinned: two nodes could be \
@@ -35,10 +39,17 @@ pub fn refusals(
         )
     }));
     if lease.is_none() {
-        lines.extend(stored_promise_refusals(before, after, Path::new(STATE_DIRECTORY)));
+        lines.extend(stored_promise_refusals(
+            before,
+            after,
+            Path::new(STATE_DIRECTORY),
+        ));
     }
-    let is_connected_and_paused = |group: &GroupStatus| group.paused && group.voters.iter().all(|it| it.answering);
-    if changes_pair_mode(before, after) && !lease.is_some_and(|it| it.groups.iter().all(is_connected_and_paused)) {
+    let is_connected_and_paused =
+        |group: &GroupStatus| group.paused && group.voters.iter().all(|it| it.answering);
+    if changes_pair_mode(before, after)
+        && !lease.is_some_and(|it| it.groups.iter().all(is_connected_and_paused))
+    {
         lines.push(
             "cannot change between manual failover and fencing: a node could fence a primary that has kept running \
              alone, and lose its writes\nConnect both nodes and run `hotspare pause`. Run `hotspare resume` when both \
@@ -47,8 +58,14 @@ pub fn refusals(
         );
     }
     // A quorum override has accepted the loss.
-    for seen in lease.iter().flat_map(|status| &status.groups).filter(|_| before.era() == after.era()) {
-        let Some((old, new)) = before.group(&seen.name).zip(after.group(&seen.name)) else { continue };
+    for seen in lease
+        .iter()
+        .flat_map(|status| &status.groups)
+        .filter(|_| before.era() == after.era())
+    {
+        let Some((old, new)) = before.group(&seen.name).zip(after.group(&seen.name)) else {
+            continue;
+        };
         if new.has_data() && seen.copies.iter().any(|name| old.candidates.contains(name)) {
             lines.extend(strands_data(seen, &new.candidates));
         }
@@ -63,14 +80,20 @@ fn stored_promise_refusals(before: &Config, after: &Config, directory: &Path) ->
         let cause = match hotspare_leased::has_stored_promise(directory, before, name) {
             Ok(false) => return None,
             Ok(true) => "it is pinned".to_owned(),
-            Err(error) => format!("it may be pinned (cannot read {}/{name}.pin: {error})", directory.display()),
+            Err(error) => format!(
+                "it may be pinned (cannot read {}/{name}.pin: {error})",
+                directory.display()
+            ),
         };
         Some(format!(
             "cannot change the candidates, voters or resources of {name} while {cause}: two nodes could be \
              active\nStart hotspare-leased, run `hotspare resume`, and wait until `hotspare status` shows no pin."
         ))
     };
-    names.filter(|name| voids_promises(before, after, name)).filter_map(refuse).collect()
+    names
+        .filter(|name| voids_promises(before, after, name))
+        .filter_map(refuse)
+        .collect()
 }
 
 /// Returns whether a pair with replicated data changes between manual failover and fencing. Until both nodes have the
@@ -85,40 +108,71 @@ fn changes_pair_mode(before: &Config, after: &Config) -> bool {
 /// Returns whether `after` lets a node acquire the group, or one of its resources, without a promise to a pinned primary.
 fn voids_promises(before: &Config, after: &Config, group: &str) -> bool {
     let candidates = |config: &Config| {
-        let names = config.group(group).into_iter().flat_map(|group| &group.candidates);
-        names.map(|name| (name.clone(), config.node(name).map(|node| node.key))).collect::<BTreeSet<_>>()
+        let names = config
+            .group(group)
+            .into_iter()
+            .flat_map(|group| &group.candidates);
+        names
+            .map(|name| (name.clone(), config.node(name).map(|node| node.key)))
+            .collect::<BTreeSet<_>>()
     };
     before.era() == after.era()
         && (candidates(before) != candidates(after)
             || before.voters != after.voters
             || before.unfinished_voter_change() != after.unfinished_voter_change()
-            || before.moved_resources(after).iter().any(|moved| moved.from == group || moved.to == group))
+            || before
+                .moved_resources(after)
+                .iter()
+                .any(|moved| moved.from == group || moved.to == group))
 }
 
 /// Lists the reasons why the registers on this node forbid the change from `before` to `after`.
 pub fn outdated_registers(before: &Config, after: &Config) -> Vec<String> {
-    let Ok(me) = identity::this_node(after, None) else { return Vec::new() };
+    let Ok(me) = identity::this_node(after, None) else {
+        return Vec::new();
+    };
     register_refusals(before, after, me, Path::new(REGISTERS))
 }
 
 /// Checks a configuration that is applied on this node alone.
 pub fn check_local(after: &Config) -> Result<(), Failure> {
-    let Some(before) = active::last_applied() else { return Ok(()) };
+    let Some(before) = active::last_applied() else {
+        return Ok(());
+    };
     let outdated = outdated_registers(&before, after);
     if !outdated.is_empty() {
         return Err(preflight_error(&outdated));
     }
-    let candidates = |config: &Config| config.groups.iter().map(|it| it.candidates.clone()).collect::<Vec<_>>();
+    let candidates = |config: &Config| {
+        config
+            .groups
+            .iter()
+            .map(|it| it.candidates.clone())
+            .collect::<Vec<_>>()
+    };
     let is_same_cluster = before.cluster == after.cluster && before.era() <= after.era();
     let has_same_nodes = before.nodes == after.nodes && before.voters == after.voters;
-    let keeps_promises = !before.groups.iter().any(|group| voids_promises(&before, after, &group.name));
+    let keeps_promises = !before
+        .groups
+        .iter()
+        .any(|group| voids_promises(&before, after, &group.name));
     let keeps_rules = keeps_promises && !changes_pair_mode(&before, after);
-    if is_same_cluster && has_same_nodes && keeps_rules && candidates(&before) == candidates(after) {
+    if is_same_cluster && has_same_nodes && keeps_rules && candidates(&before) == candidates(after)
+    {
         return Ok(());
     }
     let lease = control::status(control::call);
-    let problems = refusals(&before, after, lease.as_deref(), active::voter_status_of(&before.cluster).as_ref());
-    if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
+    let problems = refusals(
+        &before,
+        after,
+        lease.as_deref(),
+        active::voter_status_of(&before.cluster).as_ref(),
+    );
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(preflight_error(&problems))
+    }
 }
 
 /// Returns a refusal if none of the nodes in `remaining` has an in-sync replica of the group.
@@ -136,8 +190,13 @@ pub fn strands_data(seen: &GroupStatus, remaining: &[String]) -> Option<String> 
 /// Returns the groups of `after` that take over units or addresses, and that none of the `active` configurations has.
 /// They start only when every voter has answered (V8), whereas the old group gives up the resources at once.
 pub fn new_groups_with_moved_resources(active: &[Config], after: &Config) -> BTreeSet<String> {
-    let targets = active.iter().flat_map(|before| before.moved_resources(after)).map(|moved| moved.to);
-    targets.filter(|name| active.iter().all(|before| before.group(name).is_none())).collect()
+    let targets = active
+        .iter()
+        .flat_map(|before| before.moved_resources(after))
+        .map(|moved| moved.to);
+    targets
+        .filter(|name| active.iter().all(|before| before.group(name).is_none()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -154,15 +213,37 @@ mod tests {
         let before = parse(THREE).unwrap();
         let mut after = before.clone();
         after.nodes[0].key = [7; 32];
-        let renamed = Config { cluster: "other".into(), ..before.clone() };
+        let renamed = Config {
+            cluster: "other".into(),
+            ..before.clone()
+        };
         for (holder, is_refused) in [(Some("alpha"), true), (Some("beta"), false), (None, false)] {
-            let state = VotingState::Voting(VoterRecord { holder: holder.map(Into::into), ..VoterRecord::default() });
-            let group =
-                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-            let voter = ClusterStatus { groups: vec![group], ..ClusterStatus::default() };
-            assert_eq!(!refusals(&before, &after, None, Some(&voter)).is_empty(), is_refused, "{holder:?}");
+            let state = VotingState::Voting(VoterRecord {
+                holder: holder.map(Into::into),
+                ..VoterRecord::default()
+            });
+            let group = VoterGroup {
+                name: "default".into(),
+                state,
+                reports: vec![],
+                served_ms: None,
+                reachability: None,
+            };
+            let voter = ClusterStatus {
+                groups: vec![group],
+                ..ClusterStatus::default()
+            };
+            assert_eq!(
+                !refusals(&before, &after, None, Some(&voter)).is_empty(),
+                is_refused,
+                "{holder:?}"
+            );
             assert!(refusals(&before, &before, None, Some(&voter)).is_empty());
-            assert_eq!(refusals(&before, &renamed, None, Some(&voter)).is_empty(), holder.is_none(), "{holder:?}");
+            assert_eq!(
+                refusals(&before, &renamed, None, Some(&voter)).is_empty(),
+                holder.is_none(),
+                "{holder:?}"
+            );
         }
     }
 
@@ -171,15 +252,33 @@ mod tests {
         let before = parse(THREE).unwrap();
         let mut rekeyed = before.clone();
         rekeyed.nodes[0].key = [7; 32];
-        let renamed = Config { cluster: "other".into(), ..before.clone() };
+        let renamed = Config {
+            cluster: "other".into(),
+            ..before.clone()
+        };
         for quarantine in [true, false] {
-            let record = VoterRecord { recorded: Some("alpha".into()), quarantine, ..VoterRecord::default() };
+            let record = VoterRecord {
+                recorded: Some("alpha".into()),
+                quarantine,
+                ..VoterRecord::default()
+            };
             let state = VotingState::Voting(record);
-            let group =
-                VoterGroup { name: "default".into(), state, reports: vec![], served_ms: None, reachability: None };
-            let voter = ClusterStatus { groups: vec![group], ..ClusterStatus::default() };
+            let group = VoterGroup {
+                name: "default".into(),
+                state,
+                reports: vec![],
+                served_ms: None,
+                reachability: None,
+            };
+            let voter = ClusterStatus {
+                groups: vec![group],
+                ..ClusterStatus::default()
+            };
             for after in [&rekeyed, &renamed] {
-                assert_eq!(!refusals(&before, after, None, Some(&voter)).is_empty(), quarantine);
+                assert_eq!(
+                    !refusals(&before, after, None, Some(&voter)).is_empty(),
+                    quarantine
+                );
             }
         }
     }
@@ -191,28 +290,52 @@ mod tests {
         after.groups[0].candidates.retain(|name| name != "beta");
         let is_refused = |after: &Config, copies: &str| {
             let copies = copies.split_whitespace().map(Into::into).collect();
-            let group = GroupStatus { name: before.groups[0].name.clone(), copies, ..GroupStatus::default() };
-            let lease = NodeStatus { groups: vec![group], ..NodeStatus::default() };
+            let group = GroupStatus {
+                name: before.groups[0].name.clone(),
+                copies,
+                ..GroupStatus::default()
+            };
+            let lease = NodeStatus {
+                groups: vec![group],
+                ..NodeStatus::default()
+            };
             !refusals(&before, after, Some(&lease), None).is_empty()
         };
         assert!(is_refused(&after, "beta"));
         for copies in ["alpha beta", "", "gone"] {
             assert!(!is_refused(&after, copies), "{copies}");
         }
-        after.forced = Some(hotspare_config::QuorumOverride::next(None, &["beta".into()], "fire"));
+        after.forced = Some(hotspare_config::QuorumOverride::next(
+            None,
+            &["beta".into()],
+            "fire",
+        ));
         assert!(!is_refused(&after, "beta"));
     }
 
     #[test]
     fn a_pinned_group_keeps_its_candidates_voters_and_resources() {
         let before = parse(THREE).unwrap();
-        let pin = Some(hotspare_local::PinSummary { node: Some("alpha".into()), ..Default::default() });
-        let group = GroupStatus { name: "default".into(), pin, ..GroupStatus::default() };
-        let lease = NodeStatus { groups: vec![group], ..NodeStatus::default() };
+        let pin = Some(hotspare_local::PinSummary {
+            node: Some("alpha".into()),
+            ..Default::default()
+        });
+        let group = GroupStatus {
+            name: "default".into(),
+            pin,
+            ..GroupStatus::default()
+        };
+        let lease = NodeStatus {
+            groups: vec![group],
+            ..NodeStatus::default()
+        };
         assert!(refusals(&before, &before, Some(&lease), None).is_empty());
         let mut extended = before.clone();
         extended.groups[0].candidates.push("witness".into());
-        let fewer = Config { voters: vec!["beta".into()], ..before.clone() };
+        let fewer = Config {
+            voters: vec!["beta".into()],
+            ..before.clone()
+        };
         let renamed = parse(&THREE.replace("group \"default\"", "group \"web\"")).unwrap();
         for after in [extended, fewer, renamed] {
             assert!(refusals(&before, &after, Some(&lease), None)[0].contains("pinned"));
@@ -223,14 +346,32 @@ mod tests {
     fn a_pair_with_data_changes_its_failover_only_while_connected_and_paused() {
         let mut fenced = parse(include_str!("../../../../kdl-examples/two-nodes.kdl")).unwrap();
         fenced.groups = parse(VOLUME).unwrap().groups;
-        let manual = Config { manual_failover: true, ..fenced.clone() };
+        let manual = Config {
+            manual_failover: true,
+            ..fenced.clone()
+        };
         for (paused, answering) in [(true, true), (true, false), (false, true)] {
-            let peer =
-                hotspare_local::VoterSummary { name: "alpha".into(), answering, silent_ms: None, refuses: false };
-            let group = GroupStatus { name: "default".into(), paused, voters: vec![peer], ..GroupStatus::default() };
-            let lease = NodeStatus { groups: vec![group], ..NodeStatus::default() };
+            let peer = hotspare_local::VoterSummary {
+                name: "alpha".into(),
+                answering,
+                silent_ms: None,
+                refuses: false,
+            };
+            let group = GroupStatus {
+                name: "default".into(),
+                paused,
+                voters: vec![peer],
+                ..GroupStatus::default()
+            };
+            let lease = NodeStatus {
+                groups: vec![group],
+                ..NodeStatus::default()
+            };
             for (before, after) in [(&manual, &fenced), (&fenced, &manual)] {
-                assert_eq!(refusals(before, after, Some(&lease), None).is_empty(), paused && answering);
+                assert_eq!(
+                    refusals(before, after, Some(&lease), None).is_empty(),
+                    paused && answering
+                );
                 assert!(refusals(before, before, Some(&lease), None).is_empty());
             }
         }
@@ -240,9 +381,18 @@ mod tests {
     fn the_registers_are_not_left_behind() {
         for (text, is_refused) in [(VOLUME, true), (THREE, false)] {
             let plain = parse(text).unwrap();
-            let renamed = Config { cluster: "other".into(), ..plain.clone() };
-            assert_eq!(!refusals(&plain, &renamed, None, None).is_empty(), is_refused);
-            let forced = parse(&format!("{text}forced count=1 reason=\"a fire in the rack\"\n")).unwrap();
+            let renamed = Config {
+                cluster: "other".into(),
+                ..plain.clone()
+            };
+            assert_eq!(
+                !refusals(&plain, &renamed, None, None).is_empty(),
+                is_refused
+            );
+            let forced = parse(&format!(
+                "{text}forced count=1 reason=\"a fire in the rack\"\n"
+            ))
+            .unwrap();
             assert!(refusals(&plain, &forced, None, None).is_empty());
             assert!(refusals(&forced, &plain, None, None)[0].contains("`count`"));
         }
@@ -255,20 +405,36 @@ mod tests {
         let extra = "group \"extra\" { candidates \"alpha\" \"beta\"; unit \"a.service\"; }\n";
         let extended = parse(&format!("{THREE}{extra}")).unwrap();
         let active = [before, renamed.clone()];
-        assert_eq!(Vec::from_iter(new_groups_with_moved_resources(&active[..1], &renamed)), ["web"]);
-        assert!(new_groups_with_moved_resources(&active, &renamed).is_empty(), "a node catches up");
-        assert!(new_groups_with_moved_resources(&active[..1], &extended).is_empty(), "nothing stops");
+        assert_eq!(
+            Vec::from_iter(new_groups_with_moved_resources(&active[..1], &renamed)),
+            ["web"]
+        );
+        assert!(
+            new_groups_with_moved_resources(&active, &renamed).is_empty(),
+            "a node catches up"
+        );
+        assert!(
+            new_groups_with_moved_resources(&active[..1], &extended).is_empty(),
+            "nothing stops"
+        );
     }
 
     #[test]
     fn a_promise_counts_while_the_lease_client_is_stopped() {
         let directory = tempfile::tempdir().unwrap();
         let before = parse(THREE).unwrap();
-        let after = Config { voters: vec!["beta".into()], ..before.clone() };
+        let after = Config {
+            voters: vec!["beta".into()],
+            ..before.clone()
+        };
         assert!(stored_promise_refusals(&before, &after, directory.path()).is_empty());
         for (text, is_refused) in [("7 1 9 5 -\n", true), ("7 2 9 5 -\n", false), ("7 2", true)] {
             std::fs::write(directory.path().join("default.pin"), text).unwrap();
-            assert_eq!(!stored_promise_refusals(&before, &after, directory.path()).is_empty(), is_refused, "{text}");
+            assert_eq!(
+                !stored_promise_refusals(&before, &after, directory.path()).is_empty(),
+                is_refused,
+                "{text}"
+            );
             assert!(stored_promise_refusals(&before, &before, directory.path()).is_empty());
         }
     }

@@ -7,7 +7,12 @@ use std::path::{Path, PathBuf};
 
 const CREDENTIAL: &str = "cluster.secret";
 /// Where systemd looks for a credential whose source is a relative path.
-const STORES: [&str; 4] = ["/run/credentials/@system", "/etc/credstore", "/run/credstore", "/usr/lib/credstore"];
+const STORES: [&str; 4] = [
+    "/run/credentials/@system",
+    "/etc/credstore",
+    "/run/credstore",
+    "/usr/lib/credstore",
+];
 
 fn credentials(unit: &str) -> PathBuf {
     Path::new("/run/credentials").join(unit)
@@ -15,7 +20,8 @@ fn credentials(unit: &str) -> PathBuf {
 
 /// Returns whether `unit` would get another secret as its credential now. Only a restart renews credentials.
 pub fn has_old_credential(unit: &str) -> bool {
-    output("systemctl", &["cat", unit]).is_some_and(|settings| is_outdated(&credentials(unit), &settings, &STORES))
+    output("systemctl", &["cat", unit])
+        .is_some_and(|settings| is_outdated(&credentials(unit), &settings, &STORES))
 }
 
 /// Compares the secret among a unit's `credentials`, if those are visible, with the one that its `settings` name.
@@ -24,13 +30,22 @@ fn is_outdated(credentials: &Path, settings: &str, stores: &[&str]) -> bool {
         return false;
     }
     let loaded = std::fs::read(credentials.join(CREDENTIAL)).ok();
-    let mut lines = settings.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-    let Some(setting) = lines.rfind(|line| line.contains("Credential") && line.contains(CREDENTIAL)) else {
+    let mut lines = settings
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with(['#', ';']));
+    let Some(setting) =
+        lines.rfind(|line| line.contains("Credential") && line.contains(CREDENTIAL))
+    else {
         return loaded.is_some();
     };
     let source = setting.strip_prefix("LoadCredential=cluster.secret:");
     // Joining keeps an absolute path as it is.
-    let read = |source: &str| stores.iter().find_map(|store| std::fs::read(Path::new(store).join(source)).ok());
+    let read = |source: &str| {
+        stores
+            .iter()
+            .find_map(|store| std::fs::read(Path::new(store).join(source)).ok())
+    };
     match source.and_then(read) {
         Some(current) => loaded != Some(current),
         None => loaded.is_none(), // For example, an encrypted credential cannot be compared.
@@ -46,8 +61,14 @@ pub fn has_changed_since_load(unit: &str) -> bool {
 
 /// Compares the change times of two files. Unlike the modification time, a copy or a rename does not preserve them.
 fn is_newer(file: &Path, than: &Path) -> bool {
-    let changed = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.ctime(), file.ctime_nsec()));
-    changed(file).zip(changed(than)).is_some_and(|(file, than)| file > than)
+    let changed = |path: &Path| {
+        std::fs::metadata(path)
+            .ok()
+            .map(|file| (file.ctime(), file.ctime_nsec()))
+    };
+    changed(file)
+        .zip(changed(than))
+        .is_some_and(|(file, than)| file > than)
 }
 
 #[cfg(test)]
@@ -67,12 +88,18 @@ mod tests {
         std::fs::write(store.path().join("secret"), "one").unwrap();
         assert!(!needs_restart(""), "the daemon reads the file itself");
         assert!(!needs_restart(&format!("# {absolute}")));
-        assert!(needs_restart(&absolute) && needs_restart(encrypted), "it was added");
+        assert!(
+            needs_restart(&absolute) && needs_restart(encrypted),
+            "it was added"
+        );
         std::fs::write(credentials.path().join(CREDENTIAL), "one").unwrap();
         assert!(!needs_restart(&absolute) && !needs_restart(relative) && !needs_restart(encrypted));
         assert!(needs_restart(""), "it was removed");
         std::fs::write(store.path().join("secret"), "two").unwrap();
-        assert!(needs_restart(&absolute) && needs_restart(relative), "it was changed");
+        assert!(
+            needs_restart(&absolute) && needs_restart(relative),
+            "it was changed"
+        );
     }
 
     #[test]

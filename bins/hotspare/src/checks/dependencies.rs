@@ -6,11 +6,22 @@ use hotspare_config::Group;
 use hotspare_generator::membership::{Members, UnitGraph, is_system_target};
 
 const STARTS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
-const STARTED_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+const STARTED_BY: [&str; 5] = [
+    "RequiredBy",
+    "WantedBy",
+    "BoundBy",
+    "UpheldBy",
+    "TriggeredBy",
+];
 
 /// Reports each unit that only the group starts and that is not among its implicit `members`.
 pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, report: &mut Report) {
-    let mut own: Vec<String> = group.units.iter().map(|unit| loaded.id(unit)).chain(members.keys().cloned()).collect();
+    let mut own: Vec<String> = group
+        .units
+        .iter()
+        .map(|unit| loaded.id(unit))
+        .chain(members.keys().cloned())
+        .collect();
     let mut next = 0;
     while let Some(unit) = own.get(next).cloned() {
         next += 1;
@@ -27,7 +38,12 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
             let fix = format!("add unit {other:?} before it");
             if users.is_empty() {
                 if !other.ends_with(".target") {
-                    report.bad("unit", format!("{other} is started by {unit} but does not stop with the group: {fix}"));
+                    report.bad(
+                        "unit",
+                        format!(
+                            "{other} is started by {unit} but does not stop with the group: {fix}"
+                        ),
+                    );
                 }
                 own.push(other);
             } else if users == ["multi-user.target"] && other.ends_with(".service") {

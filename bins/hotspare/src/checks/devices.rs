@@ -13,7 +13,11 @@ pub fn problems(config: &Config) -> Vec<String> {
 /// Reports fence agents that only isolate a node. The daemons accept them but never treat them as proof.
 fn isolating_agents(config: &Config) -> impl Iterator<Item = String> {
     let describe = |node: &Node| {
-        let only = node.fences.iter().filter(|fence| fence.is_fabric_fencing()).count();
+        let only = node
+            .fences
+            .iter()
+            .filter(|fence| fence.is_fabric_fencing())
+            .count();
         (only > 0).then(|| {
             format!(
                 "the fence agent of {} only blocks a port or a storage path, which does not prove that the node is \

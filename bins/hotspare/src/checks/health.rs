@@ -26,7 +26,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn finding(grade: Grade, what: &str, text: String, next: &str) -> Finding {
-    Finding { grade, what: what.into(), text, next: next.into(), group: None }
+    Finding {
+        grade,
+        what: what.into(),
+        text,
+        next: next.into(),
+        group: None,
+    }
 }
 
 fn warn(what: &str, text: impl Into<String>, next: &str) -> Finding {
@@ -41,14 +47,19 @@ fn bad(what: &str, text: String, next: &str) -> Finding {
 pub fn read_findings() -> Result<Vec<Finding>, Failure> {
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound => {
-            let why =
-                "the health monitor has no results yet\nRun `systemctl start hotspare-health` and retry in 30 seconds.";
+            let why = "the health monitor has no results yet\nRun `systemctl start hotspare-health` and retry in 30 seconds.";
             Failure::new(Exit::Unavailable, why)
         }
-        _ => Failure::new(Exit::Unavailable, format!("cannot read {FINDINGS_FILE}: {error}")),
+        _ => Failure::new(
+            Exit::Unavailable,
+            format!("cannot read {FINDINGS_FILE}: {error}"),
+        ),
     };
     let mut found = read(Path::new(FINDINGS_FILE)).map_err(failed)?;
-    let age = std::fs::metadata(FINDINGS_FILE).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
+    let age = std::fs::metadata(FINDINGS_FILE)
+        .and_then(|file| file.modified())
+        .ok()
+        .and_then(|at| at.elapsed().ok());
     if age.is_some_and(|age| age > STALE_AFTER) {
         found.insert(0, Finding::hung_monitor());
     }
@@ -66,15 +77,25 @@ pub fn render(found: &[Finding], colour: bool) -> String {
             Grade::Bad => paint.bad("critical"),
             _ => paint.warn("warning "),
         };
-        let of = finding.group.as_ref().map(|group| format!(" ({group})")).unwrap_or_default();
-        format!("{grade}  {}{of}: {}\n  action  {}\n", finding.what, finding.text, finding.next)
+        let of = finding
+            .group
+            .as_ref()
+            .map(|group| format!(" ({group})"))
+            .unwrap_or_default();
+        format!(
+            "{grade}  {}{of}: {}\n  action  {}\n",
+            finding.what, finding.text, finding.next
+        )
     };
     found.iter().map(line).collect()
 }
 
 pub fn run_monitor(every: Duration) -> Result<Exit, Failure> {
     let directory = std::env::var_os("RUNTIME_DIRECTORY").map(PathBuf::from);
-    let file = directory.map_or_else(|| PathBuf::from(FINDINGS_FILE), |directory| directory.join("found"));
+    let file = directory.map_or_else(
+        || PathBuf::from(FINDINGS_FILE),
+        |directory| directory.join("found"),
+    );
     journal::init();
     let mut previous = read(&file).unwrap_or_default();
     let mut sampler = Sampler::new(&previous);
@@ -86,7 +107,10 @@ pub fn run_monitor(every: Duration) -> Result<Exit, Failure> {
         if let Err(error) = atomic_file::write(&file, &text, 0o644)
             && std::fs::remove_file(&file).is_ok()
         {
-            eprintln!("cannot write {}: {error}; findings go only to the journal for now", file.display());
+            eprintln!(
+                "cannot write {}: {error}; findings go only to the journal for now",
+                file.display()
+            );
         }
         previous = found;
         std::thread::sleep(every);
@@ -105,8 +129,11 @@ fn log_changes(before: &[Finding], now: &[Finding]) {
         fields.extend(finding.group.clone().map(|group| ("GROUP", group)));
         journal::record(id, priority, text, &fields);
     };
-    for finding in now.iter().filter(|now| !before.iter().any(|before| same(before, now) && before.grade >= now.grade))
-    {
+    for finding in now.iter().filter(|now| {
+        !before
+            .iter()
+            .any(|before| same(before, now) && before.grade >= now.grade)
+    }) {
         let (priority, word) = match finding.grade {
             Grade::Bad => (Priority::Error, "critical"),
             _ => (Priority::Warning, "warning"),
@@ -118,8 +145,16 @@ fn log_changes(before: &[Finding], now: &[Finding]) {
             format!("{word}: {} ({})", finding.describe(), finding.next),
         );
     }
-    for finding in before.iter().filter(|before| !now.iter().any(|now| same(before, now))) {
-        record(message_id::HEALTH_RESTORED, Priority::Notice, finding, format!("{}: recovered", finding.what));
+    for finding in before
+        .iter()
+        .filter(|before| !now.iter().any(|now| same(before, now)))
+    {
+        record(
+            message_id::HEALTH_RESTORED,
+            Priority::Notice,
+            finding,
+            format!("{}: recovered", finding.what),
+        );
     }
 }
 
@@ -144,18 +179,33 @@ impl Sampler {
 
     fn sample(&mut self) -> Vec<Finding> {
         let config = node::config();
-        let here = config.as_ref().and_then(|config| Some((config, identity::this_node(config, None).ok()?)));
-        let groups: Vec<&Group> = here.iter().flat_map(|(config, me)| config.groups_of(&me.name)).collect();
+        let here = config
+            .as_ref()
+            .and_then(|config| Some((config, identity::this_node(config, None).ok()?)));
+        let groups: Vec<&Group> = here
+            .iter()
+            .flat_map(|(config, me)| config.groups_of(&me.name))
+            .collect();
         let mut found = machine::sample();
         found.extend(self.clock.sample());
         found.extend(mounts::sample(&groups));
         let mounts = space::mounts(&mount_points(&groups));
-        found.extend(usage::demote_unused(space::sample(&mounts), &mounts, &groups));
+        found.extend(usage::demote_unused(
+            space::sample(&mounts),
+            &mounts,
+            &groups,
+        ));
         found.extend(self.disks.sample(&devices(&mounts, here)));
-        found.extend(here.iter().flat_map(|(config, me)| self.network.sample(config, me)));
+        found.extend(
+            here.iter()
+                .flat_map(|(config, me)| self.network.sample(config, me)),
+        );
         found.extend(plugins::run_all());
         let mut held = self.hysteresis.sample(found);
-        let known: Vec<Finding> = groups.iter().flat_map(|group| start_findings(&group.name)).collect();
+        let known: Vec<Finding> = groups
+            .iter()
+            .flat_map(|group| start_findings(&group.name))
+            .collect();
         held.retain(|finding| !known.iter().any(|known| same(known, finding)));
         held.extend(known);
         held.sort_by_key(|finding| std::cmp::Reverse(finding.grade));
@@ -166,10 +216,15 @@ impl Sampler {
 /// Maps each mount point to its group.
 fn mount_points(groups: &[&Group]) -> BTreeMap<String, String> {
     let of = |group: &&Group| {
-        let volumes = group.volumes.iter().flat_map(|volume| volume.file_systems());
+        let volumes = group
+            .volumes
+            .iter()
+            .flat_map(|volume| volume.file_systems());
         let mounts = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()));
         let name = group.name.clone();
-        mounts.map(|mount| (mount.mount_point.clone(), name.clone())).collect::<Vec<_>>()
+        mounts
+            .map(|mount| (mount.mount_point.clone(), name.clone()))
+            .collect::<Vec<_>>()
     };
     groups.iter().flat_map(of).collect()
 }
@@ -182,14 +237,27 @@ fn devices(mounts: &[space::Mount], here: Option<(&Config, &Node)>) -> BTreeSet<
     };
     // btrfs reports anonymous device numbers.
     let mounted = mounts.iter().filter_map(|mount| match mount.device {
-        (0, _) if mount.source.starts_with("/dev/") => numbers(std::fs::metadata(&mount.source).ok()?.st_rdev()),
+        (0, _) if mount.source.starts_with("/dev/") => {
+            numbers(std::fs::metadata(&mount.source).ok()?.st_rdev())
+        }
         device => Some(device),
     });
-    let volumes = here.iter().flat_map(|(config, me)| config.groups_of(&me.name).map(|group| (group, &me.name)));
-    let backings = volumes.flat_map(|(group, me)| group.volumes.iter().filter_map(|volume| volume.backings.get(me)));
+    let volumes = here
+        .iter()
+        .flat_map(|(config, me)| config.groups_of(&me.name).map(|group| (group, &me.name)));
+    let backings = volumes.flat_map(|(group, me)| {
+        group
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.backings.get(me))
+    });
     let copies = backings.filter_map(|place| {
         let found = std::fs::metadata(&place.path).ok()?;
-        numbers(if found.st_rdev() == 0 { found.st_dev() } else { found.st_rdev() })
+        numbers(if found.st_rdev() == 0 {
+            found.st_dev()
+        } else {
+            found.st_rdev()
+        })
     });
     mounted.chain(copies).collect()
 }
@@ -200,14 +268,23 @@ mod tests {
 
     #[test]
     fn renders_findings_with_actions() {
-        let full = Finding { group: Some("shop".into()), ..bad("/srv", "99 % full".into(), "du -xh /srv") };
+        let full = Finding {
+            group: Some("shop".into()),
+            ..bad("/srv", "99 % full".into(), "du -xh /srv")
+        };
         let expected = "\
 critical  /srv (shop): 99 % full
   action  du -xh /srv
 warning   clock: not synchronised
   action  timedatectl
 ";
-        assert_eq!(render(&[full, warn("clock", "not synchronised", "timedatectl")], false), expected);
+        assert_eq!(
+            render(
+                &[full, warn("clock", "not synchronised", "timedatectl")],
+                false
+            ),
+            expected
+        );
         assert_eq!(render(&[], false), "no health problems found\n");
     }
 }

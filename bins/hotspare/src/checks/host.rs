@@ -23,8 +23,14 @@ const WRITES: usize = 20;
 /// How long to sample scheduling stalls.
 const WATCH: Duration = Duration::from_millis(800);
 /// Clocks that do not stop, jump or depend on a device that may hang.
-const GOOD_CLOCKS: [&str; 6] =
-    ["tsc", "kvm-clock", "arch_sys_counter", "hyperv_clocksource_tsc_page", "xen", "timebase"];
+const GOOD_CLOCKS: [&str; 6] = [
+    "tsc",
+    "kvm-clock",
+    "arch_sys_counter",
+    "hyperv_clocksource_tsc_page",
+    "xen",
+    "timebase",
+];
 
 fn read(path: &str) -> Option<String> {
     Some(std::fs::read_to_string(path).ok()?.trim().to_owned())
@@ -32,14 +38,28 @@ fn read(path: &str) -> Option<String> {
 
 pub fn systemd(config: &Config, report: &mut Report) {
     let text = output("systemctl", &["--version"]).unwrap_or_default();
-    let version = text.split_whitespace().nth(1).and_then(|word| word.parse::<u32>().ok());
+    let version = text
+        .split_whitespace()
+        .nth(1)
+        .and_then(|word| word.parse::<u32>().ok());
     match version {
         Some(version) if version < SYSTEMD_DISK && config.disk.is_some() => {
-            report.bad("systemd", format!("version {version}; disk heartbeats require {SYSTEMD_DISK} or later"));
+            report.bad(
+                "systemd",
+                format!("version {version}; disk heartbeats require {SYSTEMD_DISK} or later"),
+            );
         }
-        Some(version) if version >= SYSTEMD_MIN => report.passed("systemd", format!("version {version}")),
-        Some(version) => report.bad("systemd", format!("version {version}; hotspare requires {SYSTEMD_MIN} or later")),
-        None => report.bad("systemd", "`systemctl --version` failed; hotspare requires systemd"),
+        Some(version) if version >= SYSTEMD_MIN => {
+            report.passed("systemd", format!("version {version}"))
+        }
+        Some(version) => report.bad(
+            "systemd",
+            format!("version {version}; hotspare requires {SYSTEMD_MIN} or later"),
+        ),
+        None => report.bad(
+            "systemd",
+            "`systemctl --version` failed; hotspare requires systemd",
+        ),
     }
 }
 
@@ -58,8 +78,16 @@ pub fn selinux(enforce: &Path, report: &mut Report) {
 
 /// Reports missing programs, without which some checks are skipped.
 pub fn tools(report: &mut Report) {
-    for program in ["ip", "ss"].into_iter().filter(|program| super::components::find_program(program).is_none()) {
-        report.warn("tools", format!("{program} is not in PATH, so some network checks are skipped: install iproute2"));
+    for program in ["ip", "ss"]
+        .into_iter()
+        .filter(|program| super::components::find_program(program).is_none())
+    {
+        report.warn(
+            "tools",
+            format!(
+                "{program} is not in PATH, so some network checks are skipped: install iproute2"
+            ),
+        );
     }
 }
 
@@ -74,22 +102,39 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
 pub fn files(config: &Config, me: &Node, report: &mut Report) {
     let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
-    let secrets = [Path::new(identity::KEY), Path::new(crate::local::key::SPARE), Path::new(identity::SECRET)];
-    let of_texts = texts.iter().flat_map(|file| [permissions::unreadable(file), permissions::writable(file)]);
+    let secrets = [
+        Path::new(identity::KEY),
+        Path::new(crate::local::key::SPARE),
+        Path::new(identity::SECRET),
+    ];
+    let of_texts = texts
+        .iter()
+        .flat_map(|file| [permissions::unreadable(file), permissions::writable(file)]);
     let of_secrets = secrets.into_iter().filter(|file| file.exists());
-    let found = of_texts.chain(of_secrets.flat_map(|file| [permissions::writable(file), permissions::disclosed(file)]));
+    let found = of_texts.chain(
+        of_secrets.flat_map(|file| [permissions::writable(file), permissions::disclosed(file)]),
+    );
     let trusted_files = texts
         .iter()
         .flat_map(|file| hotspare_daemon::active_config::last_good_paths(file))
         .chain([crate::local::hook::PROGRAM.into()])
         .chain(super::programs::run_as_root(config, &me.name));
-    let found = found.chain(trusted_files.filter(|file| file.exists()).map(|file| permissions::writable(&file)));
+    let found = found.chain(
+        trusted_files
+            .filter(|file| file.exists())
+            .map(|file| permissions::writable(&file)),
+    );
     let mut found: Vec<String> = found.flatten().collect();
     found.sort();
     found.dedup(); // one directory can cause the same problem for several files
-    found.iter().for_each(|why| report.bad("files", why.as_str()));
+    found
+        .iter()
+        .for_each(|why| report.bad("files", why.as_str()));
     if found.is_empty() {
-        report.passed("files", "the daemons can read the configuration, and only root can change it or the key");
+        report.passed(
+            "files",
+            "the daemons can read the configuration, and only root can change it or the key",
+        );
     }
 }
 
@@ -117,13 +162,23 @@ pub fn interfaces() -> Vec<(String, std::net::IpAddr)> {
 /// Returns the local interface that has the address of `link`. This may wait for DNS.
 pub fn interface_of(link: &Link) -> Option<String> {
     let addresses = resolver::lookup(link).ok()?;
-    interfaces().into_iter().find(|(_, ip)| addresses.contains(ip)).map(|(interface, _)| interface)
+    interfaces()
+        .into_iter()
+        .find(|(_, ip)| addresses.contains(ip))
+        .map(|(interface, _)| interface)
 }
 
 pub fn links(config: &Config, me: &Node, report: &mut Report) {
     for node in config.active_nodes().filter(|node| node.id != me.id) {
-        for (link, error) in node.links.iter().filter_map(|link| Some((link, resolver::lookup(link).err()?))) {
-            report.bad("link", format!("cannot resolve {link}, a link of {}: {error}", node.name));
+        for (link, error) in node
+            .links
+            .iter()
+            .filter_map(|link| Some((link, resolver::lookup(link).err()?)))
+        {
+            report.bad(
+                "link",
+                format!("cannot resolve {link}, a link of {}: {error}", node.name),
+            );
         }
     }
     for link in &me.links {
@@ -133,18 +188,32 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
                 // Debian maps a host's own name to a loopback address, and a name may point at a NAT router.
                 report.passed("link", format!("{link} is resolved by the other nodes"));
             } else if config.groups_of(&me.name).next().is_none() {
-                report.warn("link", format!("{text}, which is correct only if the provider forwards it to this host"));
+                report.warn(
+                    "link",
+                    format!(
+                        "{text}, which is correct only if the provider forwards it to this host"
+                    ),
+                );
             } else {
-                report.bad("link", format!("{text}; assign it or correct the configuration"));
+                report.bad(
+                    "link",
+                    format!("{text}; assign it or correct the configuration"),
+                );
             }
             continue;
         };
         match mtu(interface) {
             Some(mtu) if mtu < MTU_MIN => {
-                report.bad("link", format!("{interface} ({link}) has an MTU of {mtu}; datagrams need {MTU_MIN}"));
+                report.bad(
+                    "link",
+                    format!("{interface} ({link}) has an MTU of {mtu}; datagrams need {MTU_MIN}"),
+                );
             }
             Some(mtu) => report.passed("link", format!("{link} on {interface}, MTU {mtu}")),
-            None => report.warn("link", format!("{link} on {interface}; its MTU cannot be read")),
+            None => report.warn(
+                "link",
+                format!("{link} on {interface}; its MTU cannot be read"),
+            ),
         }
     }
     if me.links.len() == 1 && config.nodes.len() > 1 {
@@ -153,30 +222,52 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             "only one link is configured, so a single cable fault causes a failover; add a second network",
         );
     }
-    for address in config.groups_of(&me.name).flat_map(|group| &group.addresses) {
+    for address in config
+        .groups_of(&me.name)
+        .flat_map(|group| &group.addresses)
+    {
         let interface = address.interface_on(&me.name);
         if hotspare_address::interface_index(interface).is_err() {
-            let help = format!("if it has a different name on this node, set interface=\"...\" node=\"{}\"", me.name);
-            report.bad("address", format!("{}: interface {interface} does not exist; {help}", address.net));
+            let help = format!(
+                "if it has a different name on this node, set interface=\"...\" node=\"{}\"",
+                me.name
+            );
+            report.bad(
+                "address",
+                format!(
+                    "{}: interface {interface} does not exist; {help}",
+                    address.net
+                ),
+            );
         }
-        let is_executable =
-            |path: &&String| Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok();
-        let program = address.attach.as_ref().and_then(|attach| attach.command.first());
+        let is_executable = |path: &&String| {
+            Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok()
+        };
+        let program = address
+            .attach
+            .as_ref()
+            .and_then(|attach| attach.command.first());
         if let Some(program) = program.filter(|program| !is_executable(program)) {
-            let text = format!("{}: the attach program {program} is missing or not executable", address.net);
+            let text = format!(
+                "{}: the attach program {program} is missing or not executable",
+                address.net
+            );
             report.bad("address", format!("{text}; install it on every candidate"));
         }
     }
 }
 
 pub fn clocks(report: &mut Report) {
-    let source = read("/sys/devices/system/clocksource/clocksource0/current_clocksource").unwrap_or_default();
+    let source = read("/sys/devices/system/clocksource/clocksource0/current_clocksource")
+        .unwrap_or_default();
     if GOOD_CLOCKS.iter().any(|good| source.starts_with(good)) {
         report.passed("clock", format!("source {source}"));
     } else {
         report.warn(
             "clock",
-            format!("source \"{source}\" is not known to stay within the 5 % drift that leases tolerate"),
+            format!(
+                "source \"{source}\" is not known to stay within the 5 % drift that leases tolerate"
+            ),
         );
     }
     let before = hotspare_daemon::clock::now();
@@ -185,7 +276,12 @@ pub fn clocks(report: &mut Report) {
     let (boot, raw) = (after.boot - before.boot, after.raw - before.raw);
     let millionths = (i128::from(boot) - i128::from(raw)) * 1_000_000 / i128::from(raw.max(1));
     if millionths.abs() > 5_000 {
-        report.warn("clock", format!("slewing by {millionths} ppm against the raw clock; let NTP step the clock once"));
+        report.warn(
+            "clock",
+            format!(
+                "slewing by {millionths} ppm against the raw clock; let NTP step the clock once"
+            ),
+        );
     } else {
         report.passed("clock", format!("{millionths} ppm off the raw clock"));
     }
@@ -209,10 +305,17 @@ pub fn pauses(config: &Config, report: &mut Report) {
         WATCH.as_millis()
     );
     if longest > step {
-        report
-            .bad("pauses", format!("{text}, more than 1/12 of the shortest lease ({step_ms} ms); raise outage-budget"));
+        report.bad(
+            "pauses",
+            format!(
+                "{text}, more than 1/12 of the shortest lease ({step_ms} ms); raise outage-budget"
+            ),
+        );
     } else if longest > step / 4 {
-        report.warn("pauses", format!("{text}; the limit is {step_ms} ms, 1/12 of the shortest lease"));
+        report.warn(
+            "pauses",
+            format!("{text}; the limit is {step_ms} ms, 1/12 of the shortest lease"),
+        );
     } else {
         report.passed("pauses", text);
     }
@@ -270,16 +373,27 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
             report.warn("disk", "run as root to measure the arbiter's write latency");
         }
-        Err(error) => report.bad("disk", format!("the arbiter cannot write to {}: {error}", directory.display())),
+        Err(error) => report.bad(
+            "disk",
+            format!(
+                "the arbiter cannot write to {}: {error}",
+                directory.display()
+            ),
+        ),
     }
 }
 
 /// Checks the free space in /run, where the daemons keep state across their restarts.
 pub fn run_directory(report: &mut Report) {
-    let Ok(found) = nix::sys::statvfs::statvfs("/run") else { return };
+    let Ok(found) = nix::sys::statvfs::statvfs("/run") else {
+        return;
+    };
     let left = found.blocks_available() * found.fragment_size();
     if left < RUN_MIN {
-        let text = format!("only {} KiB free; this node cannot become primary if /run fills up", left >> 10);
+        let text = format!(
+            "only {} KiB free; this node cannot become primary if /run fills up",
+            left >> 10
+        );
         report.bad("/run", text);
     } else {
         report.passed("/run", format!("{} MiB free", left >> 20));

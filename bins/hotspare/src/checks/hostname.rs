@@ -10,7 +10,13 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
     for unit in units.filter(|unit| group.hostname.is_some() && unit.ends_with(".service")) {
         if let Some(cause) = obstacle(&loaded.get(unit)) {
             let fix = "remove `hostname`, and set the name in the service's own configuration";
-            report.bad("unit", format!("{unit} cannot take the host name of group {}: {cause}; {fix}", group.name));
+            report.bad(
+                "unit",
+                format!(
+                    "{unit} cannot take the host name of group {}: {cause}; {fix}",
+                    group.name
+                ),
+            );
         }
     }
 }
@@ -18,17 +24,26 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
 fn obstacle(unit: &Properties) -> Option<&'static str> {
     let denies = |key, item| {
         let list = unit.get(key);
-        !list.is_empty() && list.starts_with('~') == list.split(['~', ' ', ':']).any(|it| it == item)
+        !list.is_empty()
+            && list.starts_with('~') == list.split(['~', ' ', ':']).any(|it| it == item)
     };
     let hidden = unit.list(&["TemporaryFileSystem", "InaccessiblePaths", "NoExecPaths"]);
-    let mut hidden = hidden.iter().filter_map(|path| path.trim_start_matches(['-', '+']).split(':').next());
-    let mut programs =
-        unit.commands().flat_map(|line| line.split([' ', ';'])).filter_map(|word| word.rsplit('/').next());
-    if unit.get("FragmentPath").starts_with("/run/systemd/generator") {
+    let mut hidden = hidden
+        .iter()
+        .filter_map(|path| path.trim_start_matches(['-', '+']).split(':').next());
+    let mut programs = unit
+        .commands()
+        .flat_map(|line| line.split([' ', ';']))
+        .filter_map(|word| word.rsplit('/').next());
+    if unit
+        .get("FragmentPath")
+        .starts_with("/run/systemd/generator")
+    {
         Some("another generator writes its unit file")
     } else if !unit.get("RootImage").is_empty() || !matches!(unit.get("RootDirectory"), "" | "/") {
         Some("it has its own root directory")
-    } else if denies("RestrictAddressFamilies", "AF_UNIX") || denies("SystemCallFilter", "connect") {
+    } else if denies("RestrictAddressFamilies", "AF_UNIX") || denies("SystemCallFilter", "connect")
+    {
         Some("it cannot use Unix sockets")
     } else if hidden.any(|path| ["/", "/run", "/usr", "/usr/bin"].contains(&path)) {
         Some("its sandbox hides /run or hotspare")
@@ -59,7 +74,11 @@ mod tests {
             ("RestrictAddressFamilies=AF_INET AF_UNIX", false),
             ("RestrictAddressFamilies=~", false),
         ] {
-            assert_eq!(obstacle(&Properties::parse(shown)).is_some(), is_refused, "{shown}");
+            assert_eq!(
+                obstacle(&Properties::parse(shown)).is_some(),
+                is_refused,
+                "{shown}"
+            );
         }
     }
 }

@@ -7,7 +7,10 @@ use std::path::Path;
 
 /// Returns the only node that has the group's data, if that data is no longer replicated.
 pub fn holder(group: &Group) -> Option<&String> {
-    group.candidates.first().filter(|_| group.removed_data.is_some() && group.candidates.len() == 1)
+    group
+        .candidates
+        .first()
+        .filter(|_| group.removed_data.is_some() && group.candidates.len() == 1)
 }
 
 /// Lists the ways to give `group` more candidates than `node`, which has its data.
@@ -35,8 +38,11 @@ pub fn refusal(group: &Group) -> Option<String> {
 
 /// Refuses `after` if it lets a node run `group` of `before`, or one of its resources, without its data.
 pub fn check(before: &Config, group: &Group, after: &Config) -> Option<String> {
-    let problem = check_candidates(before, group, after).or_else(|| check_moves(before, group, after))?;
-    Some(format!("{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."))
+    let problem =
+        check_candidates(before, group, after).or_else(|| check_moves(before, group, after))?;
+    Some(format!(
+        "{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."
+    ))
 }
 
 /// The last configuration that passed [`check`] and in which this node had local data. `hotspare keep` maintains it.
@@ -44,7 +50,10 @@ pub const RECORD: &str = "/var/lib/hotspare-keep/local-data.kdl";
 
 /// Returns the groups whose data only `node` has.
 pub fn groups_held<'a>(config: &'a Config, node: &'a str) -> impl Iterator<Item = &'a Group> {
-    config.groups.iter().filter(move |group| holder(group).is_some_and(|holder| holder == node))
+    config
+        .groups
+        .iter()
+        .filter(move |group| holder(group).is_some_and(|holder| holder == node))
 }
 
 /// Returns why [`check`] would have refused `active`, which was loaded without it, given the `record` of `node`.
@@ -54,7 +63,10 @@ pub fn left_behind(record: &Path, active: &Config, node: &str) -> Option<String>
     }
     let problem = match hotspare_config::load(record) {
         Ok(before) => groups_held(&before, node).find_map(|group| check(&before, group, active))?,
-        Err(_) => format!("cannot load {}, which lists the groups whose data only {node} has", record.display()),
+        Err(_) => format!(
+            "cannot load {}, which lists the groups whose data only {node} has",
+            record.display()
+        ),
     };
     problem.lines().next().map(str::to_owned)
 }
@@ -63,7 +75,10 @@ pub fn left_behind(record: &Path, active: &Config, node: &str) -> Option<String>
 /// apply. A volume of the destination is no exception, because it does not contain this data.
 fn check_moves(before: &Config, group: &Group, after: &Config) -> Option<String> {
     let node = holder(group)?;
-    let mut moves = before.moved_resources(after).into_iter().filter(|it| it.from == group.name);
+    let mut moves = before
+        .moved_resources(after)
+        .into_iter()
+        .filter(|it| it.from == group.name);
     let unsafe_move = moves.find(|it| after.group(&it.to).and_then(holder) != Some(node))?;
     Some(format!(
         "{unsafe_move}, but the data of {} is no longer replicated, and only {node} has it\n  to keep the data local, \
@@ -77,8 +92,14 @@ fn check_moves(before: &Config, group: &Group, after: &Config) -> Option<String>
 fn check_candidates(before: &Config, group: &Group, after: &Config) -> Option<String> {
     let new = after.group(&group.name)?;
     // Lost nodes are omitted from the candidates, so one that returns need not be new.
-    let gains_candidate = new.candidates.iter().any(|name| !group.candidates.contains(name) && !before.is_lost(name));
-    let starts_elsewhere = new.replica.as_ref().is_some_and(|replica| replica.first.as_ref() != holder(group));
+    let gains_candidate = new
+        .candidates
+        .iter()
+        .any(|name| !group.candidates.contains(name) && !before.is_lost(name));
+    let starts_elsewhere = new
+        .replica
+        .as_ref()
+        .is_some_and(|replica| replica.first.as_ref() != holder(group));
     refusal(group).filter(|_| gains_candidate && (!new.has_data() || starts_elsewhere))
 }
 
@@ -103,7 +124,11 @@ mod tests {
 
     fn config(lines: &str) -> Config {
         let head = include_str!("../../../../kdl-examples/three-node.kdl");
-        Config::parse("", &format!("{head}\ngroup \"g\" {{ unit \"g.service\"\n{lines}\n}}")).unwrap()
+        Config::parse(
+            "",
+            &format!("{head}\ngroup \"g\" {{ unit \"g.service\"\n{lines}\n}}"),
+        )
+        .unwrap()
     }
 
     fn change(before: &str, after: &str) -> Option<String> {
@@ -114,15 +139,25 @@ mod tests {
     #[test]
     fn a_lost_candidate_can_return_to_a_group_that_discarded_its_data() {
         let mut before = config(LOCAL);
-        before.forced = Some(hotspare_config::QuorumOverride::next(None, &["beta".to_owned()], "fire"));
-        assert_eq!(check(&before, before.group("g").unwrap(), &config(DISCARDED)), None);
+        before.forced = Some(hotspare_config::QuorumOverride::next(
+            None,
+            &["beta".to_owned()],
+            "fire",
+        ));
+        assert_eq!(
+            check(&before, before.group("g").unwrap(), &config(DISCARDED)),
+            None
+        );
     }
 
     #[test]
     fn a_candidate_without_the_local_data_is_refused() {
         for after in [DISCARDED, BOTH, r#"candidates "beta"; removed-data "1f""#] {
             let text = change(LOCAL, after).unwrap();
-            assert!(text.contains("only alpha has it") && text.contains("volume add NAME --group g"), "{text}");
+            assert!(
+                text.contains("only alpha has it") && text.contains("volume add NAME --group g"),
+                "{text}"
+            );
             assert!(text.contains("add a `replica` with first="), "{text}");
         }
     }
@@ -137,11 +172,18 @@ mod tests {
             let relocate = |old: &str, new: &str| {
                 let before = config(old);
                 let text = format!("{head}\n{rest}\ngroup \"h\" {{ unit \"g.service\"\n{new}\n}}");
-                check(&before, before.group("g").unwrap(), &Config::parse("", &text).unwrap())
+                check(
+                    &before,
+                    before.group("g").unwrap(),
+                    &Config::parse("", &text).unwrap(),
+                )
             };
             for new in [BOTH, DISCARDED, SINGLE, replicated, elsewhere] {
                 let text = relocate(LOCAL, new).unwrap();
-                assert!(text.contains("to group h") && text.contains("only alpha has it"), "{text}");
+                assert!(
+                    text.contains("to group h") && text.contains("only alpha has it"),
+                    "{text}"
+                );
             }
             assert_eq!(relocate(LOCAL, LOCAL), None);
             assert_eq!(relocate(SINGLE, BOTH), None);
@@ -150,14 +192,22 @@ mod tests {
 
     #[test]
     fn a_new_replica_must_start_from_the_local_data() {
-        let replica = |first: &str| format!("{BOTH}; replica \"db.service\" adapter=\"valkey\" first=\"{first}\"");
+        let replica = |first: &str| {
+            format!("{BOTH}; replica \"db.service\" adapter=\"valkey\" first=\"{first}\"")
+        };
         assert_eq!(change(LOCAL, &replica("alpha")), None);
-        assert!(change(LOCAL, &replica("beta")).unwrap().contains("first=\"alpha\""));
+        assert!(
+            change(LOCAL, &replica("beta"))
+                .unwrap()
+                .contains("first=\"alpha\"")
+        );
     }
 
     #[test]
     fn only_the_replacement_of_the_node_with_the_data_gets_a_warning() {
-        let warns = |lines: &str, node: &str| replacement_warning(config(lines).group("g").unwrap(), node).is_some();
+        let warns = |lines: &str, node: &str| {
+            replacement_warning(config(lines).group("g").unwrap(), node).is_some()
+        };
         assert!(warns(LOCAL, "alpha") && !warns(LOCAL, "beta") && !warns(SINGLE, "alpha"));
     }
 
@@ -169,7 +219,10 @@ mod tests {
             (LOCAL, replicated),
             (replicated, LOCAL),
             (replicated, DISCARDED),
-            (DISCARDED, r#"candidates "alpha" "beta" "witness"; removed-data "1f""#),
+            (
+                DISCARDED,
+                r#"candidates "alpha" "beta" "witness"; removed-data "1f""#,
+            ),
             (LOCAL, SINGLE),
             (SINGLE, BOTH),
         ] {

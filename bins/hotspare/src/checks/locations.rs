@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 pub fn problems(config: &Config) -> BTreeSet<String> {
     let me = identity::this_node(config, None).ok();
-    config.location_problems(|node, path| me.filter(|me| me.name == node).and_then(|_| resolve(path)))
+    config
+        .location_problems(|node, path| me.filter(|me| me.name == node).and_then(|_| resolve(path)))
 }
 
 /// Follows the symbolic links in the part of `path` that exists.
@@ -22,9 +23,20 @@ pub fn resolve(path: &Path) -> Option<PathBuf> {
 
 /// Rejects unsafe places. Those that the cluster already uses do not block an unrelated change.
 pub fn ensure_safe(config: &Config) -> Result<(), Failure> {
-    let existing = active::last_applied().as_ref().map(problems).unwrap_or_default();
-    let new: Vec<String> = problems(config).difference(&existing).take(limits::SHOWN).cloned().collect();
-    if new.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, new.join("\nhotspare: "))) }
+    let existing = active::last_applied()
+        .as_ref()
+        .map(problems)
+        .unwrap_or_default();
+    let new: Vec<String> = problems(config)
+        .difference(&existing)
+        .take(limits::SHOWN)
+        .cloned()
+        .collect();
+    if new.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::Config, new.join("\nhotspare: ")))
+    }
 }
 
 #[cfg(test)]
@@ -34,8 +46,13 @@ mod tests {
     /// Parses a group with these lines, as a daemon must be able to, and returns its problems.
     fn check(lines: &str) -> String {
         let head = include_str!("../../../../kdl-examples/three-node.kdl");
-        let text = format!("{head}\ngroup \"g\" {{ candidates \"alpha\"; unit \"g.service\"; {lines}; }}");
-        Config::parse("", &text).unwrap().location_problems(|_, path| resolve(path)).into_iter().collect()
+        let text =
+            format!("{head}\ngroup \"g\" {{ candidates \"alpha\"; unit \"g.service\"; {lines}; }}");
+        Config::parse("", &text)
+            .unwrap()
+            .location_problems(|_, path| resolve(path))
+            .into_iter()
+            .collect()
     }
 
     fn volume(name: &str, backing: &str, place: &str, more: &str) -> String {
@@ -51,7 +68,12 @@ mod tests {
             for place in places.split(' ') {
                 for lines in [
                     volume("a", r#""/dev/a""#, place, ""),
-                    volume("a", r#""/dev/a""#, "/srv/a", &format!(r#"bind "/srv/a/x" "{place}";"#)),
+                    volume(
+                        "a",
+                        r#""/dev/a""#,
+                        "/srv/a",
+                        &format!(r#"bind "/srv/a/x" "{place}";"#),
+                    ),
                     format!(r#"shared "/dev/a" {{ mount "{place}" type="ext4"; }}"#),
                 ] {
                     assert_eq!(check(&lines).contains("cannot mount"), refused, "{lines}");
@@ -62,21 +84,46 @@ mod tests {
 
     #[test]
     fn replicas_stay_outside_mounts_and_temporary_directories() {
-        let other = volume("b", r#""/dev/b""#, "/srv/b", r#"bind "/srv/b/x" "/srv/bound";"#);
-        let with = |backing: String| check(&format!("{other}; {}", volume("a", &backing, "/srv/a", "")));
-        for file in ["/srv/a/f", "/srv/b/f", "/srv/bound/f", "/srv/c/..//a/f", "/tmp/f", "/var/tmp/f", "/dev/shm/f"] {
+        let other = volume(
+            "b",
+            r#""/dev/b""#,
+            "/srv/b",
+            r#"bind "/srv/b/x" "/srv/bound";"#,
+        );
+        let with =
+            |backing: String| check(&format!("{other}; {}", volume("a", &backing, "/srv/a", "")));
+        for file in [
+            "/srv/a/f",
+            "/srv/b/f",
+            "/srv/bound/f",
+            "/srv/c/..//a/f",
+            "/tmp/f",
+            "/var/tmp/f",
+            "/dev/shm/f",
+        ] {
             assert!(with(format!("{file:?}")).contains(file), "{file}");
-            assert!(with(format!("\"/dev/a\" metadata={file:?}")).contains(file), "{file}");
+            assert!(
+                with(format!("\"/dev/a\" metadata={file:?}")).contains(file),
+                "{file}"
+            );
         }
-        assert!(with(r#""/proc/self/root/srv/a/f""#.into()).contains("inside"), "a link is followed");
+        assert!(
+            with(r#""/proc/self/root/srv/a/f""#.into()).contains("inside"),
+            "a link is followed"
+        );
         assert_eq!(with(r#""/srv/a.img""#.into()), "");
     }
 
     #[test]
     fn binds_are_limited() {
         for count in [limits::BINDS, limits::BINDS + 1] {
-            let binds: String = (0..count).map(|n| format!("bind \"/srv/a/{n}\" \"/srv/{n}\"\n")).collect();
-            assert_eq!(check(&volume("a", r#""/dev/a""#, "/srv/a", &binds)).is_empty(), count == limits::BINDS);
+            let binds: String = (0..count)
+                .map(|n| format!("bind \"/srv/a/{n}\" \"/srv/{n}\"\n"))
+                .collect();
+            assert_eq!(
+                check(&volume("a", r#""/dev/a""#, "/srv/a", &binds)).is_empty(),
+                count == limits::BINDS
+            );
         }
     }
 }

@@ -14,17 +14,28 @@ const MTU_MIN: u32 = 1280;
 /// Probes the paths to the other replicas of `group`. Peers that do not answer pings are skipped.
 pub fn check_paths(config: &Config, me: &Node, group: &Group, report: &mut Report) {
     if output("ping", &["-V"]).is_none() {
-        return report.warn("network", "cannot check the path MTU to the other replicas: install ping (iputils-ping)");
+        return report.warn(
+            "network",
+            "cannot check the path MTU to the other replicas: install ping (iputils-ping)",
+        );
     }
-    let others = group.candidates.iter().filter(|name| **name != me.name && !config.is_lost(name));
+    let others = group
+        .candidates
+        .iter()
+        .filter(|name| **name != me.name && !config.is_lost(name));
     for node in others.filter_map(|name| config.node(name)) {
         for link in node.links.iter().flat_map(resolver::lookup).flatten() {
-            let Some(sent) = interface_mtu(link) else { continue };
+            let Some(sent) = interface_mtu(link) else {
+                continue;
+            };
             match find_path_mtu(sent, |size| ping(link, size)) {
-                Some(limit) if limit < sent => report.bad("network", describe(&node.name, link, limit, sent)),
-                Some(_) => {
-                    report.passed("network", format!("packets of {sent} bytes arrive at {} ({link})", node.name))
+                Some(limit) if limit < sent => {
+                    report.bad("network", describe(&node.name, link, limit, sent))
                 }
+                Some(_) => report.passed(
+                    "network",
+                    format!("packets of {sent} bytes arrive at {} ({link})", node.name),
+                ),
                 None => {}
             }
         }
@@ -48,9 +59,28 @@ fn interface_mtu(link: IpAddr) -> Option<u32> {
 
 /// Returns whether an unfragmented ping of `size` bytes, including headers, gets a reply.
 fn ping(link: IpAddr, size: u32) -> bool {
-    let data = size.saturating_sub(HEADERS[usize::from(link.is_ipv6())]).to_string();
-    output("ping", &["-n", "-q", "-c", "2", "-i", "0.2", "-W", "1", "-M", "do", "-s", &data, &link.to_string()])
-        .is_some()
+    let data = size
+        .saturating_sub(HEADERS[usize::from(link.is_ipv6())])
+        .to_string();
+    output(
+        "ping",
+        &[
+            "-n",
+            "-q",
+            "-c",
+            "2",
+            "-i",
+            "0.2",
+            "-W",
+            "1",
+            "-M",
+            "do",
+            "-s",
+            &data,
+            &link.to_string(),
+        ],
+    )
+    .is_some()
 }
 
 /// Bisects for the largest packet that `arrives`, to within 8 bytes. Returns `None` if even a small one is lost.
@@ -81,10 +111,23 @@ mod tests {
             let found = find_path_mtu(1500, through(limit)).unwrap();
             assert!((limit - 8..=limit).contains(&found), "{limit}: {found}");
         }
-        assert!(find_path_mtu(9000, through(1500)).is_some_and(|found| (1492..=1500).contains(&found)));
-        assert_eq!(find_path_mtu(1500, through(600)), Some(100), "below the search range");
-        assert_eq!(find_path_mtu(1500, through(0)), None, "nothing answers a ping");
+        assert!(
+            find_path_mtu(9000, through(1500)).is_some_and(|found| (1492..=1500).contains(&found))
+        );
+        assert_eq!(
+            find_path_mtu(1500, through(600)),
+            Some(100),
+            "below the search range"
+        );
+        assert_eq!(
+            find_path_mtu(1500, through(0)),
+            None,
+            "nothing answers a ping"
+        );
         let text = describe("beta", "192.0.2.2".parse().unwrap(), 1396, 1500);
-        assert!(text.contains("path MTU to beta (192.0.2.2) is 1396"), "{text}");
+        assert!(
+            text.contains("path MTU to beta (192.0.2.2) is 1396"),
+            "{text}"
+        );
     }
 }

@@ -16,8 +16,15 @@ fn root_commands<'a>(config: &'a Config, node: &'a str) -> Vec<&'a [String]> {
         }
     }
     for group in config.groups_of(node) {
-        commands.extend(group.attachments().map(|(.., attach)| attach.command.as_slice()));
-        let probes = group.probes.iter().filter(|probe| matches!(probe.user.as_deref(), Some("root" | "0")));
+        commands.extend(
+            group
+                .attachments()
+                .map(|(.., attach)| attach.command.as_slice()),
+        );
+        let probes = group
+            .probes
+            .iter()
+            .filter(|probe| matches!(probe.user.as_deref(), Some("root" | "0")));
         for probe in probes.chain(&group.uplinks).chain(&group.checks) {
             match &probe.kind {
                 ProbeKind::Exec(words) => commands.push(words),
@@ -30,19 +37,34 @@ fn root_commands<'a>(config: &'a Config, node: &'a str) -> Vec<&'a [String]> {
 
 /// Checks whether an argument is code, which a wrapper or an interpreter may run.
 fn is_code(path: &Path) -> bool {
-    let is_script = path.extension().is_some_and(|suffix| ["sh", "py", "pl", "rb"].iter().any(|it| suffix == *it));
+    let is_script = path
+        .extension()
+        .is_some_and(|suffix| ["sh", "py", "pl", "rb"].iter().any(|it| suffix == *it));
     path.is_absolute()
-        && path.metadata().is_ok_and(|it| it.is_file() && (is_script || it.permissions().mode() & 0o111 != 0))
+        && path
+            .metadata()
+            .is_ok_and(|it| it.is_file() && (is_script || it.permissions().mode() & 0o111 != 0))
 }
 
 /// Returns the files that `node` executes as root.
 pub fn run_as_root(config: &Config, node: &str) -> Vec<PathBuf> {
-    let plugins = std::fs::read_dir(super::health::PLUGIN_DIRECTORY).into_iter().flatten().flatten();
+    let plugins = std::fs::read_dir(super::health::PLUGIN_DIRECTORY)
+        .into_iter()
+        .flatten()
+        .flatten();
     let mut files: Vec<PathBuf> = plugins.map(|entry| entry.path()).collect();
-    for (program, arguments) in root_commands(config, node).into_iter().filter_map(<[String]>::split_first) {
+    for (program, arguments) in root_commands(config, node)
+        .into_iter()
+        .filter_map(<[String]>::split_first)
+    {
         files.extend(find_program(program));
         if !Path::new(program).ends_with("runuser") {
-            files.extend(arguments.iter().map(PathBuf::from).filter(|path| is_code(path)));
+            files.extend(
+                arguments
+                    .iter()
+                    .map(PathBuf::from)
+                    .filter(|path| is_code(path)),
+            );
         }
     }
     files
@@ -68,13 +90,29 @@ mod tests {
             }"#;
         let directory = tempfile::tempdir().unwrap();
         let place = |kind: &str| format!("{}/{kind}-", directory.path().display());
-        let text = text.replace("/ROOT/", &place("root")).replace("/OTHER/", &place("other"));
-        let files = || text.split('"').filter(|word| Path::new(word).starts_with(&directory));
+        let text = text
+            .replace("/ROOT/", &place("root"))
+            .replace("/OTHER/", &place("other"));
+        let files = || {
+            text.split('"')
+                .filter(|word| Path::new(word).starts_with(&directory))
+        };
         files().for_each(|file| std::fs::write(file, "").unwrap());
         let head = include_str!("../../../../kdl-examples/three-node.kdl");
-        let config = Config::parse("", &format!("{head}{text}")).unwrap_or_else(|it| panic!("{}", it.render(false)));
-        assert!(root_commands(&config, "alpha").iter().any(|words| words[0] == "fence_x"));
+        let config = Config::parse("", &format!("{head}{text}"))
+            .unwrap_or_else(|it| panic!("{}", it.render(false)));
+        assert!(
+            root_commands(&config, "alpha")
+                .iter()
+                .any(|words| words[0] == "fence_x")
+        );
         let found = run_as_root(&config, "alpha");
-        files().for_each(|file| assert_eq!(found.contains(&file.into()), file.starts_with(&place("root")), "{file}"));
+        files().for_each(|file| {
+            assert_eq!(
+                found.contains(&file.into()),
+                file.starts_with(&place("root")),
+                "{file}"
+            )
+        });
     }
 }

@@ -33,10 +33,18 @@ impl Properties {
     pub fn parse(text: &str) -> Properties {
         let mut all: BTreeMap<String, String> = BTreeMap::new();
         for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
-            let before = all.remove(key).filter(|_| key.starts_with("Exec") || key == "EnvironmentFiles");
-            all.insert(key.to_owned(), before.map_or_else(|| value.to_owned(), |before| format!("{before}\n{value}")));
+            let before = all
+                .remove(key)
+                .filter(|_| key.starts_with("Exec") || key == "EnvironmentFiles");
+            all.insert(
+                key.to_owned(),
+                before.map_or_else(|| value.to_owned(), |before| format!("{before}\n{value}")),
+            );
         }
-        Properties { values: all, shown: text.to_owned() }
+        Properties {
+            values: all,
+            shown: text.to_owned(),
+        }
     }
 
     pub fn get(&self, key: &str) -> &str {
@@ -45,22 +53,37 @@ impl Properties {
 
     /// Returns the items of several list properties.
     pub fn list(&self, keys: &[&str]) -> Vec<String> {
-        keys.iter().flat_map(|key| split_list(self.get(key))).collect()
+        keys.iter()
+            .flat_map(|key| split_list(self.get(key)))
+            .collect()
     }
 
     /// Returns the unit's file and its drop-ins, or `None` if it has none or one cannot be read. `systemctl cat` would
     /// scan all unit directories for this.
     fn file_text(&self) -> Option<String> {
         let fragment = Some(self.get("FragmentPath").to_owned()).filter(|path| !path.is_empty());
-        let read = |path: String| Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned() + "\n\n");
-        let text: Option<String> = fragment.into_iter().chain(self.list(&["DropInPaths"])).map(read).collect();
+        let read = |path: String| {
+            Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned() + "\n\n")
+        };
+        let text: Option<String> = fragment
+            .into_iter()
+            .chain(self.list(&["DropInPaths"]))
+            .map(read)
+            .collect();
         text.filter(|text| !text.is_empty())
     }
 
     /// Returns the command lines that a start runs.
     pub fn commands(&self) -> impl Iterator<Item = &str> {
-        let lines = ["ExecStartPre", "ExecStart", "ExecStartPost"].into_iter().flat_map(|key| self.get(key).lines());
-        let lines = lines.filter_map(|line| line.split_once("argv[]=")?.1.split(" ; ignore_errors=").next());
+        let lines = ["ExecStartPre", "ExecStart", "ExecStartPost"]
+            .into_iter()
+            .flat_map(|key| self.get(key).lines());
+        let lines = lines.filter_map(|line| {
+            line.split_once("argv[]=")?
+                .1
+                .split(" ; ignore_errors=")
+                .next()
+        });
         lines.map(|line| hotspare_generator::hostname::original_command(line).unwrap_or(line))
     }
 }
@@ -75,7 +98,14 @@ pub struct LoadedUnits {
 impl LoadedUnits {
     /// Queries the listed units of `groups` in advance.
     pub fn prefetch(groups: &[&Group]) -> LoadedUnits {
-        let listed = |group: &&Group| [group.units.clone(), group.standby_units.clone(), group.path_units()].concat();
+        let listed = |group: &&Group| {
+            [
+                group.units.clone(),
+                group.standby_units.clone(),
+                group.path_units(),
+            ]
+            .concat()
+        };
         LoadedUnits::query(&groups.iter().flat_map(listed).collect::<Vec<_>>())
     }
 
@@ -87,8 +117,13 @@ impl LoadedUnits {
             let sections: Vec<&str> = text.split("\n\n").collect();
             // systemctl stops at a unit that it cannot show. The units are then queried one by one.
             if sections.len() == batch.len() {
-                let properties = sections.into_iter().map(|text| Rc::new(Properties::parse(text)));
-                loaded.cache.borrow_mut().extend(batch.iter().cloned().zip(properties));
+                let properties = sections
+                    .into_iter()
+                    .map(|text| Rc::new(Properties::parse(text)));
+                loaded
+                    .cache
+                    .borrow_mut()
+                    .extend(batch.iter().cloned().zip(properties));
             }
         }
         loaded
@@ -96,7 +131,11 @@ impl LoadedUnits {
 
     pub fn get(&self, unit: &str) -> Rc<Properties> {
         let query = || Rc::new(Properties::parse(&show([unit])));
-        self.cache.borrow_mut().entry(unit.to_owned()).or_insert_with(query).clone()
+        self.cache
+            .borrow_mut()
+            .entry(unit.to_owned())
+            .or_insert_with(query)
+            .clone()
     }
 
     /// Returns a unit's properties and the text of its files, if it has any and all can be read.
@@ -118,12 +157,21 @@ impl UnitGraph for LoadedUnits {
     fn id(&self, unit: &str) -> String {
         // Only listed units can be aliases, and those are prefetched. systemd reports dependencies by their real names.
         let cache = self.cache.borrow();
-        cache.get(unit).map(|properties| properties.get("Id")).filter(|id| !id.is_empty()).unwrap_or(unit).to_owned()
+        cache
+            .get(unit)
+            .map(|properties| properties.get("Id"))
+            .filter(|id| !id.is_empty())
+            .unwrap_or(unit)
+            .to_owned()
     }
 
     fn is_private(&self, unit: &str, members: &[String]) -> bool {
         let properties = self.get(unit);
-        let users = [properties.list(&PULLED_IN_BY), properties.list(&["TriggeredBy"])].concat();
+        let users = [
+            properties.list(&PULLED_IN_BY),
+            properties.list(&["TriggeredBy"]),
+        ]
+        .concat();
         // systemd does not know the dependencies of units that it has not loaded, so the files are consulted too.
         properties.get("LoadState") == "loaded"
             && users.iter().all(|user| members.contains(user))
@@ -132,7 +180,10 @@ impl UnitGraph for LoadedUnits {
 }
 
 fn show<'a>(units: impl IntoIterator<Item = &'a str>) -> String {
-    let arguments: Vec<&str> = ["show", "-p", PROPERTIES, "--"].into_iter().chain(units).collect();
+    let arguments: Vec<&str> = ["show", "-p", PROPERTIES, "--"]
+        .into_iter()
+        .chain(units)
+        .collect();
     output("systemctl", &arguments).unwrap_or_default()
 }
 
@@ -145,7 +196,10 @@ mod tests {
         let properties = Properties::parse(
             "Requires=a.socket \"b@c\\\\x2dd.service\"\nWants=\nExecStart={ path=/bin/x ; argv[]=x y=z ; ignore_errors=no }\n",
         );
-        assert_eq!(properties.list(&["Requires", "Wants", "BindsTo"]), ["a.socket", r"b@c\x2dd.service"]);
+        assert_eq!(
+            properties.list(&["Requires", "Wants", "BindsTo"]),
+            ["a.socket", r"b@c\x2dd.service"]
+        );
         assert_eq!(properties.commands().collect::<Vec<_>>(), ["x y=z"]);
         assert_eq!(properties.get("Result"), "");
     }
@@ -163,7 +217,10 @@ mod tests {
             text(format!("FragmentPath={path}/my app.service\n{drop_ins}")).unwrap(),
             "A=1\n\nB=\u{fffd}\n\n\n\n"
         );
-        assert_eq!(text(format!("FragmentPath={path}/deleted.service\n{drop_ins}")), None);
+        assert_eq!(
+            text(format!("FragmentPath={path}/deleted.service\n{drop_ins}")),
+            None
+        );
         assert_eq!(text("FragmentPath=\nDropInPaths=\n".into()), None);
     }
 }

@@ -25,26 +25,42 @@ fn check_replica(unit: &str, properties: &Properties, group: &Group, report: &mu
     let slice = Group::replica_slice(&group.name);
     let generated = properties.get("DropInPaths").contains("/50-hotspare.conf");
     match (properties.get("LoadState"), properties.get("Type")) {
-        ("loaded", "oneshot") => report.bad("unit", format!("{unit} is a oneshot: name the unit that runs the server")),
+        ("loaded", "oneshot") => report.bad(
+            "unit",
+            format!("{unit} is a oneshot: name the unit that runs the server"),
+        ),
         ("loaded", _) if generated && properties.get("Slice") != slice => {
-            report.bad("unit", format!("{unit} must run in {slice}: remove Slice= from its drop-ins"));
+            report.bad(
+                "unit",
+                format!("{unit} must run in {slice}: remove Slice= from its drop-ins"),
+            );
         }
         ("loaded", _) => report.passed("unit", format!("{unit} is suitable as a replica")),
-        (state, _) => report.bad("unit", format!("{unit} cannot be loaded ({state}): systemctl status {unit}")),
+        (state, _) => report.bad(
+            "unit",
+            format!("{unit} cannot be loaded ({state}): systemctl status {unit}"),
+        ),
     }
 }
 
 pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
-    let lease_client_active = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
+    let lease_client_active =
+        output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
     for path in group.path_units() {
         if let Some(why) = explain_inactive(&path, &shown.get(&path), lease_client_active) {
-            report.bad("unit", format!("{path} is not active, so this node cannot change its role: {why}"));
+            report.bad(
+                "unit",
+                format!("{path} is not active, so this node cannot change its role: {why}"),
+            );
         }
     }
     if group.fails_over_on_hang.is_none() && !group.units.is_empty() {
         let name = &group.name;
         let advice = "add `on-hang \"failover\"` to the group, or `on-hang \"warn\"` if it serves one client at a time";
-        report.warn("unit", format!("a hung server of {name} causes only a warning: {advice}"));
+        report.warn(
+            "unit",
+            format!("a hung server of {name} causes only a warning: {advice}"),
+        );
     }
     for address in &group.addresses {
         check_listeners(group, address.net.ip(), report);
@@ -69,7 +85,10 @@ fn explain_inactive(path: &str, shown: &Properties, lease_client_active: bool) -
 }
 
 fn instances() -> String {
-    std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances").unwrap_or_default().trim().to_owned()
+    std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances")
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
 }
 
 /// Checks the properties of one unit.
@@ -77,17 +96,39 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
     let get = |key: &str| properties.get(key);
     match get("LoadState") {
         "loaded" => {}
-        "masked" => return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}")),
-        "not-found" => return report.bad("unit", format!("{unit} is not installed here, so the group cannot start")),
-        other => return report.bad("unit", format!("{unit} cannot be loaded ({other}): systemctl status {unit}")),
+        "masked" => {
+            return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}"));
+        }
+        "not-found" => {
+            return report.bad(
+                "unit",
+                format!("{unit} is not installed here, so the group cannot start"),
+            );
+        }
+        other => {
+            return report.bad(
+                "unit",
+                format!("{unit} cannot be loaded ({other}): systemctl status {unit}"),
+            );
+        }
     }
     let before = report.0.len();
     if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
-        report.bad("unit", format!("{unit} is a oneshot service that does not stay active: set RemainAfterExit=yes"));
+        report.bad(
+            "unit",
+            format!(
+                "{unit} is a oneshot service that does not stay active: set RemainAfterExit=yes"
+            ),
+        );
     }
-    if ["path=/bin/true", "path=/usr/bin/true", "-- /bin/true", "-- /usr/bin/true"]
-        .iter()
-        .any(|it| get("ExecStart").contains(it))
+    if [
+        "path=/bin/true",
+        "path=/usr/bin/true",
+        "-- /bin/true",
+        "-- /usr/bin/true",
+    ]
+    .iter()
+    .any(|it| get("ExecStart").contains(it))
     {
         report.bad(
             "unit",
@@ -96,7 +137,12 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             ),
         );
     }
-    for (n, ip) in group.addresses.iter().map(|address| address.net.ip()).enumerate().filter(|_| !group.addresses_first)
+    for (n, ip) in group
+        .addresses
+        .iter()
+        .map(|address| address.net.ip())
+        .enumerate()
+        .filter(|_| !group.addresses_first)
     {
         if properties
             .commands()
@@ -119,16 +165,27 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
         check_placement(unit, properties, group, report);
     }
     if get("Type") == "dbus" {
-        report.warn("unit", format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"));
+        report.warn(
+            "unit",
+            format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"),
+        );
     }
-    let wanted: Vec<&str> = get("WantedBy").split_whitespace().filter(|by| !by.starts_with("cluster-")).collect();
+    let wanted: Vec<&str> = get("WantedBy")
+        .split_whitespace()
+        .filter(|by| !by.starts_with("cluster-"))
+        .collect();
     if !wanted.is_empty() {
         report.passed(
             "unit",
-            format!("{unit} is enabled in {}: its start at boot is skipped, which is harmless", wanted.join(", ")),
+            format!(
+                "{unit} is enabled in {}: its start at boot is skipped, which is harmless",
+                wanted.join(", ")
+            ),
         );
     }
-    if get("TimeoutStopUSec") == "infinity" || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX) {
+    if get("TimeoutStopUSec") == "infinity"
+        || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX)
+    {
         report.warn(
             "unit",
             format!(
@@ -149,16 +206,23 @@ pub fn check_placement(unit: &str, properties: &Properties, group: &Group, repor
         return;
     }
     // systemd turns these directories into symbolic links, which fails if one is or contains a mount point.
-    for (key, base) in [("StateDirectory", "/var/lib"), ("CacheDirectory", "/var/cache"), ("LogsDirectory", "/var/log")]
-    {
+    for (key, base) in [
+        ("StateDirectory", "/var/lib"),
+        ("CacheDirectory", "/var/cache"),
+        ("LogsDirectory", "/var/log"),
+    ] {
         for mount in hotspare_generator::mounts::all(group) {
             if properties
                 .list(&[key])
                 .iter()
                 .any(|name| Path::new(&mount.mount_point).starts_with(Path::new(base).join(name)))
             {
-                let (place, private) =
-                    (&mount.mount_point, mount.mount_point.replacen(base, &format!("{base}/private"), 1));
+                let (place, private) = (
+                    &mount.mount_point,
+                    mount
+                        .mount_point
+                        .replacen(base, &format!("{base}/private"), 1),
+                );
                 report.bad(
                     "unit",
                     format!(
@@ -172,21 +236,31 @@ pub fn check_placement(unit: &str, properties: &Properties, group: &Group, repor
 
 /// Parses a systemctl time span such as "1min 30s".
 fn span(text: &str) -> Option<Duration> {
-    text.split_whitespace().map(hotspare_config::parse_duration).sum()
+    text.split_whitespace()
+        .map(hotspare_config::parse_duration)
+        .sum()
 }
 
 /// Reports processes that listen on a group's address from outside its slice, such as containers or manually started
 /// daemons. The gate would not stop them.
 fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
-    let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else { return };
+    let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else {
+        return;
+    };
     let slice = format!("cluster-{}.slice", group.name);
     let mut listeners: Vec<String> = Vec::new();
-    for pid in sockets.split("pid=").skip(1).filter_map(|rest| rest.split(',').next()) {
-        let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup")).unwrap_or_default();
+    for pid in sockets
+        .split("pid=")
+        .skip(1)
+        .filter_map(|rest| rest.split(',').next())
+    {
+        let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup"))
+            .unwrap_or_default();
         if cgroup.is_empty() || cgroup.contains(&slice) {
             continue;
         }
-        let name = std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
+        let name =
+            std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
         let text = format!("pid {pid} ({})", name.trim());
         if !listeners.contains(&text) {
             listeners.push(text);
@@ -208,20 +282,29 @@ mod tests {
     fn findings(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
         let config = hotspare_config::Config::parse("three-node.kdl", text).unwrap();
-        let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n".to_owned();
+        let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n"
+            .to_owned();
         let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
         let properties = Properties::parse(&[usual].into_iter().chain(own).collect::<String>());
         let mut report = Report::default();
         check_unit("web.service", &properties, &config.groups[0], &mut report);
-        report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect()
+        report
+            .0
+            .into_iter()
+            .map(|finding| (finding.grade, finding.text))
+            .collect()
     }
 
     #[test]
     fn rejects_a_mount_on_the_state_directory_of_a_dynamic_user() {
         let properties = Properties::parse("DynamicUser=yes\nStateDirectory=shop\n");
         let check = |place| {
-            let text = include_str!("../../../../tests/golden/05-volume/cluster.kdl").replace("/srv/shop-data", place);
-            let (config, mut report) = (hotspare_config::Config::parse("", &text).unwrap(), Report::default());
+            let text = include_str!("../../../../tests/golden/05-volume/cluster.kdl")
+                .replace("/srv/shop-data", place);
+            let (config, mut report) = (
+                hotspare_config::Config::parse("", &text).unwrap(),
+                Report::default(),
+            );
             check_placement("shop.service", &properties, &config.groups[0], &mut report);
             report.texts(Grade::Bad).concat()
         };
@@ -233,7 +316,12 @@ mod tests {
     fn explains_inactive_path_units() {
         let why = |load: &str, result: &str, lease_client_active| {
             let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
-            explain_inactive("cluster-take.path", &Properties::parse(&shown), lease_client_active).unwrap()
+            explain_inactive(
+                "cluster-take.path",
+                &Properties::parse(&shown),
+                lease_client_active,
+            )
+            .unwrap()
         };
         assert!(why("not-found", "success", false).contains("daemon-reload"));
         assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
@@ -250,48 +338,121 @@ mod tests {
         let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
         let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
         let cases: [Case<'_>; 22] = [
-            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Passed, "suitable for a group"),
-            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Passed, "suitable for a group"),
-            (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variables expand"),
-            (&[("ExecStartPost", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
-            (&[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")], Grade::Bad, "--cgroup-parent"),
             (
-                &[("ExecStartPre", "argv[]=podman run --cgroupns=host --cgroups=no-conmon x")],
+                &[("ExecStartPost", "argv[]=docker exec app npm run migrate")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStartPre", "argv[]=systemctl start docker")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")],
+                Grade::Warn,
+                "if the variables expand",
+            ),
+            (
+                &[("ExecStartPost", route)],
+                Grade::Bad,
+                "WantedBy=cluster-address-1.service",
+            ),
+            (
+                &[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")],
+                Grade::Bad,
+                "--cgroup-parent",
+            ),
+            (
+                &[(
+                    "ExecStartPre",
+                    "argv[]=podman run --cgroupns=host --cgroups=no-conmon x",
+                )],
                 Grade::Bad,
                 "--cgroups=split",
             ),
-            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Passed, "suitable for a group"),
-            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Passed, "suitable for a group"),
+            (
+                &[("ExecStart", "argv[]=podman run --cgroups split x")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStartPre", "argv[]=docker network create x")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
             (
                 &[
-                    ("ExecStartPre", "argv[]=docker create --cgroup-parent=cluster-default.slice x"),
+                    (
+                        "ExecStartPre",
+                        "argv[]=docker create --cgroup-parent=cluster-default.slice x",
+                    ),
                     ("ExecStart", "argv[]=docker start x"),
                 ],
                 Grade::Passed,
                 "suitable for a group",
             ),
-            (&[("ExecStart", "argv[]=virsh start x")], Grade::Warn, "<partition>/cluster/default"),
+            (
+                &[("ExecStart", "argv[]=virsh start x")],
+                Grade::Warn,
+                "<partition>/cluster/default",
+            ),
             (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
-            (&[("ExecStart", docker)], Grade::Bad, "--cgroup-parent=cluster-default.slice"),
-            (&[("ExecStart", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
+            (
+                &[("ExecStart", docker)],
+                Grade::Bad,
+                "--cgroup-parent=cluster-default.slice",
+            ),
+            (
+                &[("ExecStart", route)],
+                Grade::Bad,
+                "WantedBy=cluster-address-1.service",
+            ),
             (&[], Grade::Passed, "suitable for a group"),
             (
                 &[("WantedBy", "multi-user.target cluster-primary.target")],
                 Grade::Passed,
                 "enabled in multi-user.target:",
             ),
-            (&[("TriggeredBy", "web.socket")], Grade::Passed, "suitable for a group"),
+            (
+                &[("TriggeredBy", "web.socket")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
             (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
-            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Passed, "suitable for a group"),
-            (&[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")], Grade::Bad, "list the unit that does the work"),
+            (
+                &[("Type", "oneshot"), ("RemainAfterExit", "yes")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")],
+                Grade::Bad,
+                "list the unit that does the work",
+            ),
             (&[("Type", "dbus")], Grade::Warn, "activated by D-Bus"),
-            (&[("TimeoutStopUSec", "infinity")], Grade::Warn, "TimeoutStopSec="),
-            (&[("LoadState", "not-found")], Grade::Bad, "not installed here"),
+            (
+                &[("TimeoutStopUSec", "infinity")],
+                Grade::Warn,
+                "TimeoutStopSec=",
+            ),
+            (
+                &[("LoadState", "not-found")],
+                Grade::Bad,
+                "not installed here",
+            ),
         ];
         for (pairs, grade, text) in cases {
             let found = findings(pairs);
-            assert!(found.iter().any(|(g, t)| *g == grade && t.contains(text)), "{pairs:?}: {found:?}");
-            assert_eq!(found.iter().map(|(grade, _)| *grade).max(), Some(grade), "{pairs:?}: {found:?}");
+            assert!(
+                found.iter().any(|(g, t)| *g == grade && t.contains(text)),
+                "{pairs:?}: {found:?}"
+            );
+            assert_eq!(
+                found.iter().map(|(grade, _)| *grade).max(),
+                Some(grade),
+                "{pairs:?}: {found:?}"
+            );
         }
     }
 }

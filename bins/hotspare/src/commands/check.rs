@@ -15,11 +15,18 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
         Ok(config) => {
             let errors = checks::devices::problems(&config);
             if !errors.is_empty() {
-                return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), errors.join("\n"))));
+                return Err(Failure::new(
+                    Exit::Config,
+                    format!("{}: {}", file.display(), errors.join("\n")),
+                ));
             }
             checks::locations::ensure_safe(&config)?;
             checks::ensure_gateable(&config, active::running_config().as_ref())?;
-            let groups: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
+            let groups: Vec<_> = config
+                .groups
+                .iter()
+                .map(|group| group.name.as_str())
+                .collect();
             print(format!(
                 "{}: valid; cluster {}, {} nodes, {} voters, groups: {}\n",
                 file.display(),
@@ -29,13 +36,25 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
                 groups.join(", ")
             ));
             print(caveats(&config));
-            checks::locations::problems(&config).iter().for_each(|text| say!("note: {text}"));
-            print(checks::notes(&config).iter().map(|note| format!("note: {note}\n")).collect::<String>());
+            checks::locations::problems(&config)
+                .iter()
+                .for_each(|text| say!("note: {text}"));
+            print(
+                checks::notes(&config)
+                    .iter()
+                    .map(|note| format!("note: {note}\n"))
+                    .collect::<String>(),
+            );
             let missing = components::missing(&config);
             if permissions::is_installed(file) && !missing.is_empty() {
                 return Err(Failure::new(Exit::Config, missing.join("\nhotspare: ")));
             }
-            print(missing.iter().map(|line| format!("note: {line}\n")).collect::<String>());
+            print(
+                missing
+                    .iter()
+                    .map(|line| format!("note: {line}\n"))
+                    .collect::<String>(),
+            );
             Ok(check_permissions(file))
         }
         Err(hotspare_config::LoadError::Invalid(problems)) => {
@@ -58,8 +77,15 @@ fn check_permissions(file: &Path) -> Exit {
         return Exit::Done;
     }
     let (unreadable, writable) = (permissions::unreadable(file), permissions::writable(file));
-    unreadable.iter().chain(&writable).for_each(|why| eprintln!("hotspare: {why}"));
-    if unreadable.is_some() { Exit::Config } else { Exit::Done }
+    unreadable
+        .iter()
+        .chain(&writable)
+        .for_each(|why| eprintln!("hotspare: {why}"));
+    if unreadable.is_some() {
+        Exit::Config
+    } else {
+        Exit::Done
+    }
 }
 
 /// Describes the drawbacks of valid but risky configurations.
@@ -79,10 +105,17 @@ fn caveats(config: &hotspare_config::Config) -> String {
         );
     }
     for group in config.groups.iter().filter(|_| config.fence_votes()) {
-        let [one, other] = config.voters.as_slice() else { continue };
+        let [one, other] = config.voters.as_slice() else {
+            continue;
+        };
         // At worst the peer fails just before a renewal (4/12 of the lease) and is detected 3/12 later. Fencing must
         // finish before the gate kills the group.
-        let time = format::ms(group.timetable.kill().saturating_sub(group.timetable.lease * 7 / 12));
+        let time = format::ms(
+            group
+                .timetable
+                .kill()
+                .saturating_sub(group.timetable.lease * 7 / 12),
+        );
         text.push_str(&format!(
             "note: {one} and {other} are the only voters, so quorum depends on fencing. If one fails, the other \
              continues only after fencing it, and {} stops if that takes longer than {time}. If the fence device \
@@ -91,7 +124,10 @@ fn caveats(config: &hotspare_config::Config) -> String {
             group.name
         ));
     }
-    for (group, volume) in config.volumes().filter(|(_, volume)| volume.backings.len() == 1) {
+    for (group, volume) in config
+        .volumes()
+        .filter(|(_, volume)| volume.backings.len() == 1)
+    {
         text.push_str(&format!(
             "note: volume {} has only one replica, because {} has one candidate; failover is not possible\n",
             volume.name, group.name

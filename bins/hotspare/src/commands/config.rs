@@ -15,29 +15,57 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
     let host = identity::host_name()?;
     let local = read_state(&host).map_err(|error| error.into_failure(&host))?;
     if local.active.is_empty() {
-        return Err(Failure::new(Exit::Config, "this node has no configuration\nCreate one with `hotspare setup`."));
+        return Err(Failure::new(
+            Exit::Config,
+            "this node has no configuration\nCreate one with `hotspare setup`.",
+        ));
     }
     let text_of = |number: Option<u64>| {
-        let previous = local.revisions.iter().rev().nth(1).map(|revision| revision.number);
-        let number = number.or(previous).ok_or_else(|| refusal("this node has no earlier revision"))?;
-        match call(&host, &NodeRequest::Revision { number }).map_err(|error| error.into_failure(&host))? {
+        let previous = local
+            .revisions
+            .iter()
+            .rev()
+            .nth(1)
+            .map(|revision| revision.number);
+        let number = number
+            .or(previous)
+            .ok_or_else(|| refusal("this node has no earlier revision"))?;
+        match call(&host, &NodeRequest::Revision { number })
+            .map_err(|error| error.into_failure(&host))?
+        {
             NodeReply::Text { text } => Ok(text),
-            other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+            other => Err(Failure::new(
+                Exit::Protocol,
+                format!("unexpected reply {other:?}"),
+            )),
         }
     };
     match command {
         ConfigCommand::List => list(&local),
         ConfigCommand::Diff { from, to } => {
-            print(difference(&text_of(from)?, &text_of(to.or(local.number()))?));
+            print(difference(
+                &text_of(from)?,
+                &text_of(to.or(local.number()))?,
+            ));
             Ok(Exit::Done)
         }
-        ConfigCommand::Rollback { revision, confirmation: Confirmation { dry_run, yes } } => {
+        ConfigCommand::Rollback {
+            revision,
+            confirmation: Confirmation { dry_run, yes },
+        } => {
             let text = with_current_keys(&text_of(revision)?, &local.active)?;
             let config = parse(&text)?;
             reversal::check_rollback(&parse(&local.active)?, &config)?;
             let rollout = Rollout::begin(&config)?;
             rollout.ensure_current(&text)?;
-            rollout.apply_reversibly(&text, RolloutOptions { dry_run, yes, ..RolloutOptions::default() })
+            rollout.apply_reversibly(
+                &text,
+                RolloutOptions {
+                    dry_run,
+                    yes,
+                    ..RolloutOptions::default()
+                },
+            )
         }
         ConfigCommand::Sync { confirmation } => sync(&local, confirmation),
     }
@@ -53,16 +81,29 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
     }
     say!("revision  applied              active on");
     for revision in local.revisions.iter().rev() {
-        let nodes = active_on.extract_if(.., |(_, it)| it.as_ref().is_some_and(|it| it.digest == revision.digest));
+        let nodes = active_on.extract_if(.., |(_, it)| {
+            it.as_ref().is_some_and(|it| it.digest == revision.digest)
+        });
         let names: Vec<String> = nodes.map(|(name, _)| name).collect();
         let time = jiff::Timestamp::from_second(revision.time.cast_signed()).unwrap_or_default();
-        let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%F %T").to_string();
-        say!("{}", format!("{:<8}  {time}  {}", revision.number, names.join(", ")).trim_end());
+        let time = time
+            .to_zoned(jiff::tz::TimeZone::system())
+            .strftime("%F %T")
+            .to_string();
+        say!(
+            "{}",
+            format!("{:<8}  {time}  {}", revision.number, names.join(", ")).trim_end()
+        );
     }
     for (name, revision) in active_on {
         match revision {
-            Some(revision) => say!("{name} has revision {}, which this node has not applied", revision.number),
-            None => say!("{name} keeps no revisions: it has no configuration or runs an earlier release"),
+            Some(revision) => say!(
+                "{name} has revision {}, which this node has not applied",
+                revision.number
+            ),
+            None => say!(
+                "{name} keeps no revisions: it has no configuration or runs an earlier release"
+            ),
         }
     }
     Ok(Exit::Done)
@@ -70,18 +111,26 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
 
 /// Puts the current keys into an earlier revision, because replaced private keys no longer exist.
 fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
-    let Ok(mut document) = KdlDocument::parse_v2(text) else { return Ok(text.into()) };
+    let Ok(mut document) = KdlDocument::parse_v2(text) else {
+        return Ok(text.into());
+    };
     let current = parse(active)?;
     let earlier = parse(text)?;
-    let was_replaced =
-        |it: &&Node| earlier.node(&it.name).is_some_and(|old| old.key != it.key && old.fences != it.fences);
+    let was_replaced = |it: &&Node| {
+        earlier
+            .node(&it.name)
+            .is_some_and(|old| old.key != it.key && old.fences != it.fences)
+    };
     if let Some(Node { name, .. }) = current.nodes.iter().find(was_replaced) {
         return Err(refusal(format!(
             "cannot roll back: the `fence` lines of {name} in that revision may control its former machine\nCopy the \
              other changes from `hotspare config diff`, and run: hotspare push"
         )));
     }
-    let keys = current.nodes.iter().map(|node| (node.name.clone(), identity::format_public_key(&node.key)));
+    let keys = current
+        .nodes
+        .iter()
+        .map(|node| (node.name.clone(), identity::format_public_key(&node.key)));
     set_keys(&mut document, &keys.collect());
     Ok(document.to_string())
 }
@@ -94,14 +143,26 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
         // The newer revision may have other nodes.
         rollout.release();
         rollout = Rollout::begin(&parse(&newest.active)?)?;
-        if !rollout.nodes.iter().all(|(_, other)| newest.includes(other)) {
-            return Err(preflight_error(&["the configuration has changed meanwhile; run this command again".into()]));
+        if !rollout
+            .nodes
+            .iter()
+            .all(|(_, other)| newest.includes(other))
+        {
+            return Err(preflight_error(&[
+                "the configuration has changed meanwhile; run this command again".into(),
+            ]));
         }
     }
     reversal::check_rollout(&rollout, &newest.active, Route::Push)?;
     rollout.apply_reversibly(
         &newest.active,
-        RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false },
+        RolloutOptions {
+            dry_run,
+            yes,
+            force: true,
+            existing: newest.number(),
+            is_step: false,
+        },
     )
 }
 
@@ -117,6 +178,11 @@ mod tests {
         let rewired = |text: &str| text.replace("203.0.113.1", "203.0.113.9");
         assert!(with_current_keys(old, &rotated).is_ok());
         assert!(with_current_keys(old, &rewired(old)).is_ok());
-        assert!(with_current_keys(old, &rewired(&rotated)).unwrap_err().message.contains("former machine"));
+        assert!(
+            with_current_keys(old, &rewired(&rotated))
+                .unwrap_err()
+                .message
+                .contains("former machine")
+        );
     }
 }

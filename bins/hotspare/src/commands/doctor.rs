@@ -20,7 +20,10 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     let me = identity::this_node(&config, None)?.clone();
     let mut report = Report::default();
     if let Some(why) = &found.refused {
-        report.bad("configuration", active_config::fallback_message(file, &found.file, why));
+        report.bad(
+            "configuration",
+            active_config::fallback_message(file, &found.file, why),
+        );
     }
     if !only_start {
         check_all(&config, &me, &mut report);
@@ -33,14 +36,25 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
                     let verdict = assess(&snapshot);
                     report_verdict(&verdict, &me.name, &mut report);
                     // These include what the health and footprint monitors have found.
-                    verdict.warnings().into_iter().for_each(|text| report.warn("status", text));
+                    verdict
+                        .warnings()
+                        .into_iter()
+                        .for_each(|text| report.warn("status", text));
                 }
-                Err(_) => report.warn("status", "the state of the cluster is unknown (see `hotspare status`)"),
+                Err(_) => report.warn(
+                    "status",
+                    "the state of the cluster is unknown (see `hotspare status`)",
+                ),
             }
         }
         start::check(&config, &me, &mut report);
     }
-    let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Passed);
+    let worst = report
+        .0
+        .iter()
+        .map(|finding| finding.grade)
+        .max()
+        .unwrap_or(Grade::Passed);
     if json {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
@@ -50,7 +64,10 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
             };
             serde_json::json!({"grade": grade, "what": finding.what, "text": finding.text})
         };
-        print(format!("{}\n", serde_json::Value::from(report.0.iter().map(line).collect::<Vec<_>>())));
+        print(format!(
+            "{}\n",
+            serde_json::Value::from(report.0.iter().map(line).collect::<Vec<_>>())
+        ));
     } else {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
@@ -62,19 +79,34 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         };
         print(report.0.iter().map(line).collect::<String>());
     }
-    Ok(if worst == Grade::Bad { Exit::No } else { Exit::Done })
+    Ok(if worst == Grade::Bad {
+        Exit::No
+    } else {
+        Exit::Done
+    })
 }
 
 /// Adds each group's verdict. Outages and faults that hide behind running nodes are bad; a missing node is a warning.
 pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
     use Problem::{AddressConflict, FenceDevice, NoMajority, QuorumAtRisk, Starting, TooFewVoters};
-    verdict.ungrouped_faults().for_each(|fault| report.warn("status", fault.text.as_str()));
+    verdict
+        .ungrouped_faults()
+        .for_each(|fault| report.warn("status", fault.text.as_str()));
     for group in &verdict.groups {
-        let text = group.text().lines().filter(|line| !advises_doctor(line, me)).collect::<Vec<_>>().join("; ");
+        let text = group
+            .text()
+            .lines()
+            .filter(|line| !advises_doctor(line, me))
+            .collect::<Vec<_>>()
+            .join("; ");
         let has = |cause| group.faults().any(|fault| fault.cause == cause);
-        let is_hidden =
-            has(AddressConflict) || [FenceDevice, NoMajority, TooFewVoters].into_iter().any(has) && !has(QuorumAtRisk);
-        match group.faults().next().map(|worst| (worst.cause, worst.grade)) {
+        let is_hidden = has(AddressConflict)
+            || [FenceDevice, NoMajority, TooFewVoters].into_iter().any(has) && !has(QuorumAtRisk);
+        match group
+            .faults()
+            .next()
+            .map(|worst| (worst.cause, worst.grade))
+        {
             None => report.passed("status", text),
             Some(_) if is_hidden => report.bad("status", text),
             Some((cause, verdict::Grade::Down)) if cause != Starting => report.bad("status", text),
@@ -90,17 +122,33 @@ fn advises_doctor(line: &str, me: &str) -> bool {
 /// Sends test packets between all nodes that ssh reaches.
 fn check_ports(config: &Config, report: &mut Report) {
     if !nix::unistd::geteuid().is_root() {
-        return report.warn("firewall", "run as root to test the ports between the nodes");
+        return report.warn(
+            "firewall",
+            "run as root to test the ports between the nodes",
+        );
     }
     login::register(config);
-    let nodes: Vec<String> = config.active_nodes().map(|node| node.name.clone()).collect();
+    let nodes: Vec<String> = config
+        .active_nodes()
+        .map(|node| node.name.clone())
+        .collect();
     let (test, before) = (PortTest::run(config, &nodes), report.0.len());
-    test.blocked().into_iter().for_each(|text| report.bad("firewall", text));
-    test.warnings.iter().for_each(|text| report.warn("firewall", text));
+    test.blocked()
+        .into_iter()
+        .for_each(|text| report.bad("firewall", text));
+    test.warnings
+        .iter()
+        .for_each(|text| report.warn("firewall", text));
     for (node, reason) in &test.skipped {
-        report.warn("firewall", format!("the ports to and from {node} were not tested: {reason}"));
+        report.warn(
+            "firewall",
+            format!("the ports to and from {node} were not tested: {reason}"),
+        );
     }
     if report.0.len() == before {
-        report.passed("firewall", "test packets arrive on all ports that the nodes need");
+        report.passed(
+            "firewall",
+            "test packets arrive on all ports that the nodes need",
+        );
     }
 }

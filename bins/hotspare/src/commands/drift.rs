@@ -5,7 +5,9 @@ use crate::change::distribute::preflight_error;
 use crate::footprint::files::{add_root, fingerprint, scan_nodes};
 use crate::footprint::{independent_mounts, is_replicated, monitor, places};
 use crate::local::node;
-use crate::remote::footprint::{Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots};
+use crate::remote::footprint::{
+    Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
+};
 use crate::remote::login;
 use crate::storage::service::DEPTH_MAX;
 use crate::ui::diff::difference;
@@ -27,7 +29,10 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
     let is_chosen = |group: &&Group| {
         !group.is_lock()
             && args.group.as_ref().is_none_or(|name| *name == group.name)
-            && args.copy_from.as_ref().is_none_or(|node| group.candidates.contains(node))
+            && args
+                .copy_from
+                .as_ref()
+                .is_none_or(|node| group.candidates.contains(node))
     };
     let groups: Vec<&Group> = config.groups.iter().filter(is_chosen).collect();
     if groups.is_empty() {
@@ -36,14 +41,33 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
             "no group with a service has this name or candidate\nSee: hotspare status",
         ));
     }
-    let nodes: BTreeSet<BTreeSet<&String>> = groups.iter().map(|group| group.candidates.iter().collect()).collect();
+    let nodes: BTreeSet<BTreeSet<&String>> = groups
+        .iter()
+        .map(|group| group.candidates.iter().collect())
+        .collect();
     if args.copy_from.is_some() && nodes.len() > 1 {
-        return Err(Failure::new(Exit::Usage, "the groups have different candidates\nChoose one with --group."));
+        return Err(Failure::new(
+            Exit::Usage,
+            "the groups have different candidates\nChoose one with --group.",
+        ));
     }
-    let comparisons = groups.iter().map(|group| Comparison::read(group, &args)).collect::<Result<Vec<_>, _>>()?;
-    if let Some(path) = args.paths.iter().find(|path| !comparisons.iter().any(|it| it.covers(path))) {
+    let comparisons = groups
+        .iter()
+        .map(|group| Comparison::read(group, &args))
+        .collect::<Result<Vec<_>, _>>()?;
+    if let Some(path) = args
+        .paths
+        .iter()
+        .find(|path| !comparisons.iter().any(|it| it.covers(path)))
+    {
         let help = "Name a service's local file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists.";
-        return Err(Failure::new(Exit::Usage, format!("{} does not exist or is not compared\n{help}", path.display())));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!(
+                "{} does not exist or is not compared\n{help}",
+                path.display()
+            ),
+        ));
     }
     let mut is_clean = true;
     for (position, mut comparison) in comparisons.into_iter().enumerate() {
@@ -60,7 +84,10 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
     // Status should show the result at once.
     if (args.accept || args.copy_from.is_some()) && !args.confirmation.dry_run {
         for group in groups.iter().filter(|group| group.enforces_footprint) {
-            group.candidates.iter().try_for_each(|node| FootprintAction::Refresh.call::<()>(node, &group.name))?;
+            group
+                .candidates
+                .iter()
+                .try_for_each(|node| FootprintAction::Refresh.call::<()>(node, &group.name))?;
         }
     }
     Ok(yes_or_no(is_clean))
@@ -81,9 +108,14 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn read(group: &'a Group, args: &'a Drift) -> Result<Comparison<'a>, Failure> {
-        let is_chosen =
-            |path: &str| args.paths.is_empty() || args.paths.iter().any(|it| Path::new(path).starts_with(it));
-        let mut roots: Roots = args.paths.iter().map(|path| (path.display().to_string(), DEPTH_MAX)).collect();
+        let is_chosen = |path: &str| {
+            args.paths.is_empty() || args.paths.iter().any(|it| Path::new(path).starts_with(it))
+        };
+        let mut roots: Roots = args
+            .paths
+            .iter()
+            .map(|path| (path.display().to_string(), DEPTH_MAX))
+            .collect();
         let mut accepted = Vec::new();
         let mut data = BTreeMap::new();
         let mut failed_rehearsals = BTreeMap::new();
@@ -97,33 +129,62 @@ impl<'a> Comparison<'a> {
                 .into_iter()
                 .filter(|_| args.paths.is_empty())
                 .for_each(|(path, depth)| add_root(&mut roots, path, depth));
-            data.extend(footprint.data.into_iter().map(|(directory, file)| (directory, format!("{file} on {node}"))));
-            failed_rehearsals.extend(footprint.failed_rehearsal.filter(|_| args.paths.is_empty()).map(|it| (node, it)));
+            data.extend(
+                footprint
+                    .data
+                    .into_iter()
+                    .map(|(directory, file)| (directory, format!("{file} on {node}"))),
+            );
+            failed_rehearsals.extend(
+                footprint
+                    .failed_rehearsal
+                    .filter(|_| args.paths.is_empty())
+                    .map(|it| (node, it)),
+            );
             accepted.push(footprint.accepted);
         }
         data.retain(|directory, _| is_chosen(directory));
         let entries = scan_nodes(group, None, roots)?;
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
-            let fingerprints: BTreeSet<u64> = entries.values().map(|it| fingerprint(it.get(path))).collect();
+            let fingerprints: BTreeSet<u64> = entries
+                .values()
+                .map(|it| fingerprint(it.get(path)))
+                .collect();
             let is_named = args.paths.iter().any(|it| it == Path::new(path));
-            if fingerprints.len() > 1 && (is_named || !accepted.iter().all(|it| it.allows(path, &fingerprints))) {
+            if fingerprints.len() > 1
+                && (is_named || !accepted.iter().all(|it| it.allows(path, &fingerprints)))
+            {
                 differences.insert(path.clone(), fingerprints);
             }
         }
-        Ok(Comparison { group, args, entries, differences, data, failed_rehearsals })
+        Ok(Comparison {
+            group,
+            args,
+            entries,
+            differences,
+            data,
+            failed_rehearsals,
+        })
     }
 
     fn covers(&self, path: &Path) -> bool {
-        let local = self.entries.values().flatten().filter(|(_, entry)| entry.content != Content::Mounted);
+        let local = self
+            .entries
+            .values()
+            .flatten()
+            .filter(|(_, entry)| entry.content != Content::Mounted);
         let mut files = local.map(|(name, _)| name).chain(self.differences.keys());
-        files.any(|it| Path::new(it) == path) || self.data.keys().any(|it| Path::new(it).starts_with(path))
+        files.any(|it| Path::new(it) == path)
+            || self.data.keys().any(|it| Path::new(it).starts_with(path))
     }
 
     /// Returns the content of a regular file in base64, and nothing for any other entry.
     fn content(&self, node: &str, path: &str) -> Result<String, Failure> {
         match self.entries[node].get(path).map(|entry| &entry.content) {
-            Some(Content::File(_)) => FootprintAction::Read { path: path.into() }.call(node, &self.group.name),
+            Some(Content::File(_)) => {
+                FootprintAction::Read { path: path.into() }.call(node, &self.group.name)
+            }
             _ => Ok(String::new()),
         }
     }
@@ -133,12 +194,20 @@ impl<'a> Comparison<'a> {
         let name = &self.group.name;
         for path in self.differences.keys() {
             say!("{name}: {path} differs");
-            self.entries.iter().for_each(|(node, entries)| say!("  {node}: {}", describe(entries.get(path))));
+            self.entries
+                .iter()
+                .for_each(|(node, entries)| say!("  {node}: {}", describe(entries.get(path))));
             if !self.args.paths.is_empty() {
                 self.show_content(path)?;
             }
         }
-        for (path, entry) in self.entries.values().take(1).flatten().filter(|_| !self.args.paths.is_empty()) {
+        for (path, entry) in self
+            .entries
+            .values()
+            .take(1)
+            .flatten()
+            .filter(|_| !self.args.paths.is_empty())
+        {
             if let Content::Link(target) = &entry.content
                 && target.starts_with('/')
                 && !places::is_compared(Path::new(target))
@@ -152,32 +221,57 @@ impl<'a> Comparison<'a> {
             }
         }
         if self.differences.is_empty() {
-            let count = self.entries.values().flat_map(Entries::keys).collect::<BTreeSet<_>>().len();
+            let count = self
+                .entries
+                .values()
+                .flat_map(Entries::keys)
+                .collect::<BTreeSet<_>>()
+                .len();
             say!("{name}: no unexpected differences in {count} files and directories");
         } else {
-            say!("Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference.");
+            say!(
+                "Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference."
+            );
         }
         let independent = independent_mounts(config, self.group);
-        let mut taken: BTreeSet<String> = config.volumes().map(|(_, volume)| volume.name.clone()).collect();
+        let mut taken: BTreeSet<String> = config
+            .volumes()
+            .map(|(_, volume)| volume.name.clone())
+            .collect();
         for (directory, example) in &self.data {
             let quoted = shell_quote(directory);
             if is_replicated(self.group, directory) {
-                say!("{name}: {directory} is named after one host, so the service may not use it on the others");
-                say!("  To keep that name on every node, set `hostname` in the group, and restart it.");
-                say!("  If the name does not matter, run: hotspare drift --group {name} --accept {quoted}");
+                say!(
+                    "{name}: {directory} is named after one host, so the service may not use it on the others"
+                );
+                say!(
+                    "  To keep that name on every node, set `hostname` in the group, and restart it."
+                );
+                say!(
+                    "  If the name does not matter, run: hotspare drift --group {name} --accept {quoted}"
+                );
                 continue;
             }
             say!("{name}: the data in {directory} is not replicated, for example {example}");
-            let has_mount = self.group.mounts().any(|mount| Path::new(&mount.mount_point).starts_with(directory));
+            let has_mount = self
+                .group
+                .mounts()
+                .any(|mount| Path::new(&mount.mount_point).starts_with(directory));
             if independent.contains(directory) {
-                say!("  It belongs to a group that fails over separately. Colocate the groups with `follows`.");
+                say!(
+                    "  It belongs to a group that fails over separately. Colocate the groups with `follows`."
+                );
             } else if places::can_replicate(Path::new(directory)) && !has_mount {
                 let volume = choose_volume_name(name, directory, &mut taken);
-                say!("  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}");
+                say!(
+                    "  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}"
+                );
             } else {
                 say!("  To replicate it, configure the service to keep it on a volume.");
             }
-            say!("  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}");
+            say!(
+                "  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}"
+            );
         }
         for (node, cause) in &self.failed_rehearsals {
             say!("{name}: the last rehearsal on {node} failed: {cause}");
@@ -185,13 +279,18 @@ impl<'a> Comparison<'a> {
                 "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
             );
         }
-        Ok(self.differences.is_empty() && self.data.is_empty() && self.failed_rehearsals.is_empty())
+        Ok(
+            self.differences.is_empty()
+                && self.data.is_empty()
+                && self.failed_rehearsals.is_empty(),
+        )
     }
 
     fn show_content(&self, path: &str) -> Result<(), Failure> {
         let text = |node: &str| {
-            let bytes =
-                BASE64_STANDARD.decode(self.content(node, path)?).map_err(Exit::Protocol.context("invalid reply"))?;
+            let bytes = BASE64_STANDARD
+                .decode(self.content(node, path)?)
+                .map_err(Exit::Protocol.context("invalid reply"))?;
             Ok::<_, Failure>(String::from_utf8(bytes).unwrap_or_else(|_| "(binary data)".into()))
         };
         let first = &self.group.candidates[0];
@@ -206,12 +305,25 @@ impl<'a> Comparison<'a> {
     }
 
     fn accept(self) -> Result<(), Failure> {
-        let data = self.data.into_keys().filter(|_| !self.args.paths.is_empty()).collect();
-        let accepted = Accepted { files: self.differences, data, named_after_host: None };
+        let data = self
+            .data
+            .into_keys()
+            .filter(|_| !self.args.paths.is_empty())
+            .collect();
+        let accepted = Accepted {
+            files: self.differences,
+            data,
+            named_after_host: None,
+        };
         let name = &self.group.name;
-        let files = accepted.files.keys().map(|path| format!("{name}: {path} may differ until it changes again.\n"));
-        let data =
-            accepted.data.iter().map(|path| format!("{name}: the data in {path} will stay behind in a failover.\n"));
+        let files = accepted
+            .files
+            .keys()
+            .map(|path| format!("{name}: {path} may differ until it changes again.\n"));
+        let data = accepted
+            .data
+            .iter()
+            .map(|path| format!("{name}: the data in {path} will stay behind in a failover.\n"));
         let rehearsals = self
             .failed_rehearsals
             .keys()
@@ -221,7 +333,10 @@ impl<'a> Comparison<'a> {
             say!("{name}: there is nothing to accept");
         } else if self.args.confirmation.approve(&plan)? {
             for node in &self.group.candidates {
-                FootprintAction::Accept { accepted: accepted.clone() }.call::<()>(node, name)?;
+                FootprintAction::Accept {
+                    accepted: accepted.clone(),
+                }
+                .call::<()>(node, name)?;
                 if self.failed_rehearsals.contains_key(node) {
                     FootprintAction::Rehearsed { failure: None }.call::<()>(node, name)?;
                 }
@@ -238,28 +353,53 @@ impl<'a> Comparison<'a> {
             )]));
         }
         let wanted = &self.entries[source];
-        let (mut paths, skipped): (Vec<&String>, Vec<&String>) = self.differences.keys().partition(|path| {
-            let mut entries = self.entries.values().filter_map(|entries| entries.get(*path));
-            places::can_copy(Path::new(path))
-                && !entries.any(|it| it.has_acl || matches!(it.content, Content::Store(_) | Content::Mounted))
-        });
+        let (mut paths, skipped): (Vec<&String>, Vec<&String>) =
+            self.differences.keys().partition(|path| {
+                let mut entries = self
+                    .entries
+                    .values()
+                    .filter_map(|entries| entries.get(*path));
+                places::can_copy(Path::new(path))
+                    && !entries.any(|it| {
+                        it.has_acl || matches!(it.content, Content::Store(_) | Content::Mounted)
+                    })
+            });
         if !skipped.is_empty() {
             let describe = |path| {
                 format!(
                     "{path} has an ACL, is on a mount or is managed by another tool; change it manually, or accept it"
                 )
             };
-            return Err(preflight_error(&skipped.iter().map(describe).collect::<Vec<_>>()));
+            return Err(preflight_error(
+                &skipped.iter().map(describe).collect::<Vec<_>>(),
+            ));
         }
         // The former target of a link may have other users.
         paths.retain(|path| {
-            wanted.contains_key(*path) || self.args.paths.iter().any(|it| Path::new(path).starts_with(it))
+            wanted.contains_key(*path)
+                || self
+                    .args
+                    .paths
+                    .iter()
+                    .any(|it| Path::new(path).starts_with(it))
         });
         let position = |path: &str| self.args.paths.iter().position(|it| it == Path::new(path));
-        let problem = |path: &&String| match wanted.get(*path).filter(|it| it.content == Content::Directory) {
-            Some(new) => (self.entries.values().any(|it| it.get(*path).is_some_and(|old| old != new)))
-                .then(|| format!("the directory {path} differs; change its owner and mode manually, or accept it")),
-            None => position(path).is_none().then(|| format!("{path} differs too; name it to copy it, or accept it")),
+        let problem = |path: &&String| match wanted
+            .get(*path)
+            .filter(|it| it.content == Content::Directory)
+        {
+            Some(new) => (self
+                .entries
+                .values()
+                .any(|it| it.get(*path).is_some_and(|old| old != new)))
+            .then(|| {
+                format!(
+                    "the directory {path} differs; change its owner and mode manually, or accept it"
+                )
+            }),
+            None => position(path)
+                .is_none()
+                .then(|| format!("{path} differs too; name it to copy it, or accept it")),
         };
         let problems: Vec<String> = paths.iter().filter_map(problem).collect();
         if !problems.is_empty() {
@@ -267,7 +407,10 @@ impl<'a> Comparison<'a> {
         }
         // Files follow their directories, and links follow in the given order. Removals come last, from the inside out.
         paths.sort_by_key(|path| match wanted.get(*path) {
-            Some(Entry { content: Content::Link(_), .. }) => 1 + position(path).unwrap_or_default(),
+            Some(Entry {
+                content: Content::Link(_),
+                ..
+            }) => 1 + position(path).unwrap_or_default(),
             Some(_) => 0,
             None => usize::MAX - path.len(),
         });
@@ -276,10 +419,15 @@ impl<'a> Comparison<'a> {
         for path in paths {
             let content = self.content(source, path)?;
             let new = wanted.get(path);
-            for (node, old) in
-                self.entries.iter().map(|(node, it)| (*node, it.get(path))).filter(|(_, old)| *old != new)
+            for (node, old) in self
+                .entries
+                .iter()
+                .map(|(node, it)| (*node, it.get(path)))
+                .filter(|(_, old)| *old != new)
             {
-                let verb = match [old, new].map(|entry| entry.map(|it| it.content == Content::Directory)) {
+                let verb = match [old, new]
+                    .map(|entry| entry.map(|it| it.content == Content::Directory))
+                {
                     [None, _] => "created",
                     [_, None] => "removed",
                     [old, new] if old == new => "replaced",
@@ -291,7 +439,15 @@ impl<'a> Comparison<'a> {
                 };
                 plan += &format!("{node}: {path} will be {verb}.\n");
                 let [old, new] = [old, new].map(|entry| entry.cloned().map(Box::new));
-                steps.push((node, FootprintAction::Write { path: path.clone(), old, new, content: content.clone() }));
+                steps.push((
+                    node,
+                    FootprintAction::Write {
+                        path: path.clone(),
+                        old,
+                        new,
+                        content: content.clone(),
+                    },
+                ));
             }
         }
         if steps.is_empty() {
@@ -300,11 +456,15 @@ impl<'a> Comparison<'a> {
             for (node, step) in steps {
                 let help = "The copy is incomplete. Correct the cause and repeat it, with each link after its target.";
                 let result = step.call::<Option<String>>(node, &self.group.name);
-                if let Some(backup) = result.map_err(|it| Failure::new(it.exit, format!("{}\n{help}", it.message)))? {
+                if let Some(backup) =
+                    result.map_err(|it| Failure::new(it.exit, format!("{}\n{help}", it.message)))?
+                {
                     say!("{node}: the previous file is kept as {backup}");
                 }
             }
-            say!("No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload");
+            say!(
+                "No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload"
+            );
         }
         Ok(())
     }
@@ -312,10 +472,17 @@ impl<'a> Comparison<'a> {
 
 /// Chooses a volume name for `directory` that is not `taken`, and adds it there.
 fn choose_volume_name(group: &str, directory: &str, taken: &mut BTreeSet<String>) -> String {
-    let last = directory.rsplit('/').next().unwrap_or_default().to_lowercase();
+    let last = directory
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .to_lowercase();
     // A name has at most 32 characters, including the number.
-    let stem: String =
-        format!("{group}_{last}").chars().filter(|it| it.is_ascii_alphanumeric() || *it == '_').take(28).collect();
+    let stem: String = format!("{group}_{last}")
+        .chars()
+        .filter(|it| it.is_ascii_alphanumeric() || *it == '_')
+        .take(28)
+        .collect();
     let mut name = stem.clone();
     let mut number = 1;
     while !taken.insert(name.clone()) {
@@ -326,10 +493,22 @@ fn choose_volume_name(group: &str, directory: &str, taken: &mut BTreeSet<String>
 }
 
 fn describe(entry: Option<&Entry>) -> String {
-    let Some(Entry { content, user, group, mode, has_acl }) = entry else { return "missing".into() };
+    let Some(Entry {
+        content,
+        user,
+        group,
+        mode,
+        has_acl,
+    }) = entry
+    else {
+        return "missing".into();
+    };
     let acl = if *has_acl { " with an ACL" } else { "" };
     match content {
-        Content::File(digest) => format!("{user}:{group} {mode:04o}{acl}, SHA-256 {:08x}...", digest >> 32),
+        Content::File(digest) => format!(
+            "{user}:{group} {mode:04o}{acl}, SHA-256 {:08x}...",
+            digest >> 32
+        ),
         Content::Directory => format!("{user}:{group} {mode:04o}{acl}, directory"),
         Content::Link(target) => format!("{user}:{group}, link to {target}"),
         Content::Present => "present".into(),

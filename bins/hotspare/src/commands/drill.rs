@@ -36,7 +36,9 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Errors
 /// Fails if the drill cannot start, in which case no fault was injected.
 pub fn drill(args: &Drill) -> Result<Exit, Failure> {
-    let Some(what) = args.what else { return history::list(args.json) };
+    let Some(what) = args.what else {
+        return history::list(args.json);
+    };
     let ended = run(what, args);
     let failed = match &ended {
         Ok((Exit::Done, _)) => None,
@@ -44,7 +46,11 @@ pub fn drill(args: &Drill) -> Result<Exit, Failure> {
         Err(failure) => Some(&failure.message),
     };
     if let (Some(why), Some(config), true) = (failed, node::config(), args.notify) {
-        hook::notify_failed_drill(&config, &args.group, &format!("drill {}: {why}", plan::fault_name(what)))?;
+        hook::notify_failed_drill(
+            &config,
+            &args.group,
+            &format!("drill {}: {why}", plan::fault_name(what)),
+        )?;
     }
     ended.map(|(exit, _)| exit)
 }
@@ -79,25 +85,44 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     if args.json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&result).map_err(Exit::Software.context("cannot encode JSON"))?
+            serde_json::to_string_pretty(&result)
+                .map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
-        result.timeline_view.iter().for_each(|timeline_view| print(format!("{timeline_view} (hotspare timeline)\n")));
+        result
+            .timeline_view
+            .iter()
+            .for_each(|timeline_view| print(format!("{timeline_view} (hotspare timeline)\n")));
         print(format!("{}\n", result.summary()));
     }
     written?;
-    Ok((if result.passed { Exit::Done } else { Exit::No }, result.summary()))
+    Ok((
+        if result.passed { Exit::Done } else { Exit::No },
+        result.summary(),
+    ))
 }
 
 impl Plan<'_> {
     fn execute(&self) -> Result<DrillResult, Failure> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let asks = NodeRequest::Drill { act: DrillAction::Sample { client: self.client.clone() } };
-        let mut client = remote::spawn(&self.asked_by, &asks).map_err(|error| error.into_failure(&self.asked_by))?;
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let asks = NodeRequest::Drill {
+            act: DrillAction::Sample {
+                client: self.client.clone(),
+            },
+        };
+        let mut client = remote::spawn(&self.asked_by, &asks)
+            .map_err(|error| error.into_failure(&self.asked_by))?;
         if client.line() != client::READY_TOKEN {
-            let why =
-                client.finish().err().map_or_else(|| "the test client did not start".into(), |error| error.reason);
-            return Err(Failure::new(Exit::Unavailable, format!("drill not started: {}: {why}", self.asked_by)));
+            let why = client.finish().err().map_or_else(
+                || "the test client did not start".into(),
+                |error| error.reason,
+            );
+            return Err(Failure::new(
+                Exit::Unavailable,
+                format!("drill not started: {}: {why}", self.asked_by),
+            ));
         }
         std::thread::sleep(SAMPLE_MARGIN);
         let mut result = DrillResult {
@@ -115,11 +140,14 @@ impl Plan<'_> {
             result.why = Some(why);
             None
         });
-        result.protected = result.why.is_none() || self.recovery_state().is_some_and(|candidate| candidate.protected);
+        result.protected = result.why.is_none()
+            || self
+                .recovery_state()
+                .is_some_and(|candidate| candidate.protected);
         std::thread::sleep(SAMPLE_MARGIN);
         self.evaluate(&mut result, client);
-        result.timeline_view =
-            timeline_view.map(|timeline_view| self.describe_phases(&timeline_view, result.outage_ms));
+        result.timeline_view = timeline_view
+            .map(|timeline_view| self.describe_phases(&timeline_view, result.outage_ms));
         Ok(result)
     }
 
@@ -128,19 +156,30 @@ impl Plan<'_> {
         eprintln!("hotspare: {}", self.event);
         self.call_primary(self.act.clone())?;
         let moves = self.what != Fault::Daemon;
-        result.to = self.wait_for_recovery(&self.primary, moves, self.min_duration, self.timeout)?;
+        result.to =
+            self.wait_for_recovery(&self.primary, moves, self.min_duration, self.timeout)?;
         if !moves {
             let stayed = result.to == self.primary;
-            return if stayed { Ok(None) } else { Err(format!("{} has moved to {}", result.group, result.to)) };
+            return if stayed {
+                Ok(None)
+            } else {
+                Err(format!("{} has moved to {}", result.group, result.to))
+            };
         }
         let mut timelines = vec![self.last_timeline()];
         if self.switch_back {
-            eprintln!("hotspare: switching {} back to {}", result.group, self.primary);
+            eprintln!(
+                "hotspare: switching {} back to {}",
+                result.group, self.primary
+            );
             self.call_primary(self.act.clone())?;
             self.wait_for_recovery(&result.to, true, Duration::ZERO, self.timeout)?;
             timelines.push(self.last_timeline());
         }
-        Ok(timelines.into_iter().flatten().max_by_key(|timeline_view| timeline_view.out_ms))
+        Ok(timelines
+            .into_iter()
+            .flatten()
+            .max_by_key(|timeline_view| timeline_view.out_ms))
     }
 
     /// Returns the timeline of the last takeover.
@@ -153,7 +192,10 @@ impl Plan<'_> {
         match timeline_view.start_ms() {
             Some(start) if self.what != Fault::Switchover => {
                 let (lead, start) = (seconds(outage_ms.saturating_sub(start)), seconds(start));
-                format!("{lead} until {} acquired the lease, {start} to start the group", timeline_view.to)
+                format!(
+                    "{lead} until {} acquired the lease, {start} to start the group",
+                    timeline_view.to
+                )
             }
             _ => timeline_view.summary(),
         }
@@ -181,7 +223,12 @@ impl Plan<'_> {
                 .is_some_and(|primary| primary != from);
             // A node that reboots within its own lease remains primary.
             moved |= self.what == Fault::Power && began.elapsed() > TAKEOVER_TIMEOUT;
-            if let Some(RecoveryState { primary: Some(primary), protected: true, eligible, .. }) = &candidate
+            if let Some(RecoveryState {
+                primary: Some(primary),
+                protected: true,
+                eligible,
+                ..
+            }) = &candidate
                 && moved
                 && eligible.iter().any(|name| name == from)
                 && began.elapsed() >= min_duration
@@ -189,8 +236,13 @@ impl Plan<'_> {
                 return Ok(primary.clone());
             }
             if began.elapsed() > timeout {
-                let summary = candidate.map_or_else(|| "hotspare status".into(), |candidate| candidate.summary);
-                let what = if moved { "has not returned to OK" } else { "has not failed over" };
+                let summary = candidate
+                    .map_or_else(|| "hotspare status".into(), |candidate| candidate.summary);
+                let what = if moved {
+                    "has not returned to OK"
+                } else {
+                    "has not failed over"
+                };
                 return Err(format!(
                     "{} {what} after {}: {summary}",
                     self.group.name,
@@ -208,7 +260,10 @@ impl Plan<'_> {
         let assessment = verdict.group(&self.group.name)?;
         let state = &assessment.state;
         let eligible = state.candidates.iter().filter(|candidate| {
-            matches!(candidate.condition, Some(CandidateCondition::Primary | CandidateCondition::Ready))
+            matches!(
+                candidate.condition,
+                Some(CandidateCondition::Primary | CandidateCondition::Ready)
+            )
         });
         Some(RecoveryState {
             primary: state.primary().map(|primary| primary.name.clone()),
@@ -220,18 +275,24 @@ impl Plan<'_> {
 
     /// Collects the client's measurement and compares it with the allowed outage.
     fn evaluate(&self, result: &mut DrillResult, client: remote::PendingCall) {
-        let text = client.finish().map_err(|error| error.reason).and_then(|reply| match reply {
-            NodeReply::Text { text } => {
-                serde_json::from_str::<client::ClientOutage>(&text).map_err(|error| error.to_string())
-            }
-            other => Err(format!("unexpected reply {other:?}")),
-        });
+        let text = client
+            .finish()
+            .map_err(|error| error.reason)
+            .and_then(|reply| match reply {
+                NodeReply::Text { text } => serde_json::from_str::<client::ClientOutage>(&text)
+                    .map_err(|error| error.to_string()),
+                other => Err(format!("unexpected reply {other:?}")),
+            });
         match text {
             Ok(measured) => {
-                (result.asked, result.failed, result.outage_ms) = (measured.asked, measured.failed, measured.outage_ms)
+                (result.asked, result.failed, result.outage_ms) =
+                    (measured.asked, measured.failed, measured.outage_ms)
             }
             Err(why) => {
-                result.why.get_or_insert(format!("cannot collect the measurement from {}: {why}", self.asked_by));
+                result.why.get_or_insert(format!(
+                    "cannot collect the measurement from {}: {why}",
+                    self.asked_by
+                ));
             }
         }
         result.passed = result.why.is_none() && result.outage_ms <= result.allowed_ms;

@@ -42,23 +42,41 @@ pub fn declare_lost(
 ) -> Result<Exit, Failure> {
     let config = load()?;
     let me = identity::this_node(&config, None)?;
-    validate_reason(reason, "state what happened and how you know that the nodes are powered off")?;
+    validate_reason(
+        reason,
+        "state what happened and how you know that the nodes are powered off",
+    )?;
     let votes = |name: &String| config.voters.contains(name);
     // A node that is already lost may be listed together with a new one.
-    let may_be_named = |name: &String| votes(name) || config.is_lost(name) && names.iter().any(votes);
+    let may_be_named =
+        |name: &String| votes(name) || config.is_lost(name) && names.iter().any(votes);
     for name in names {
         if *name == me.name {
-            return Err(Failure::new(Exit::Usage, format!("cannot declare \"{name}\" lost: it is this node")));
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("cannot declare \"{name}\" lost: it is this node"),
+            ));
         }
         if !may_be_named(name) {
             let known = config.voters.join(", ");
-            return Err(Failure::new(Exit::Usage, format!("\"{name}\" is not a voter (voters: {known})")));
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("\"{name}\" is not a voter (voters: {known})"),
+            ));
         }
     }
-    checks::check_lost(&config, &me.name, names, &Observation::listen(&config, &me.name)?)?;
+    checks::check_lost(
+        &config,
+        &me.name,
+        names,
+        &Observation::listen(&config, &me.name)?,
+    )?;
     let forced = write_override(&config, names, reason, |_| {})?;
     // A link to the lost nodes may have no carrier, and therefore no address (M4).
-    for directory in [Path::new("/var/lib/hotspare"), &Path::new(REGISTERS).join(&config.cluster)] {
+    for directory in [
+        Path::new("/var/lib/hotspare"),
+        &Path::new(REGISTERS).join(&config.cluster),
+    ] {
         let _ = std::fs::remove_file(directory.join("machine"));
     }
     let undecided = checks::groups_with_choice(&config, names);
@@ -68,25 +86,45 @@ pub fn declare_lost(
     say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
     say!("Copy {PATH} to every surviving node and run `hotspare apply` there.");
     for group in &undecided {
-        say!("Then find the newest replica of {0}, and run on its node: hotspare switchover {0}", group.name);
+        say!(
+            "Then find the newest replica of {0}, and run on its node: hotspare switchover {0}",
+            group.name
+        );
     }
     if !undecided.is_empty() {
-        say!("Run `hotspare resume` only after that. See \"Quorum is permanently lost\" in troubleshooting.md.");
+        say!(
+            "Run `hotspare resume` only after that. See \"Quorum is permanently lost\" in troubleshooting.md."
+        );
     }
     apply::apply(call)
 }
 
 /// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
-pub fn rejoin(name: &str, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+pub fn rejoin(
+    name: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
     let config = load()?;
     let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) else {
-        return Err(Failure::new(Exit::Usage, format!("\"{name}\" has not been declared lost")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{name}\" has not been declared lost"),
+        ));
     };
     forced.back.push(name.to_owned());
     write_forced(&forced)?;
-    log_decision(&forced, &format!("allowed the reinstalled node {name} to rejoin"));
-    say!("{name} may rejoin. Copy {PATH} to every node, including {name}, and run `hotspare apply` there.");
-    let place = if config.quorum_disk(name).is_some() { "this node" } else { name };
+    log_decision(
+        &forced,
+        &format!("allowed the reinstalled node {name} to rejoin"),
+    );
+    say!(
+        "{name} may rejoin. Copy {PATH} to every node, including {name}, and run `hotspare apply` there."
+    );
+    let place = if config.quorum_disk(name).is_some() {
+        "this node"
+    } else {
+        name
+    };
     say!("Wait one minute after it starts, then run on {place}: hotspare force --vote");
     apply::apply(call)
 }
@@ -99,17 +137,37 @@ pub fn restore_vote(
     let config = load()?;
     let node = &identity::this_node(&config, None)?.name;
     // A node that votes acts for a quorum disk that is rejoining.
-    let disk =
-        config.quorum_disks_of(node).find(|disk| config.voters.contains(node) && !config.voters.contains(&disk.name));
-    let disk = disk.filter(|disk| config.forced.iter().any(|forced| forced.back.contains(&disk.name)));
+    let disk = config
+        .quorum_disks_of(node)
+        .find(|disk| config.voters.contains(node) && !config.voters.contains(&disk.name));
+    let disk = disk.filter(|disk| {
+        config
+            .forced
+            .iter()
+            .any(|forced| forced.back.contains(&disk.name))
+    });
     let me = disk.map_or(node, |disk| &disk.name).clone();
-    let Some(mut forced) = config.forced.clone().filter(|forced| forced.back.contains(&me)) else {
-        return Err(Failure::new(Exit::Usage, format!("\"{me}\" is not rejoining the cluster")));
+    let Some(mut forced) = config
+        .forced
+        .clone()
+        .filter(|forced| forced.back.contains(&me))
+    else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{me}\" is not rejoining the cluster"),
+        ));
     };
     if forced.votes.contains(&me) {
-        return Err(Failure::new(Exit::Usage, format!("\"{me}\" is already a voter")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{me}\" is already a voter"),
+        ));
     }
-    let of_disk: Vec<ClusterStatus> = votes.iter().filter_map(|status| status.quorum_disk(&me)).cloned().collect();
+    let of_disk: Vec<ClusterStatus> = votes
+        .iter()
+        .filter_map(|status| status.quorum_disk(&me))
+        .cloned()
+        .collect();
     ensure_caught_up(&config, if disk.is_some() { &of_disk } else { votes })?;
     forced.votes.push(me.clone());
     write_forced(&forced)?;
@@ -144,18 +202,40 @@ pub fn promote_replica(
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
     let Some((group, _)) = config.volume(name) else {
-        return Err(Failure::new(Exit::Usage, format!("the configuration has no volume \"{name}\"")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the configuration has no volume \"{name}\""),
+        ));
     };
     let observation = Observation::listen(&config, &me)?;
-    let seen = observation.groups().iter().find(|seen| seen.name == group.name);
-    let seen = seen.ok_or_else(|| refusal(format!("{me} is not a candidate of {} and has no replica", group.name)))?;
+    let seen = observation
+        .groups()
+        .iter()
+        .find(|seen| seen.name == group.name);
+    let seen = seen.ok_or_else(|| {
+        refusal(format!(
+            "{me} is not a candidate of {} and has no replica",
+            group.name
+        ))
+    })?;
     let restored = volume_status(name).is_ok_and(|status| status.restored);
     checks::check_promotion(&config, &me, seen, name, restored, &observation)?;
     // A primary needs all of the group's volumes (D0), so they are forced together.
-    let names: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
-    let generations = names.iter().map(|name| generation(name)).collect::<Result<Vec<_>, _>>()?;
+    let names: Vec<&str> = group
+        .volumes
+        .iter()
+        .map(|volume| volume.name.as_str())
+        .collect();
+    let generations = names
+        .iter()
+        .map(|name| generation(name))
+        .collect::<Result<Vec<_>, _>>()?;
     let generation = &generations[0];
-    if let Some((name, other)) = names.iter().zip(&generations).find(|(_, other)| *other != generation) {
+    if let Some((name, other)) = names
+        .iter()
+        .zip(&generations)
+        .find(|(_, other)| *other != generation)
+    {
         let message = format!(
             "the replicas on this node do not match: {name} has generation {other}, but {} has {generation}",
             names[0]
@@ -163,21 +243,37 @@ pub fn promote_replica(
         return Err(refusal(message));
     }
     let forced = write_override(&config, &[], reason, |document| {
-        names.iter().for_each(|name| abandon(document, name, generation, &me, reason.trim()));
+        names
+            .iter()
+            .for_each(|name| abandon(document, name, generation, &me, reason.trim()));
     })?;
     let all = names.join(", ");
-    log_decision(&forced, &format!("promoted the replica of {all} on {me}: {reason}"));
+    log_decision(
+        &forced,
+        &format!("promoted the replica of {all} on {me}: {reason}"),
+    );
     say!("{all}: the replica on {me} is now authoritative. Writes that it missed are lost.");
     explain_distribution();
-    say!("Then recreate the replicas on every other candidate:\n  {}", recreate_commands(&names).join("\n  "));
+    say!(
+        "Then recreate the replicas on every other candidate:\n  {}",
+        recreate_commands(&names).join("\n  ")
+    );
     apply::apply(call)
 }
 
 /// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
 fn recreate_commands(volumes: &[&str]) -> Vec<String> {
-    let engines = volumes.iter().map(|name| format!("hotspare-replicate@{name}")).collect::<Vec<_>>().join(" ");
+    let engines = volumes
+        .iter()
+        .map(|name| format!("hotspare-replicate@{name}"))
+        .collect::<Vec<_>>()
+        .join(" ");
     let mut commands = vec![format!("systemctl stop {engines}")];
-    commands.extend(volumes.iter().map(|name| format!("hotspare volume create {name} --again")));
+    commands.extend(
+        volumes
+            .iter()
+            .map(|name| format!("hotspare volume create {name} --again")),
+    );
     commands.push(format!("systemctl start {engines}"));
     commands
 }
@@ -191,27 +287,60 @@ pub fn promote_replica_unit(
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
-    let Some(Replica { unit, .. }) = config.group(name).and_then(|group| group.replica.as_ref()) else {
-        return Err(Failure::new(Exit::Usage, format!("the configuration has no group \"{name}\" with a `replica`")));
+    let Some(Replica { unit, .. }) = config.group(name).and_then(|group| group.replica.as_ref())
+    else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the configuration has no group \"{name}\" with a `replica`"),
+        ));
     };
     let observation = Observation::listen(&config, &me)?;
     let seen = observation.groups().iter().find(|seen| seen.name == name);
-    let seen = seen.ok_or_else(|| refusal(format!("{me} is not a candidate of {name} and has no replica")))?;
-    let reasons = seen.candidates.iter().filter(|candidate| candidate.name == me).flat_map(|own| &own.reasons);
-    let restored = reasons.flatten().any(|reason| reason.cause == Cause::Replica);
+    let seen = seen.ok_or_else(|| {
+        refusal(format!(
+            "{me} is not a candidate of {name} and has no replica"
+        ))
+    })?;
+    let reasons = seen
+        .candidates
+        .iter()
+        .filter(|candidate| candidate.name == me)
+        .flat_map(|own| &own.reasons);
+    let restored = reasons
+        .flatten()
+        .any(|reason| reason.cause == Cause::Replica);
     checks::check_promotion(&config, &me, seen, unit, restored, &observation)?;
-    let read = ControlRequest::Replica { group: name.into(), action: ReplicaAction::Read };
-    let record = if let ControlReply::Replica(record) = call(&read)? { *record } else { ReplicaRecord::default() };
-    let ReplicaRecord { generation: Some(generation), running, .. } = record else {
-        return Err(refusal(format!("the in-sync set of {name} is unknown; there is nothing to force")));
+    let read = ControlRequest::Replica {
+        group: name.into(),
+        action: ReplicaAction::Read,
+    };
+    let record = if let ControlReply::Replica(record) = call(&read)? {
+        *record
+    } else {
+        ReplicaRecord::default()
+    };
+    let ReplicaRecord {
+        generation: Some(generation),
+        running,
+        ..
+    } = record
+    else {
+        return Err(refusal(format!(
+            "the in-sync set of {name} is unknown; there is nothing to force"
+        )));
     };
     if !running {
-        return Err(refusal(format!("cannot promote {unit}: it is not running\nRun: systemctl restart {unit}")));
+        return Err(refusal(format!(
+            "cannot promote {unit}: it is not running\nRun: systemctl restart {unit}"
+        )));
     }
     let forced = write_override(&config, &[], reason, |document| {
         abandon_in(document, "replica", unit, &generation, &me, reason.trim());
     })?;
-    log_decision(&forced, &format!("promoted the replica {unit} on {me}: {reason}"));
+    log_decision(
+        &forced,
+        &format!("promoted the replica {unit} on {me}: {reason}"),
+    );
     say!("{unit}: the replica on {me} is now authoritative. Writes that it missed are lost.");
     explain_distribution();
     apply::apply(call)
@@ -233,7 +362,11 @@ fn generation(name: &str) -> Result<String, Failure> {
     }
     Some(status.generation)
         .filter(|generation| generation != "0")
-        .ok_or_else(|| refusal(format!("cannot promote the replica of {name}: it has never held data")))
+        .ok_or_else(|| {
+            refusal(format!(
+                "cannot promote the replica of {name}: it has never held data"
+            ))
+        })
 }
 
 /// Records that `generation` of volume `name` is abandoned in favour of the replica on node `to`.
@@ -242,19 +375,34 @@ pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &st
 }
 
 /// Adds the `abandon` line to the block `keyword "name"` of a group.
-fn abandon_in(document: &mut KdlDocument, keyword: &str, name: &str, generation: &str, to: &str, reason: &str) {
-    let groups = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "group");
+fn abandon_in(
+    document: &mut KdlDocument,
+    keyword: &str,
+    name: &str,
+    generation: &str,
+    to: &str,
+    reason: &str,
+) {
+    let groups = document
+        .nodes_mut()
+        .iter_mut()
+        .filter(|node| node.name().value() == "group");
     let children = groups.filter_map(|group| group.children_mut().as_mut());
     for volume in children.flat_map(|children| children.nodes_mut().iter_mut()) {
-        if volume.name().value() == keyword && volume.get(0).and_then(|value| value.as_string()) == Some(name) {
+        if volume.name().value() == keyword
+            && volume.get(0).and_then(|value| value.as_string()) == Some(name)
+        {
             let mut node = KdlNode::new("abandon");
             node.push(KdlEntry::new(generation));
             node.push(KdlEntry::new_prop("for", to));
             node.push(edit::reason(reason));
             node.autoformat();
             // Start a new line, because the previous node may have no terminator.
-            let format =
-                KdlNodeFormat { leading: "\n        ".into(), terminator: "\n".into(), ..KdlNodeFormat::default() };
+            let format = KdlNodeFormat {
+                leading: "\n        ".into(),
+                terminator: "\n".into(),
+                ..KdlNodeFormat::default()
+            };
             node.set_format(format);
             let children = volume.ensure_children().nodes_mut();
             children.retain(|child| child.name().value() != "abandon");
@@ -272,7 +420,9 @@ fn write_override(
 ) -> Result<QuorumOverride, Failure> {
     let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
     // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
-    let groups = crate::local::active::voter_status().into_iter().flat_map(|status| status.groups);
+    let groups = crate::local::active::voter_status()
+        .into_iter()
+        .flat_map(|status| status.groups);
     let counts = groups.filter_map(|group| u32::try_from((group.record()?.epoch >> 32) + 1).ok());
     forced.count = counts.fold(forced.count, u32::max);
     let mut voters = None;
@@ -283,7 +433,10 @@ fn write_override(
         edit(document);
     })?;
     if let Some(voters) = voters {
-        say!("The interrupted change of the voters has ended. The `voters` line now lists {}.", voters.join(", "));
+        say!(
+            "The interrupted change of the voters has ended. The `voters` line now lists {}.",
+            voters.join(", ")
+        );
     }
     Ok(forced)
 }
@@ -294,7 +447,9 @@ fn write_forced(forced: &QuorumOverride) -> Result<(), Failure> {
 }
 
 fn set_forced(document: &mut KdlDocument, forced: &QuorumOverride) {
-    document.nodes_mut().retain(|node| node.name().value() != "forced");
+    document
+        .nodes_mut()
+        .retain(|node| node.name().value() != "forced");
     document.nodes_mut().push(forced_node(forced));
 }
 
@@ -303,10 +458,15 @@ pub fn forced_node(forced: &QuorumOverride) -> KdlNode {
     node.push(KdlEntry::new_prop("count", i128::from(forced.count)));
     node.push(edit::reason(&forced.reason));
     let mut children = KdlDocument::new();
-    for (name, list) in [("lost", &forced.lost), ("back", &forced.back), ("votes", &forced.votes)] {
+    for (name, list) in [
+        ("lost", &forced.lost),
+        ("back", &forced.back),
+        ("votes", &forced.votes),
+    ] {
         if !list.is_empty() {
             let mut child = KdlNode::new(name);
-            list.iter().for_each(|item| child.push(KdlEntry::new(item.as_str())));
+            list.iter()
+                .for_each(|item| child.push(KdlEntry::new(item.as_str())));
             children.nodes_mut().push(child);
         }
     }
@@ -322,10 +482,17 @@ fn log_decision(forced: &QuorumOverride, what: &str) {
 
 fn log(what: &str, reason: &str, lost: &str) {
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
-    let fields = [("UID", uid), ("REASON", reason.to_owned()), ("LOST", lost.to_owned())];
-    if let Err(error) =
-        journal::record_operator_action(message_id::FORCED, Priority::Warning, format!("an operator {what}"), &fields)
-    {
+    let fields = [
+        ("UID", uid),
+        ("REASON", reason.to_owned()),
+        ("LOST", lost.to_owned()),
+    ];
+    if let Err(error) = journal::record_operator_action(
+        message_id::FORCED,
+        Priority::Warning,
+        format!("an operator {what}"),
+        &fields,
+    ) {
         eprintln!("hotspare: cannot write to the journal: {error}");
     }
 }
@@ -347,26 +514,46 @@ mod tests {
 
     #[test]
     fn a_vote_is_restored_only_under_the_applied_configuration() {
-        let config = Config::parse("forced.kdl", include_str!("../../../../kdl-examples/forced.kdl")).unwrap();
+        let config = Config::parse(
+            "forced.kdl",
+            include_str!("../../../../kdl-examples/forced.kdl"),
+        )
+        .unwrap();
         let check = |digest: u64| {
             let loaded = Some(format!("{digest:016x}"));
-            let status = ClusterStatus { cluster: config.cluster.clone(), config: loaded, ..ClusterStatus::default() };
+            let status = ClusterStatus {
+                cluster: config.cluster.clone(),
+                config: loaded,
+                ..ClusterStatus::default()
+            };
             ensure_caught_up(&config, &[status]).map_err(|failure| failure.message)
         };
         assert_eq!(check(config.digest), Ok(()));
-        assert!(check(!config.digest).unwrap_err().contains("hotspare apply"));
+        assert!(
+            check(!config.digest)
+                .unwrap_err()
+                .contains("hotspare apply")
+        );
         assert!(ensure_caught_up(&config, &[]).is_err());
     }
 
     #[test]
     fn abandon_changes_only_the_named_volume() {
-        for text in ["volume \"data\" { backing \"/dev/a\" }", "volume \"data\" { backing \"/dev/a\"; }"] {
-            let mut document = KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
+        for text in [
+            "volume \"data\" { backing \"/dev/a\" }",
+            "volume \"data\" { backing \"/dev/a\"; }",
+        ] {
+            let mut document =
+                KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
             abandon(&mut document, "data", "ab", "alpha", "why");
             let volume = document.nodes()[0].children().unwrap().nodes()[0].clone();
             let again = KdlDocument::parse_v2(&document.to_string()).unwrap();
             assert_eq!(
-                again.nodes()[0].children().unwrap().nodes()[0].children().unwrap().nodes().len(),
+                again.nodes()[0].children().unwrap().nodes()[0]
+                    .children()
+                    .unwrap()
+                    .nodes()
+                    .len(),
                 2,
                 "{volume}"
             );
@@ -374,15 +561,33 @@ mod tests {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let mut document = KdlDocument::parse_v2(text).unwrap();
         for generation in ["ab", "cd"] {
-            abandon(&mut document, "data", generation, "alpha", "the other site has burned down");
-            abandon(&mut document, "other", generation, "alpha", "no such volume");
+            abandon(
+                &mut document,
+                "data",
+                generation,
+                "alpha",
+                "the other site has burned down",
+            );
+            abandon(
+                &mut document,
+                "other",
+                generation,
+                "alpha",
+                "no such volume",
+            );
         }
         let after = Config::parse("volume.kdl", &document.to_string()).unwrap();
         let abandoned = after.volume("data").unwrap().1.abandon.clone().unwrap();
-        assert_eq!((abandoned.generation, abandoned.to.as_str()), (0xcd, "alpha"));
+        assert_eq!(
+            (abandoned.generation, abandoned.to.as_str()),
+            (0xcd, "alpha")
+        );
         let mut before = Config::parse("volume.kdl", text).unwrap().groups;
         before[0].volumes[0].abandon = Some(abandoned);
         assert_eq!(after.groups, before);
-        assert!(document.to_string().contains("// the default for all"), "comments are preserved");
+        assert!(
+            document.to_string().contains("// the default for all"),
+            "comments are preserved"
+        );
     }
 }

@@ -13,13 +13,23 @@ pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
     }
     let found = read_findings()?;
     if json {
-        print(format!("{}\n", serde_json::to_string(&found).map_err(Exit::Software.context("cannot encode"))?));
+        print(format!(
+            "{}\n",
+            serde_json::to_string(&found).map_err(Exit::Software.context("cannot encode"))?
+        ));
     } else {
         print(render(&found, std::io::stdout().is_terminal()));
     }
-    Ok(match found.iter().map(|finding| finding.grade).max().unwrap_or_default() {
-        Grade::Good => Exit::Done,
-        Grade::Warn => Exit::No,
-        Grade::Bad => Exit::Down,
-    })
+    Ok(
+        match found
+            .iter()
+            .map(|finding| finding.grade)
+            .max()
+            .unwrap_or_default()
+        {
+            Grade::Good => Exit::Done,
+            Grade::Warn => Exit::No,
+            Grade::Bad => Exit::Down,
+        },
+    )
 }

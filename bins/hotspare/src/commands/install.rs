@@ -14,12 +14,14 @@ const UNINSTALL: &str = "packaging/uninstall.sh";
 /// The components that have a post-installation script.
 const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
 /// Runs the script in `$0` without Debian's wrappers of systemctl, which are missing elsewhere or require dpkg.
-const WITHOUT_DPKG: &str = "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
+const WITHOUT_DPKG: &str =
+    "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
 
 /// Installs everything under /usr, or removes it.
 pub fn install(remove: bool) -> Result<Exit, Failure> {
     let from = binary_dir()?;
-    let source = UnpackedFiles::new().map_err(Exit::CantCreate.context("cannot unpack the files"))?;
+    let source =
+        UnpackedFiles::new().map_err(Exit::CantCreate.context("cannot unpack the files"))?;
     if remove {
         source.run_script(UNINSTALL, &from, None)?;
         return Ok(Exit::Done);
@@ -32,7 +34,11 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
     source.run_script("packaging/install.sh", &from, None)?;
     if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
         for part in POSTINST_COMPONENTS {
-            source.run_script(&format!("packaging/deb/{part}.postinst"), &from, Some("configure"))?;
+            source.run_script(
+                &format!("packaging/deb/{part}.postinst"),
+                &from,
+                Some("configure"),
+            )?;
         }
     }
     say!("installed\nOnce every node has hotspare, create the cluster with `hotspare setup`.");
@@ -69,7 +75,11 @@ impl UnpackedFiles {
             .args(argument)
             .current_dir(&self.0)
             .env("FROM", from)
-            .stdout(if path == UNINSTALL { Stdio::inherit() } else { Stdio::null() })
+            .stdout(if path == UNINSTALL {
+                Stdio::inherit()
+            } else {
+                Stdio::null()
+            })
             .status();
         match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
             status if status.success() => Ok(()),

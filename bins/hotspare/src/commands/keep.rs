@@ -20,13 +20,20 @@ pub fn keep() -> Result<Exit, Failure> {
 }
 
 fn save_last_good(file: &Path) -> Result<Exit, Failure> {
-    if !file.exists() && active_config::last_good_paths(file).iter().all(|kept| !kept.exists()) {
+    if !file.exists()
+        && active_config::last_good_paths(file)
+            .iter()
+            .all(|kept| !kept.exists())
+    {
         return Ok(Exit::Done); // A witness may belong only to other clusters.
     }
     let found = match active_config::find(file, hotspare_config::load) {
         Ok(found) => found,
         Err(error) => {
-            return Ok(log_rejection(format!("no units were generated: {}", active_config::truncate_error(&error))));
+            return Ok(log_rejection(format!(
+                "no units were generated: {}",
+                active_config::truncate_error(&error)
+            )));
         }
     };
     if let Some(why) = &found.refused {
@@ -45,9 +52,13 @@ fn save_last_good(file: &Path) -> Result<Exit, Failure> {
         if hotspare_config::load(file).is_ok_and(|again| again.digest == found.config.digest) {
             if file == Path::new(PATH) {
                 save_previous(file, &text, &metadata);
-                if let Err(error) =
-                    record_local_data(Path::new(local_data::RECORD), &found.config, me, &text, &metadata)
-                {
+                if let Err(error) = record_local_data(
+                    Path::new(local_data::RECORD),
+                    &found.config,
+                    me,
+                    &text,
+                    &metadata,
+                ) {
                     eprintln!("hotspare: cannot update {}: {error}", local_data::RECORD);
                 }
             }
@@ -60,9 +71,15 @@ fn save_last_good(file: &Path) -> Result<Exit, Failure> {
 /// Saves the copy that `text` is about to replace, or else updates the permissions of the one saved earlier. A failure
 /// is not fatal, because status reports a configuration that it cannot find.
 fn save_previous(file: &Path, text: &[u8], metadata: &Metadata) {
-    let Some(place) = previous_path(file) else { return };
-    let last_good = active_config::last_good_paths(file).iter().find_map(|copy| hotspare_config::read(copy).ok());
-    let previous = last_good.filter(|saved| saved.as_slice() != text).or_else(|| hotspare_config::read(&place).ok());
+    let Some(place) = previous_path(file) else {
+        return;
+    };
+    let last_good = active_config::last_good_paths(file)
+        .iter()
+        .find_map(|copy| hotspare_config::read(copy).ok());
+    let previous = last_good
+        .filter(|saved| saved.as_slice() != text)
+        .or_else(|| hotspare_config::read(&place).ok());
     if let Some(previous) = previous
         && let Err(error) = write_copy(&place, &previous, metadata)
     {
@@ -92,7 +109,12 @@ fn record_local_data(
 
 fn log_rejection(message: String) -> Exit {
     let fields = [("REASON", message.clone())];
-    journal::record_now(message_id::CONFIG_REFUSED, Priority::Error, message, &fields);
+    journal::record_now(
+        message_id::CONFIG_REFUSED,
+        Priority::Error,
+        message,
+        &fields,
+    );
     Exit::Done
 }
 
@@ -100,23 +122,40 @@ fn log_rejection(message: String) -> Exit {
 /// when generators run. A stale copy that cannot be updated is removed, unless every write failed: without any copy, no
 /// gate would be generated.
 fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result<(), Failure> {
-    let failed: Vec<_> =
-        places.iter().filter_map(|place| Some((place, write_copy(place, text, metadata).err()?))).collect();
+    let failed: Vec<_> = places
+        .iter()
+        .filter_map(|place| Some((place, write_copy(place, text, metadata).err()?)))
+        .collect();
     if let Some((place, error)) = failed.first().filter(|_| failed.len() == places.len()) {
-        return Err(Exit::CantCreate.context(format!("cannot write {}", place.display()))(error));
+        return Err(Exit::CantCreate
+            .context(format!("cannot write {}", place.display()))(
+            error
+        ));
     }
-    failed.iter().for_each(|(place, _)| drop(std::fs::remove_file(place)));
+    failed
+        .iter()
+        .for_each(|(place, _)| drop(std::fs::remove_file(place)));
     Ok(())
 }
 
 /// Writes a copy that only root can modify. If the original is not world-readable, only the daemons can read it.
 fn write_copy(place: &Path, text: &[u8], metadata: &Metadata) -> std::io::Result<()> {
-    let (mode, group) = if metadata.mode() & 0o004 == 0 { (0o640, permissions::group()) } else { (0o644, None) };
-    let fits = |copy: Metadata| copy.uid() == nix::unistd::geteuid().as_raw() && copy.mode() & 0o7777 == mode;
-    if hotspare_config::read(place).is_ok_and(|known| known == text) && std::fs::metadata(place).is_ok_and(fits) {
+    let (mode, group) = if metadata.mode() & 0o004 == 0 {
+        (0o640, permissions::group())
+    } else {
+        (0o644, None)
+    };
+    let fits = |copy: Metadata| {
+        copy.uid() == nix::unistd::geteuid().as_raw() && copy.mode() & 0o7777 == mode
+    };
+    if hotspare_config::read(place).is_ok_and(|known| known == text)
+        && std::fs::metadata(place).is_ok_and(fits)
+    {
         return Ok(());
     }
-    place.parent().map_or(Ok(()), atomic_file::create_directory)?;
+    place
+        .parent()
+        .map_or(Ok(()), atomic_file::create_directory)?;
     atomic_file::write_as(place, text, |file| {
         fchown(file, None, group)?;
         file.set_permissions(Permissions::from_mode(mode))
@@ -142,8 +181,17 @@ mod tests {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
             let metadata = std::fs::metadata(&file).unwrap();
             save_previous(&file, text.as_bytes(), &metadata);
-            write_copies(text.as_bytes(), &metadata, &active_config::last_good_paths(&file)).unwrap();
-            assert_eq!(std::fs::read_to_string(&previous).ok().as_deref(), expected, "after saving {text}");
+            write_copies(
+                text.as_bytes(),
+                &metadata,
+                &active_config::last_good_paths(&file),
+            )
+            .unwrap();
+            assert_eq!(
+                std::fs::read_to_string(&previous).ok().as_deref(),
+                expected,
+                "after saving {text}"
+            );
         }
         assert_eq!(std::fs::metadata(&previous).unwrap().mode() & 0o777, 0o640);
     }
@@ -164,7 +212,10 @@ mod tests {
             (discarded, true),
             (both, true),
             (local, false),
-            (r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#, false),
+            (
+                r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#,
+                false,
+            ),
             (discarded, false),
             (local, false),
             (r#"candidates "alpha""#, false),
@@ -176,7 +227,11 @@ mod tests {
                 let record = dir.path().join(node);
                 record_local_data(&record, &config, node, text.as_bytes(), &metadata).unwrap();
                 let problem = local_data::left_behind(&record, &config, node);
-                assert_eq!(problem.is_some(), is_left_behind && node == "alpha", "{node}: {lines}");
+                assert_eq!(
+                    problem.is_some(),
+                    is_left_behind && node == "alpha",
+                    "{node}: {lines}"
+                );
                 assert!(problem.is_none_or(|text| text.ends_with("only alpha has it")));
             }
         }
@@ -188,7 +243,10 @@ mod tests {
     #[test]
     fn copies_are_updated_and_stale_ones_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let (other, usual) = (dir.path().join("var/last-good"), dir.path().join("etc/last-good"));
+        let (other, usual) = (
+            dir.path().join("var/last-good"),
+            dir.path().join("etc/last-good"),
+        );
         let places = [other.clone(), usual.clone()];
         let source = dir.path().join("cluster.kdl");
         std::fs::write(&source, "one").unwrap();
@@ -205,6 +263,10 @@ mod tests {
         assert!(!usual.exists(), "a stale copy must not be used");
         std::fs::create_dir(other.with_added_extension("new")).unwrap();
         assert!(write_copies(b"three", &metadata, &places).is_err());
-        assert_eq!(std::fs::read(&other).unwrap(), b"two", "a full disk leaves the last one");
+        assert_eq!(
+            std::fs::read(&other).unwrap(),
+            b"two",
+            "a full disk leaves the last one"
+        );
     }
 }

@@ -13,15 +13,19 @@ pub fn keygen(out: &Path, force: bool) -> Result<Exit, Failure> {
     }
     let (private, public) = identity::format_key(&Key::generate());
     write(out, &private).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => {
-            Failure::new(Exit::NoPerm, format!("cannot write {shown}: permission denied; run as root"))
-        }
+        ErrorKind::PermissionDenied => Failure::new(
+            Exit::NoPerm,
+            format!("cannot write {shown}: permission denied; run as root"),
+        ),
         _ => Failure::new(Exit::CantCreate, format!("cannot write {shown}: {error}")),
     })?;
-    eprintln!("hotspare: wrote the private key to {shown}; add this public key to the configuration:");
+    eprintln!(
+        "hotspare: wrote the private key to {shown}; add this public key to the configuration:"
+    );
     let printed = writeln!(std::io::stdout(), "{public}");
-    printed
-        .map_err(Exit::IoErr.context(format!("the key was created, but its public key {public} cannot be printed")))?;
+    printed.map_err(Exit::IoErr.context(format!(
+        "the key was created, but its public key {public} cannot be printed"
+    )))?;
     Ok(Exit::Done)
 }
 
@@ -30,16 +34,23 @@ fn ensure_absent(out: &Path) -> Result<(), Failure> {
     let shown = out.display();
     match identity::read_key(out) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            Err(Failure::new(Exit::NoPerm, format!("cannot read {shown}: permission denied; run as root")))
-        }
-        Err(error) => Err(Failure::new(Exit::CantCreate, format!("cannot read {shown}: {error}"))),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(Failure::new(
+            Exit::NoPerm,
+            format!("cannot read {shown}: permission denied; run as root"),
+        )),
+        Err(error) => Err(Failure::new(
+            Exit::CantCreate,
+            format!("cannot read {shown}: {error}"),
+        )),
         Ok(key) => {
             let help = match key {
                 Some(key) => format!("its public key is {}", identity::format_key(&key).1),
                 None => "it does not hold a key".into(),
             };
-            Err(Failure::new(Exit::CantCreate, format!("{shown} already exists ({help})\nUse --force to replace it.")))
+            Err(Failure::new(
+                Exit::CantCreate,
+                format!("{shown} already exists ({help})\nUse --force to replace it."),
+            ))
         }
     }
 }

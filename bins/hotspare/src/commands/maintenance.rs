@@ -32,10 +32,16 @@ pub fn enter() -> Result<Exit, Failure> {
         clear_maintenance()?;
         return Err(Failure::new(
             failure.exit,
-            format!("cannot put {} into maintenance: {}", status.node, failure.message),
+            format!(
+                "cannot put {} into maintenance: {}",
+                status.node, failure.message
+            ),
         ));
     }
-    say!("{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`", status.node);
+    say!(
+        "{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`",
+        status.node
+    );
     if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(shutdown_warning) {
         eprintln!("{warning}");
     }
@@ -54,7 +60,10 @@ fn clear_maintenance() -> Result<String, Failure> {
             return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
         }
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(Exit::CantCreate.context(format!("cannot remove {OUT_FILE}"))(error));
+            return Err(Exit::CantCreate
+                .context(format!("cannot remove {OUT_FILE}"))(
+                error
+            ));
         }
         _ => {}
     }
@@ -71,11 +80,23 @@ fn node_status() -> Result<Box<NodeStatus>, Failure> {
 /// Moves all groups away. Followers go last, so that they can join the group that they follow.
 fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
     let config = Snapshot::collect()?.config;
-    let follows = |name: &str| config.groups.iter().find(|group| group.name == name)?.follows.as_deref();
-    let mut groups: Vec<_> =
-        status.groups.iter().filter(|group| matches!(group.role, Role::Primary | Role::Starting)).collect();
+    let follows = |name: &str| {
+        config
+            .groups
+            .iter()
+            .find(|group| group.name == name)?
+            .follows
+            .as_deref()
+    };
+    let mut groups: Vec<_> = status
+        .groups
+        .iter()
+        .filter(|group| matches!(group.role, Role::Primary | Role::Starting))
+        .collect();
     groups.sort_by_key(|group| follows(&group.name).is_some());
-    groups.into_iter().try_for_each(|group| move_away(&group.name, follows(&group.name)))
+    groups
+        .into_iter()
+        .try_for_each(|group| move_away(&group.name, follows(&group.name)))
 }
 
 /// Moves one group away. Placement rules may move it at the same time, so its state is checked before each attempt.
@@ -84,17 +105,34 @@ fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
     loop {
         let status = node_status()?;
         let find = |name: &str| status.groups.iter().find(|group| group.name == name);
-        let Some(group) = find(name) else { return Ok(()) };
+        let Some(group) = find(name) else {
+            return Ok(());
+        };
         match &group.holder {
             _ if group.stopping.is_some() => deadline = Instant::now() + RETRY_PERIOD,
             Some(holder) if *holder != status.node => {
-                return wait_for_start(name.into(), Some(holder.clone()), format!("{name} has moved to {holder}"))
-                    .map(drop);
+                return wait_for_start(
+                    name.into(),
+                    Some(holder.clone()),
+                    format!("{name} has moved to {holder}"),
+                )
+                .map(drop);
             }
             Some(_) => {
-                let is_ready = |node: &String| group.candidates.iter().any(|peer| peer.name == *node && peer.ready);
-                let to = follows.and_then(find).and_then(|followed| followed.holder.clone()).filter(is_ready);
-                match into_result(call(&ControlRequest::Switchover { group: name.into(), to: to.clone() })?) {
+                let is_ready = |node: &String| {
+                    group
+                        .candidates
+                        .iter()
+                        .any(|peer| peer.name == *node && peer.ready)
+                };
+                let to = follows
+                    .and_then(find)
+                    .and_then(|followed| followed.holder.clone())
+                    .filter(is_ready);
+                match into_result(call(&ControlRequest::Switchover {
+                    group: name.into(),
+                    to: to.clone(),
+                })?) {
                     Ok(moved) => return wait_for_start(name.into(), to, moved).map(drop),
                     Err(failure) if Instant::now() > deadline => return Err(failure),
                     Err(_) => {}
@@ -113,7 +151,9 @@ fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
 pub fn check_quorum() -> Result<Exit, Failure> {
     let snapshot = Snapshot::collect()?;
     let Some(warning) = shutdown_warning(&snapshot) else {
-        return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| Err(Failure::new(Exit::Unavailable, &it.text)));
+        return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| {
+            Err(Failure::new(Exit::Unavailable, &it.text))
+        });
     };
     say!("{warning}");
     Ok(Exit::No)
@@ -124,15 +164,28 @@ fn shutdown_warning(snapshot: &Snapshot) -> Option<String> {
     let Snapshot { config, me, .. } = snapshot;
     let all = snapshot.groups();
     // A manual pair continues only through the handover at shutdown.
-    let loss = Loss { is_switchover: config.is_manual_pair(), ..Loss::of(NodeId::from_name(me)) };
+    let loss = Loss {
+        is_switchover: config.is_manual_pair(),
+        ..Loss::of(NodeId::from_name(me))
+    };
     let outlooks = group::facts(config, &all).forecast(&loss);
-    let event = WhatIf::Lost { nodes: vec![me.clone()] };
+    let event = WhatIf::Lost {
+        nodes: vec![me.clone()],
+    };
 
     let mut lines = Vec::new();
-    for state in all.iter().filter(|state| state.primary().is_some() && state.cut_off.is_none()) {
-        let is_moving = snapshot.local_group(&state.group.name).is_some_and(|here| here.stopping.is_some());
+    for state in all
+        .iter()
+        .filter(|state| state.primary().is_some() && state.cut_off.is_none())
+    {
+        let is_moving = snapshot
+            .local_group(&state.group.name)
+            .is_some_and(|here| here.stopping.is_some());
         if !is_moving && outlooks[&state.group.id].primary.is_none() {
-            lines.push(format!("warning: shutting {me} down stops {}", forecast::predict(config, &all, state, &event)));
+            lines.push(format!(
+                "warning: shutting {me} down stops {}",
+                forecast::predict(config, &all, state, &event)
+            ));
         }
     }
     quorum_warning(snapshot).or((!lines.is_empty()).then(|| lines.join("\n")))
@@ -177,6 +230,10 @@ mod tests {
         let mut snapshot = healthy();
         assert_eq!(shutdown_warning(&snapshot), None);
         witness_is_quarantined(&mut snapshot);
-        assert!(quorum_warning(&snapshot).unwrap().contains("do not renew the lease in time: witness"));
+        assert!(
+            quorum_warning(&snapshot)
+                .unwrap()
+                .contains("do not renew the lease in time: witness")
+        );
     }
 }

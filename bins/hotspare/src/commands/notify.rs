@@ -60,18 +60,29 @@ impl GroupWatch {
         let mut transitions = Vec::new();
         if let Some(primary) = primary.filter(|primary| *primary != self.primary) {
             let from = std::mem::replace(&mut self.primary, primary.to_owned());
-            transitions.extend((!from.is_empty()).then_some(Transition { event: "moved", from }));
+            transitions.extend((!from.is_empty()).then_some(Transition {
+                event: "moved",
+                from,
+            }));
         }
-        let since = self.observed.filter(|(candidate, _)| *candidate == grade).map_or(now, |(_, since)| since);
+        let since = self
+            .observed
+            .filter(|(candidate, _)| *candidate == grade)
+            .map_or(now, |(_, since)| since);
         self.observed = Some((grade, since));
         let is_settled = now.longest_since(since) >= DEBOUNCE;
-        let (worst, began) = self.unsettled.map_or((grade, now), |(worst, began)| (worst.max(grade), began));
+        let (worst, began) = self
+            .unsettled
+            .map_or((grade, now), |(worst, began)| (worst.max(grade), began));
         self.unsettled = (!is_settled).then_some((worst, began));
         let grade = if is_settled { grade } else { worst };
         if grade != self.grade && (is_settled || now.longest_since(began) >= FLAPPING) {
             self.grade = grade;
             let event = event_for(grade);
-            transitions.push(Transition { event, from: String::new() });
+            transitions.push(Transition {
+                event,
+                from: String::new(),
+            });
         }
         transitions
     }
@@ -90,7 +101,12 @@ impl GroupWatch {
 
     /// Serialises the state. It survives a restart but not a reboot, during which other nodes notify.
     fn serialize(&self) -> String {
-        format!("{} {} {}", self.grade as u8, u8::from(self.alert_sent), self.primary)
+        format!(
+            "{} {} {}",
+            self.grade as u8,
+            u8::from(self.alert_sent),
+            self.primary
+        )
     }
 
     fn parse(line: &str) -> GroupWatch {
@@ -102,7 +118,13 @@ impl GroupWatch {
             "2" => Grade::Down,
             _ => Grade::Protected,
         };
-        GroupWatch { grade, primary: primary.into(), observed: None, unsettled: None, alert_sent }
+        GroupWatch {
+            grade,
+            primary: primary.into(),
+            observed: None,
+            unsettled: None,
+            alert_sent,
+        }
     }
 }
 
@@ -127,7 +149,10 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
             text: "this is a test of hotspare notify".into(),
             ..Notification::default()
         };
-        return hook.run(&notification).map(|()| Exit::Done).map_err(|why| Failure::new(Exit::No, why));
+        return hook
+            .run(&notification)
+            .map(|()| Exit::Done)
+            .map_err(|why| Failure::new(Exit::No, why));
     }
     let mut groups: BTreeMap<String, GroupWatch> = BTreeMap::new();
     let mut queue = Queue::open(hook.state_directory().join(".pending"));
@@ -136,7 +161,9 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
         if let Ok(snapshot) = Snapshot::collect() {
             poll(&snapshot, hook, &args.on, &mut groups, &mut queue);
         }
-        queue.deliver(Duration::from_nanos(clock::now().boot), |notification| hook.run(notification));
+        queue.deliver(Duration::from_nanos(clock::now().boot), |notification| {
+            hook.run(notification)
+        });
         std::thread::sleep(Duration::from_secs(1));
     }
 }
@@ -161,32 +188,63 @@ pub fn subjects(snapshot: &Snapshot) -> Vec<Subject> {
         let faults: Vec<String> = verdict.ungrouped_faults().map(Finding::note).collect();
         let text = match faults.is_empty() {
             true => format!("OK {me} has no problem"),
-            false => format!("DEGRADED {me} has a problem\nreason: {}", faults.join("\nreason: ")),
+            false => format!(
+                "DEGRADED {me} has a problem\nreason: {}",
+                faults.join("\nreason: ")
+            ),
         };
-        return vec![Subject { group: String::new(), grade: verdict.grade(), primary: None, text, is_sender: true }];
+        return vec![Subject {
+            group: String::new(),
+            grade: verdict.grade(),
+            primary: None,
+            text,
+            is_sender: true,
+        }];
     }
     let subject = |group: &Assessment| Subject {
         group: group.name().into(),
         grade: group.grade(),
         primary: group.state.primary().map(|primary| primary.name.clone()),
         text: group.text(),
-        is_sender: group.has_only_local_faults() || elected_sender(config, me, &group.state) == Some(me.as_str()),
+        is_sender: group.has_only_local_faults()
+            || elected_sender(config, me, &group.state) == Some(me.as_str()),
     };
     verdict.groups.iter().map(subject).collect()
 }
 
 /// Checks every group once. `on` lists the events to send, or is empty for all.
-fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<String, GroupWatch>, queue: &mut Queue) {
-    for Subject { group, grade, primary, text, is_sender } in subjects(snapshot) {
-        let path = hook.state_directory().join(if group.is_empty() { ".node" } else { &group });
+fn poll(
+    snapshot: &Snapshot,
+    hook: Hook,
+    on: &[String],
+    groups: &mut BTreeMap<String, GroupWatch>,
+    queue: &mut Queue,
+) {
+    for Subject {
+        group,
+        grade,
+        primary,
+        text,
+        is_sender,
+    } in subjects(snapshot)
+    {
+        let path = hook
+            .state_directory()
+            .join(if group.is_empty() { ".node" } else { &group });
         let primary = primary.as_deref();
         let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
         let watched = groups.entry(group.clone()).or_insert_with(recall);
         let before = watched.serialize();
         for Transition { event, from } in watched.poll(clock::now(), grade, primary) {
             // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
-            let sends = if event == "moved" { primary == Some(snapshot.me.as_str()) } else { is_sender };
-            if watched.sends(event, sends) && (on.is_empty() || on.iter().any(|wanted| wanted == event)) {
+            let sends = if event == "moved" {
+                primary == Some(snapshot.me.as_str())
+            } else {
+                is_sender
+            };
+            if watched.sends(event, sends)
+                && (on.is_empty() || on.iter().any(|wanted| wanted == event))
+            {
                 let notification = Notification {
                     event: event.into(),
                     cluster: snapshot.config.cluster.clone(),
@@ -201,17 +259,33 @@ fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<St
         if watched.serialize() != before
             && let Err(error) = atomic_file::write(&path, watched.serialize().as_bytes(), 0o644)
         {
-            eprintln!("cannot write {}: {error}; a restart may repeat a notification", path.display());
+            eprintln!(
+                "cannot write {}: {error}; a restart may repeat a notification",
+                path.display()
+            );
         }
     }
 }
 
 /// Returns the group's first reachable candidate, or else the first reachable voter. Other nodes do not know the group.
 fn elected_sender<'a>(config: &'a Config, me: &str, group: &GroupState) -> Option<&'a str> {
-    let reports = |name: &str| group.candidate(name).is_some_and(|candidate| candidate.condition.is_some());
-    let votes = |name: &str| group.candidates.iter().flat_map(|it| &it.voters).flatten().any(|voter| voter == name);
+    let reports = |name: &str| {
+        group
+            .candidate(name)
+            .is_some_and(|candidate| candidate.condition.is_some())
+    };
+    let votes = |name: &str| {
+        group
+            .candidates
+            .iter()
+            .flat_map(|it| &it.voters)
+            .flatten()
+            .any(|voter| voter == name)
+    };
     let names = || config.nodes.iter().map(|node| node.name.as_str());
-    names().find(|name| reports(name)).or_else(|| names().find(|name| *name == me || votes(name)))
+    names()
+        .find(|name| reports(name))
+        .or_else(|| names().find(|name| *name == me || votes(name)))
 }
 
 #[cfg(test)]
@@ -235,7 +309,11 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
-        assert_eq!(poll(0, Grade::Protected, Some("alpha")), "", "nothing was known before");
+        assert_eq!(
+            poll(0, Grade::Protected, Some("alpha")),
+            "",
+            "nothing was known before"
+        );
         assert_eq!(poll(1, Grade::Down, None), "");
         assert_eq!(poll(3, Grade::Unprotected, Some("beta")), "moved alpha");
         assert_eq!(poll(12, Grade::Unprotected, Some("beta")), "");
@@ -243,18 +321,33 @@ mod tests {
         assert_eq!(poll(40, Grade::Unprotected, Some("beta")), "");
         assert_eq!(poll(41, Grade::Down, None), "");
         assert_eq!(poll(51, Grade::Down, None), "down ");
-        assert_eq!(poll(52, Grade::Protected, Some("beta")), "", "it has not moved");
+        assert_eq!(
+            poll(52, Grade::Protected, Some("beta")),
+            "",
+            "it has not moved"
+        );
         assert_eq!(poll(62, Grade::Protected, Some("beta")), "back ");
-        assert_eq!(GroupWatch::parse(&watched.serialize()).serialize(), "0 0 beta");
+        assert_eq!(
+            GroupWatch::parse(&watched.serialize()).serialize(),
+            "0 0 beta"
+        );
         assert!(!watched.sends("back", true), "another node sent the alert");
-        assert!(watched.sends("down", true) && watched.sends("back", false) && !watched.sends("back", true));
+        assert!(
+            watched.sends("down", true)
+                && watched.sends("back", false)
+                && !watched.sends("back", true)
+        );
     }
 
     #[test]
     fn a_flapping_group_is_announced_once_with_its_worst_grade() {
         let mut watched = GroupWatch::default();
         let events = (0..200).filter_map(|second| {
-            let grade = if second < 150 && second % 6 == 5 { Grade::Down } else { Grade::Protected };
+            let grade = if second < 150 && second % 6 == 5 {
+                Grade::Down
+            } else {
+                Grade::Protected
+            };
             Some((second, watched.poll(at(second), grade, None).pop()?.event))
         });
         assert_eq!(events.collect::<Vec<_>>(), [(60, "down"), (160, "back")]);
@@ -262,10 +355,17 @@ mod tests {
 
     #[test]
     fn all_nodes_elect_the_same_sender() {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         let sends = |me: &str, alpha, beta| {
-            let candidate =
-                |name: &str, condition| CandidateState { name: name.into(), condition, ..CandidateState::default() };
+            let candidate = |name: &str, condition| CandidateState {
+                name: name.into(),
+                condition,
+                ..CandidateState::default()
+            };
             let candidate = vec![candidate("alpha", alpha), candidate("beta", beta)];
             let facts = GroupState {
                 absent_voters: Default::default(),
@@ -280,11 +380,19 @@ mod tests {
         };
         for me in ["alpha", "beta", "witness"] {
             assert_eq!(
-                sends(me, Some(CandidateCondition::Primary), Some(CandidateCondition::Ready)).as_deref(),
+                sends(
+                    me,
+                    Some(CandidateCondition::Primary),
+                    Some(CandidateCondition::Ready)
+                )
+                .as_deref(),
                 Some("alpha")
             );
         }
-        assert_eq!(sends("witness", None, Some(CandidateCondition::Primary)).as_deref(), Some("beta"));
+        assert_eq!(
+            sends("witness", None, Some(CandidateCondition::Primary)).as_deref(),
+            Some("beta")
+        );
         assert_eq!(sends("witness", None, None).as_deref(), Some("witness"));
     }
 }

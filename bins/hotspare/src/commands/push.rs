@@ -22,6 +22,14 @@ pub fn push(options: RolloutOptions) -> Result<Exit, Failure> {
     if !options.force {
         rollout.ensure_current(&text)?;
     }
-    reversal::check_rollout(&rollout, &text, if options.force { Route::Manual } else { Route::Push })?;
+    reversal::check_rollout(
+        &rollout,
+        &text,
+        if options.force {
+            Route::Manual
+        } else {
+            Route::Push
+        },
+    )?;
     rollout.apply_reversibly(&text, options)
 }

@@ -19,13 +19,19 @@ use std::path::Path;
 /// With `remove`, prepares this node for the removal of hotspare instead.
 pub fn run(remove: bool) -> Result<Exit, Failure> {
     hotspare_local::strays::reconcile_request().clear();
-    let Some(config) = node::config() else { return Ok(Exit::Done) };
+    let Some(config) = node::config() else {
+        return Ok(Exit::Done);
+    };
     let me = identity::this_node(&config, None).ok();
     // The generator blocks every group and its replica on a machine that the configuration does not accept.
-    let is_gated_here = |group: &&Group| !group.is_lock() && me.is_none_or(|me| group.candidates.contains(&me.name));
+    let is_gated_here = |group: &&Group| {
+        !group.is_lock() && me.is_none_or(|me| group.candidates.contains(&me.name))
+    };
     let mut groups = node::as_generated(config.groups.iter().filter(is_gated_here));
     for group in groups.iter_mut().filter(|_| me.is_none()) {
-        group.units.extend(group.replica.take().map(|replica| replica.unit));
+        group
+            .units
+            .extend(group.replica.take().map(|replica| replica.unit));
     }
     let groups: Vec<&Group> = groups.iter().collect();
     if remove {
@@ -38,8 +44,12 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
 }
 
 fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit, Failure> {
-    retire::block_former_units(config, me)?.iter().for_each(|line| say!("hotspare: {line}"));
-    retire::disable_units(groups)?.iter().for_each(|line| say!("hotspare: {line}"));
+    retire::block_former_units(config, me)?
+        .iter()
+        .for_each(|line| say!("hotspare: {line}"));
+    retire::disable_units(groups)?
+        .iter()
+        .for_each(|line| say!("hotspare: {line}"));
     retire::release_mount_points(groups)?;
     crate::remote::firewall::boot_file::repair();
     Ok(Exit::Done)
@@ -69,8 +79,13 @@ fn is_active(config: &Config) -> bool {
 /// become a standby, so the standby target has not started it.
 fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
     for group in groups.iter().filter(|group| !group.shared.is_empty()) {
-        if loaded.get(&group.unit_name("cluster-standby", "target")).get("ActiveState") == "active" {
-            (0..group.shared.len()).try_for_each(|n| systemctl(&["start", "--no-block", &group.disk_free_unit(n)]))?;
+        if loaded
+            .get(&group.unit_name("cluster-standby", "target"))
+            .get("ActiveState")
+            == "active"
+        {
+            (0..group.shared.len())
+                .try_for_each(|n| systemctl(&["start", "--no-block", &group.disk_free_unit(n)]))?;
         }
     }
     Ok(())
@@ -84,14 +99,23 @@ fn test_changed_fences(config: &Config) -> Result<(), Failure> {
     let path = Path::new(hotspare_local::GATES).join("fences");
     // After a boot, the timer runs the first test.
     let known = std::fs::read_to_string(&path).ok();
-    let has_changed = |node: &&Node| known.as_ref().is_some_and(|known| !known.contains(&line(node)));
+    let has_changed = |node: &&Node| {
+        known
+            .as_ref()
+            .is_some_and(|known| !known.contains(&line(node)))
+    };
     let changed: Vec<&Node> = config.fenceable().filter(has_changed).collect();
     for node in &changed {
         let _ = std::fs::remove_file(Path::new(hotspare_local::FENCE_TESTS).join(&node.name));
     }
     let lines: String = config.fenceable().map(line).collect();
-    std::fs::write(&path, lines).map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
-    if changed.is_empty() { Ok(()) } else { systemctl(&["restart", "--no-block", "hotspare-fence-test.service"]) }
+    std::fs::write(&path, lines)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    if changed.is_empty() {
+        Ok(())
+    } else {
+        systemctl(&["restart", "--no-block", "hotspare-fence-test.service"])
+    }
 }
 
 fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
@@ -107,14 +131,18 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
     let mut discovered = members.clone();
     discovered.retain(|group, units| {
         units.retain(|unit, _| {
-            is_ungated(&loaded, unit) || saved.get(group).is_some_and(|saved| saved.contains_key(unit))
+            is_ungated(&loaded, unit)
+                || saved
+                    .get(group)
+                    .is_some_and(|saved| saved.contains_key(unit))
         });
         !units.is_empty()
     });
     // An unchanged list needs a reload if /var was not mounted when the generator ran. Each reload triggers another
     // run, so none is tried for a group whose problem has already been reported.
     let pending = discovered.iter().any(|(group, units)| {
-        !paths::file(group, "ungated").exists() && units.keys().any(|unit| is_ungated(&loaded, unit))
+        !paths::file(group, "ungated").exists()
+            && units.keys().any(|unit| is_ungated(&loaded, unit))
     });
     let mut result = Ok(());
     if discovered != saved || pending {
@@ -124,10 +152,20 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
     for group in groups {
         let members = &members[&group.name];
         let replica = group.replica.iter().map(|replica| &replica.unit);
-        let units: Vec<_> =
-            group.units.iter().chain(members.keys()).chain(&group.standby_units).chain(replica).collect();
+        let units: Vec<_> = group
+            .units
+            .iter()
+            .chain(members.keys())
+            .chain(&group.standby_units)
+            .chain(replica)
+            .collect();
         let mut found = problems(&loaded, group, members);
-        found.extend(crate::checks::shared_members(config, me, &group.name, members));
+        found.extend(crate::checks::shared_members(
+            config,
+            me,
+            &group.name,
+            members,
+        ));
         found.extend(retire::blocked_dependencies(config, me, &units));
         publish(group, &found)?;
     }
@@ -136,9 +174,12 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
 
 fn save_and_reload(discovered: &MembersByGroup) -> Result<(), Failure> {
     for (group, units) in discovered {
-        units.keys().for_each(|unit| say!("{group}: gating {unit}, which systemd has loaded as part of the group"));
+        units.keys().for_each(|unit| {
+            say!("{group}: gating {unit}, which systemd has loaded as part of the group")
+        });
     }
-    let json = serde_json::to_vec(discovered).map_err(Exit::Software.context("cannot encode the group members"))?;
+    let json = serde_json::to_vec(discovered)
+        .map_err(Exit::Software.context("cannot encode the group members"))?;
     atomic_file::write(Path::new(DISCOVERED_FILE), &json, 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {DISCOVERED_FILE}")))?;
     systemctl(&["daemon-reload"])
@@ -148,7 +189,12 @@ fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<Strin
     let mut report = Report::default();
     for unit in group.units.iter().chain(members.keys()) {
         if is_ungated(loaded, unit) {
-            report.bad("unit", format!("{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"));
+            report.bad(
+                "unit",
+                format!(
+                    "{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"
+                ),
+            );
         }
         containers::check_unit(unit, &loaded.get(unit), group, &mut report);
     }
@@ -162,19 +208,29 @@ fn publish(group: &Group, problems: &[String]) -> Result<(), Failure> {
         let _ = std::fs::remove_file(path);
         return Ok(());
     }
-    problems.iter().for_each(|problem| eprintln!("{}: {problem}", group.name));
+    problems
+        .iter()
+        .for_each(|problem| eprintln!("{}: {problem}", group.name));
     atomic_file::write(&path, problems.join("\n").as_bytes(), 0o644)
         .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }
 
 fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
-    let configured: Vec<&Path> = groups.iter().flat_map(|group| outer_mount_points(group)).collect();
+    let configured: Vec<&Path> = groups
+        .iter()
+        .flat_map(|group| outer_mount_points(group))
+        .collect();
     mount_point::release_except(&configured)?;
     for group in groups {
         // Until the group has had a primary and its services have stopped here, they still use the local directory.
-        let stopped =
-            group.units.iter().all(|unit| matches!(loaded.get(unit).get("ActiveState"), "inactive" | "failed"));
-        if stopped && !mount_point::is_suspended() && hotspare_local::strays::has_had_primary(&group.name) {
+        let stopped = group
+            .units
+            .iter()
+            .all(|unit| matches!(loaded.get(unit).get("ActiveState"), "inactive" | "failed"));
+        if stopped
+            && !mount_point::is_suspended()
+            && hotspare_local::strays::has_had_primary(&group.name)
+        {
             outer_mount_points(group).for_each(mount_point::protect);
         }
     }

@@ -25,14 +25,27 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     let config = node::load(Path::new(PATH))?;
     login::register(&config);
     let name = &args.group;
-    let group = config.group(name).filter(|group| !group.is_lock() && group.candidates.len() > 1);
-    let group =
-        group.ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{name}\" with a standby")))?;
-    let rehearsal =
-        Rehearsal { cluster: SshCluster::new(), group: name, eligible_timeout: group.hold_down + ELIGIBLE_TIMEOUT };
+    let group = config
+        .group(name)
+        .filter(|group| !group.is_lock() && group.candidates.len() > 1);
+    let group = group.ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            format!("there is no group \"{name}\" with a standby"),
+        )
+    })?;
+    let rehearsal = Rehearsal {
+        cluster: SshCluster::new(),
+        group: name,
+        eligible_timeout: group.hold_down + ELIGIBLE_TIMEOUT,
+    };
     let mut primary = None;
     let mut standbys = Vec::new();
-    for node in group.candidates.iter().filter(|node| can_rehearse_on(group, node)) {
+    for node in group
+        .candidates
+        .iter()
+        .filter(|node| can_rehearse_on(group, node))
+    {
         match rehearsal.obstacle(node)? {
             _ if rehearsal.is_primary(node)? => primary = Some(node),
             Some(cause) => return Err(refusal(format!("cannot rehearse on {node}: {cause}"))),
@@ -40,8 +53,11 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
         }
     }
     let primary = primary.filter(|_| !standbys.is_empty());
-    let primary =
-        primary.ok_or_else(|| refusal(format!("group {name} needs a primary and a standby\nSee: hotspare status")))?;
+    let primary = primary.ok_or_else(|| {
+        refusal(format!(
+            "group {name} needs a primary and a standby\nSee: hotspare status"
+        ))
+    })?;
     let expected: Activity = FootprintAction::Observe.call(primary, name)?;
     let mut plan = format!(
         "Group {name} will switch over to {}, then back to {primary}. Each switchover interrupts its clients.\n",
@@ -51,7 +67,9 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
         let nodes = standbys.iter().copied().chain([primary.as_str()]);
         for node in nodes.filter(|node| moved.candidates.iter().any(|it| it.as_str() == *node)) {
             ensure_data_follows(moved, node)?;
-            if group_status(&rehearsal.cluster, node, Some(moved.name.as_str()))?.role == Role::Primary {
+            if group_status(&rehearsal.cluster, node, Some(moved.name.as_str()))?.role
+                == Role::Primary
+            {
                 let activity: Activity = FootprintAction::Observe.call(node, &moved.name)?;
                 ensure_not_named_after(node, moved, &activity)?;
             }
@@ -71,8 +89,13 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     }
     let mut outcomes = Vec::new();
     let result = standbys.iter().try_for_each(|node| {
-        let result = rehearsal.switch_to(node).and_then(|()| rehearsal.compare(node, &expected));
-        outcomes.push((node, result.as_ref().err().map(|failure| failure.message.clone())));
+        let result = rehearsal
+            .switch_to(node)
+            .and_then(|()| rehearsal.compare(node, &expected));
+        outcomes.push((
+            node,
+            result.as_ref().err().map(|failure| failure.message.clone()),
+        ));
         result
     });
     if let Err(failure) = &result {
@@ -98,11 +121,19 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
 
 /// Keeps the result on `node` for `hotspare status`.
 fn record(group: &Group, node: &str, failure: Option<String>) {
-    let steps = [FootprintAction::Rehearsed { failure }, FootprintAction::Refresh];
+    let steps = [
+        FootprintAction::Rehearsed { failure },
+        FootprintAction::Refresh,
+    ];
     if group.enforces_footprint
-        && let Err(error) = steps.into_iter().try_for_each(|step| step.call::<()>(node, &group.name))
+        && let Err(error) = steps
+            .into_iter()
+            .try_for_each(|step| step.call::<()>(node, &group.name))
     {
-        eprintln!("hotspare: cannot record the result of the rehearsal: {}", error.message);
+        eprintln!(
+            "hotspare: cannot record the result of the rehearsal: {}",
+            error.message
+        );
     }
 }
 
@@ -115,7 +146,11 @@ fn current_footprint(group: &str, node: &str) -> Result<Footprint, Failure> {
 /// Refuses a rehearsal in which clients are known to reach other data, because their writes would stay behind.
 fn ensure_data_follows(group: &Group, node: &str) -> Result<(), Failure> {
     let footprint = current_footprint(&group.name, node)?;
-    if let Some(directory) = footprint.data.keys().find(|path| !is_replicated(group, path)) {
+    if let Some(directory) = footprint
+        .data
+        .keys()
+        .find(|path| !is_replicated(group, path))
+    {
         return Err(refusal(format!(
             "cannot rehearse: the data in {directory} on {node} is not replicated\n\
              To replicate or accept it, run: hotspare drift"
@@ -128,13 +163,27 @@ fn ensure_data_follows(group: &Group, node: &str) -> Result<(), Failure> {
 }
 
 /// A service that names its data after the host would start empty on the standby, and accept writes there.
-fn ensure_not_named_after(primary: &str, group: &Group, activity: &Activity) -> Result<(), Failure> {
+fn ensure_not_named_after(
+    primary: &str,
+    group: &Group,
+    activity: &Activity,
+) -> Result<(), Failure> {
     // A `hostname` takes effect at the next start, so it helps only if the service already has data under that name.
     let is_covered = |path: &str| {
-        let mut siblings = activity.directories.iter().filter(|it| Path::new(it).parent() == Path::new(path).parent());
-        group.hostname.as_ref().is_some_and(|name| siblings.any(|it| is_named_after(it, name)))
+        let mut siblings = activity
+            .directories
+            .iter()
+            .filter(|it| Path::new(it).parent() == Path::new(path).parent());
+        group
+            .hostname
+            .as_ref()
+            .is_some_and(|name| siblings.any(|it| is_named_after(it, name)))
     };
-    match activity.directories.iter().find(|path| is_named_after(path, primary) && !is_covered(path.as_str())) {
+    match activity
+        .directories
+        .iter()
+        .find(|path| is_named_after(path, primary) && !is_covered(path.as_str()))
+    {
         Some(path) => Err(refusal(format!(
             "cannot rehearse: {path} is named after {primary}, so a standby would probably use separate data\n\
              Set `hostname \"{primary}\"` in the group. If the name does not matter, test with `hotspare switchover`."
@@ -157,8 +206,12 @@ impl Rehearsal<'_> {
     /// Returns why `node` would refuse a switchover. A switchover ends a backoff.
     fn obstacle(&self, node: &str) -> Result<Option<String>, Failure> {
         let status = group_status(&self.cluster, node, Some(self.group))?;
-        let mut reasons =
-            status.candidates.into_iter().filter(|it| it.name == node).flat_map(|it| it.reasons).flatten();
+        let mut reasons = status
+            .candidates
+            .into_iter()
+            .filter(|it| it.name == node)
+            .flat_map(|it| it.reasons)
+            .flatten();
         Ok(reasons
             .find(|it| it.restricts() && it.cause != hotspare_core::eligibility::Cause::Backoff)
             .map(|it| it.text))
@@ -169,7 +222,13 @@ impl Rehearsal<'_> {
         while self.obstacle(node)?.is_some() && self.cluster.now() < deadline {
             self.cluster.sleep();
         }
-        self.cluster.call(node, &NodeRequest::Switchover { group: self.group.into(), to: Some(node.into()) })?;
+        self.cluster.call(
+            node,
+            &NodeRequest::Switchover {
+                group: self.group.into(),
+                to: Some(node.into()),
+            },
+        )?;
         service_failure(&self.cluster, &[node.into()], Some(self.group))?.map_or(Ok(()), Err)
     }
 
@@ -185,20 +244,35 @@ impl Rehearsal<'_> {
         let footprint = current_footprint(self.group, node)?;
         let differences = describe_differences(expected, &found, &footprint.data);
         if !differences.is_empty() {
-            let help =
-                "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5).";
-            return Err(refusal(format!("the service behaves differently on {node}.{differences}\n{help}")));
+            let help = "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5).";
+            return Err(refusal(format!(
+                "the service behaves differently on {node}.{differences}\n{help}"
+            )));
         }
-        let directories = if found.directories.is_empty() { "" } else { " and data directories" };
+        let directories = if found.directories.is_empty() {
+            ""
+        } else {
+            " and data directories"
+        };
         say!("On {node}, the service has the same listening sockets{directories}.");
         Ok(())
     }
 }
 
 /// Returns a line for each difference. `local` is the node's unreplicated data, as in [`Footprint::data`].
-fn describe_differences(expected: &Activity, found: &Activity, local: &BTreeMap<String, String>) -> String {
-    let missing = expected.listeners.difference(&found.listeners).map(|it| format!("\n  It does not listen on {it}."));
-    let extra = found.listeners.difference(&expected.listeners).map(|it| format!("\n  It also listens on {it}."));
+fn describe_differences(
+    expected: &Activity,
+    found: &Activity,
+    local: &BTreeMap<String, String>,
+) -> String {
+    let missing = expected
+        .listeners
+        .difference(&found.listeners)
+        .map(|it| format!("\n  It does not listen on {it}."));
+    let extra = found
+        .listeners
+        .difference(&expected.listeners)
+        .map(|it| format!("\n  It also listens on {it}."));
     let created = found.directories.difference(&expected.directories).map(|it| {
         format!("\n  It has created {it}; unless a client did that, move it away before you rehearse again.")
     });
@@ -220,34 +294,69 @@ mod tests {
             ensure_not_named_after(
                 "alpha",
                 group,
-                &Activity { directories: [path.into()].into(), ..Activity::default() },
+                &Activity {
+                    directories: [path.into()].into(),
+                    ..Activity::default()
+                },
             )
         };
-        assert!(check(&group, "/srv/data/mnesia/rabbit@alpha").unwrap_err().message.contains("separate data"));
+        assert!(
+            check(&group, "/srv/data/mnesia/rabbit@alpha")
+                .unwrap_err()
+                .message
+                .contains("separate data")
+        );
         assert!(check(&group, "/srv/data/mnesia").is_ok());
         group.hostname = Some("alpha".into());
         assert!(check(&group, "/srv/data/mnesia/rabbit@alpha").is_ok());
         group.hostname = Some("mq".into());
         assert!(check(&group, "/srv/data/mnesia/rabbit@alpha").is_err());
-        for (other, is_accepted) in [("/srv/data/mnesia/rabbit@mq", true), ("/srv/data/mq", false)] {
-            let directories = ["/srv/data/mnesia/rabbit@alpha", other].map(String::from).into();
-            let activity = Activity { directories, ..Activity::default() };
-            assert_eq!(ensure_not_named_after("alpha", &group, &activity).is_ok(), is_accepted, "{other}");
+        for (other, is_accepted) in [
+            ("/srv/data/mnesia/rabbit@mq", true),
+            ("/srv/data/mq", false),
+        ] {
+            let directories = ["/srv/data/mnesia/rabbit@alpha", other]
+                .map(String::from)
+                .into();
+            let activity = Activity {
+                directories,
+                ..Activity::default()
+            };
+            assert_eq!(
+                ensure_not_named_after("alpha", &group, &activity).is_ok(),
+                is_accepted,
+                "{other}"
+            );
         }
     }
 
     #[test]
     fn a_standby_that_runs_on_local_data_differs() {
-        let activity = Activity { listeners: ["TCP port 3306 of 0.0.0.0".into()].into(), ..Activity::default() };
-        assert_eq!(describe_differences(&activity, &activity, &BTreeMap::new()), "");
-        let local = BTreeMap::from([("/var/lib/mysql".to_owned(), "/var/lib/mysql/ibdata1".to_owned())]);
-        assert!(describe_differences(&activity, &activity, &local).contains("It has written to /var/lib/mysql,"));
+        let activity = Activity {
+            listeners: ["TCP port 3306 of 0.0.0.0".into()].into(),
+            ..Activity::default()
+        };
+        assert_eq!(
+            describe_differences(&activity, &activity, &BTreeMap::new()),
+            ""
+        );
+        let local = BTreeMap::from([(
+            "/var/lib/mysql".to_owned(),
+            "/var/lib/mysql/ibdata1".to_owned(),
+        )]);
+        assert!(
+            describe_differences(&activity, &activity, &local)
+                .contains("It has written to /var/lib/mysql,")
+        );
     }
 
     #[test]
     fn an_asynchronous_candidate_takes_no_part() {
         let text = include_str!("../../../../kdl-examples/three-sites.kdl");
         let group = crate::change::edit::parse(text).unwrap().groups.remove(0);
-        assert_eq!(["alpha", "beta", "gamma"].map(|node| can_rehearse_on(&group, node)), [true, true, false]);
+        assert_eq!(
+            ["alpha", "beta", "gamma"].map(|node| can_rehearse_on(&group, node)),
+            [true, true, false]
+        );
     }
 }

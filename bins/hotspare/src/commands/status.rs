@@ -45,25 +45,53 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
         print(screen::render_faults(&verdict, terminal));
     }
     match &snapshot.leased {
-        Ok(status) if json => print_json(&StatusJson { status, answers: &answers, notes: &notes, grade })?,
-        Ok(status) => print_verbose(status, &snapshot.details.pending, &snapshot.blocked_writes()),
+        Ok(status) if json => print_json(&StatusJson {
+            status,
+            answers: &answers,
+            notes: &notes,
+            grade,
+        })?,
+        Ok(status) => print_verbose(
+            status,
+            &snapshot.details.pending,
+            &snapshot.blocked_writes(),
+        ),
         Err(_) if as_text => print(witness::render(clusters, terminal)),
         Err(_) => {
-            let document = |status: &ClusterStatus| match status.cluster == snapshot.config.cluster {
-                true => json!(StatusJson { status, answers: &answers, notes: &notes, grade }),
+            let document = |status: &ClusterStatus| match status.cluster == snapshot.config.cluster
+            {
+                true => json!(StatusJson {
+                    status,
+                    answers: &answers,
+                    notes: &notes,
+                    grade
+                }),
                 false => json!(status),
             };
-            print(format!("{}\n", clusters.iter().map(document).collect::<Value>()));
+            print(format!(
+                "{}\n",
+                clusters.iter().map(document).collect::<Value>()
+            ));
         }
     }
     if as_text {
-        print(verdict.warnings().into_iter().map(|warning| warning + "\n").collect::<String>());
+        print(
+            verdict
+                .warnings()
+                .into_iter()
+                .map(|warning| warning + "\n")
+                .collect::<String>(),
+        );
     }
     if let Some(message) = missing_lease_client(&snapshot) {
         return Err(Failure::new(Exit::Unavailable, message));
     }
     // With JSON, the grade is in the output and not in the exit status.
-    Ok(if as_text { verdict.grade().exit() } else { Exit::Done })
+    Ok(if as_text {
+        verdict.grade().exit()
+    } else {
+        Exit::Done
+    })
 }
 
 /// Shows the daemons' replies. The state is unknown, unless this machine votes only in other clusters.
@@ -72,14 +100,19 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit, Failure
     let error = crate::local::active::load_file().err();
     let verdict = without_configuration(error.as_deref().unwrap_or("it has just changed"));
     // A permission error is reported by the request itself.
-    let votes = Path::new(hotspare_local::ARBITER).try_exists().unwrap_or(true);
+    let votes = Path::new(hotspare_local::ARBITER)
+        .try_exists()
+        .unwrap_or(true);
     if votes && !Path::new(hotspare_local::LEASED).exists() {
         let clusters = arbiter_status()?;
         if !as_text {
             print(format!("{}\n", json!(clusters)));
             return Ok(Exit::Done);
         }
-        if !Path::new(hotspare_config::PATH).try_exists().unwrap_or(true) {
+        if !Path::new(hotspare_config::PATH)
+            .try_exists()
+            .unwrap_or(true)
+        {
             print(witness::render(&clusters, terminal));
             return Ok(Exit::Done);
         }
@@ -88,7 +121,12 @@ fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit, Failure
     } else {
         let status = query_lease_client()?;
         if json {
-            print_json(&StatusJson { status: &status, answers: &[], notes: &verdict.notes(), grade: verdict.grade() })?;
+            print_json(&StatusJson {
+                status: &status,
+                answers: &[],
+                notes: &verdict.notes(),
+                grade: verdict.grade(),
+            })?;
             return Ok(Exit::Done);
         }
         print(screen::render_faults(&verdict, terminal));
@@ -109,11 +147,21 @@ struct StatusJson<'a, Reply> {
 }
 
 fn print_json(document: &StatusJson<NodeStatus>) -> Result<(), Failure> {
-    print(serde_json::to_string_pretty(document).map_err(Exit::Software.context("cannot encode JSON"))? + "\n");
+    print(
+        serde_json::to_string_pretty(document)
+            .map_err(Exit::Software.context("cannot encode JSON"))?
+            + "\n",
+    );
     Ok(())
 }
 
 fn print_verbose(status: &NodeStatus, pending: &[String], waits: &[(String, String)]) {
     let watchdogs = Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY));
-    print(verbose::render(status, pending, waits, &watchdogs, std::io::stdout().is_terminal()));
+    print(verbose::render(
+        status,
+        pending,
+        waits,
+        &watchdogs,
+        std::io::stdout().is_terminal(),
+    ));
 }

@@ -9,7 +9,12 @@ mod list;
 pub use list::list;
 
 /// Shows the takeover of `group` in `epoch`, or the last one.
-pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) -> Result<Exit, Failure> {
+pub fn show(
+    group: &str,
+    epoch: Option<u64>,
+    json: bool,
+    html: Option<&Path>,
+) -> Result<Exit, Failure> {
     let (config, of) = find(group)?;
     let Some(timeline) = gather(&config, &of, epoch) else {
         let why = format!(
@@ -25,7 +30,8 @@ pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) ->
     if json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&timeline).map_err(Exit::Software.context("cannot encode JSON"))?
+            serde_json::to_string_pretty(&timeline)
+                .map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
         print(timeline.text());

@@ -13,24 +13,49 @@ pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
         WhatIf::Stalled { node } => std::slice::from_ref(node),
         event => event.lost_nodes(),
     };
-    if let Some(unknown) = named.iter().find(|name| snapshot.config.possible_voters().all(|known| known != *name)) {
-        let all: Vec<_> = snapshot.config.possible_voters().map(String::as_str).collect();
+    if let Some(unknown) = named.iter().find(|name| {
+        snapshot
+            .config
+            .possible_voters()
+            .all(|known| known != *name)
+    }) {
+        let all: Vec<_> = snapshot
+            .config
+            .possible_voters()
+            .map(String::as_str)
+            .collect();
         return Err(Failure::new(
             Exit::Usage,
-            format!("unknown node \"{unknown}\" (configured nodes: {})", all.join(", ")),
+            format!(
+                "unknown node \"{unknown}\" (configured nodes: {})",
+                all.join(", ")
+            ),
         ));
     }
-    if let Some(unknown) = assess(&snapshot).unknown().cloned().or_else(|| unknown_config(&snapshot)) {
+    if let Some(unknown) = assess(&snapshot)
+        .unknown()
+        .cloned()
+        .or_else(|| unknown_config(&snapshot))
+    {
         return Err(Failure::new(Exit::Unavailable, &unknown.text));
     }
     if let WhatIf::Fails { group } | WhatIf::Switchover { group } = event
-        && !snapshot.groups().iter().any(|facts| facts.group.name == *group)
+        && !snapshot
+            .groups()
+            .iter()
+            .any(|facts| facts.group.name == *group)
     {
-        return Err(Failure::new(Exit::Usage, format!("there is no group \"{group}\" with a service")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("there is no group \"{group}\" with a service"),
+        ));
     }
     let facts = snapshot.groups();
     for of in &facts {
-        print(format!("{}\n", predict(&snapshot.config, &facts, of, event)));
+        print(format!(
+            "{}\n",
+            predict(&snapshot.config, &facts, of, event)
+        ));
     }
     Ok(Exit::Done)
 }

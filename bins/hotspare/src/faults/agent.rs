@@ -33,7 +33,12 @@ pub struct PrimaryInfo {
 }
 
 pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
-    let unknown = || Failure::new(Exit::Config, "this node or group is not in the active configuration");
+    let unknown = || {
+        Failure::new(
+            Exit::Config,
+            "this node or group is not in the active configuration",
+        )
+    };
     let (config, me) = node::config_and_name().ok_or_else(unknown)?;
     let text = |value: String| NodeReply::Text { text: value };
     match act {
@@ -42,21 +47,30 @@ pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
             Ok(text(serde_json::to_string(&host).expect("plain data")))
         }
         DrillAction::Probe { client } => {
-            client::check_once(&client::parse(&client)?).map_err(|why| Failure::new(Exit::No, why))?;
+            client::check_once(&client::parse(&client)?)
+                .map_err(|why| Failure::new(Exit::No, why))?;
             Ok(NodeReply::Done)
         }
         DrillAction::Sample { client } => {
             let client = client::parse(&client)?;
             say!("{}", client::READY_TOKEN);
-            Ok(text(serde_json::to_string(&client::sample(&client, stop_requested())).expect("plain data")))
+            Ok(text(
+                serde_json::to_string(&client::sample(&client, stop_requested()))
+                    .expect("plain data"),
+            ))
         }
-        DrillAction::Switchover { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
+        DrillAction::Switchover { group } => {
+            switchover::switchover(group, None).map(|_| NodeReply::Done)
+        }
         DrillAction::Power => inject::start(&["power"], 60).map(|()| NodeReply::Done),
         DrillAction::Link { seconds } => {
-            let link_fault_arguments = inject::link_fault_arguments(&config, config.node(&me).ok_or_else(unknown)?)?;
+            let link_fault_arguments =
+                inject::link_fault_arguments(&config, config.node(&me).ok_or_else(unknown)?)?;
             let time = seconds.to_string();
-            let arguments: Vec<&str> =
-                ["link", &time].into_iter().chain(link_fault_arguments.iter().map(String::as_str)).collect();
+            let arguments: Vec<&str> = ["link", &time]
+                .into_iter()
+                .chain(link_fault_arguments.iter().map(String::as_str))
+                .collect();
             inject::start(&arguments, seconds).map(|()| NodeReply::Done)
         }
         DrillAction::Disk { group, seconds } => {
@@ -70,13 +84,24 @@ pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
                         ),
                     )
                 };
-                output("hotspare-replicate", &["stall", &volume.name, &seconds.to_string()]).ok_or_else(why)?;
+                output(
+                    "hotspare-replicate",
+                    &["stall", &volume.name, &seconds.to_string()],
+                )
+                .ok_or_else(why)?;
             }
             Ok(NodeReply::Done)
         }
         DrillAction::Daemon => {
-            output("systemctl", &["kill", "--signal=KILL", "hotspare-leased.service"]).ok_or_else(|| {
-                Failure::new(Exit::No, "cannot kill hotspare-leased.service\nCheck: systemctl status hotspare-leased")
+            output(
+                "systemctl",
+                &["kill", "--signal=KILL", "hotspare-leased.service"],
+            )
+            .ok_or_else(|| {
+                Failure::new(
+                    Exit::No,
+                    "cannot kill hotspare-leased.service\nCheck: systemctl status hotspare-leased",
+                )
             })?;
             Ok(NodeReply::Done)
         }
@@ -95,7 +120,11 @@ fn stop_requested() -> impl Fn() -> bool {
 }
 
 fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
-    let units: Vec<String> = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect();
+    let units: Vec<String> = group
+        .storage_units()
+        .into_iter()
+        .chain(group.units.iter().cloned())
+        .collect();
     let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
     PrimaryInfo {
         start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
@@ -110,32 +139,55 @@ fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
 
 /// Returns the duration of the unit's last start.
 fn start_ms(unit: &str) -> Option<u64> {
-    let times = ["--property=InactiveExitTimestampMonotonic", "--property=ActiveEnterTimestampMonotonic"];
+    let times = [
+        "--property=InactiveExitTimestampMonotonic",
+        "--property=ActiveEnterTimestampMonotonic",
+    ];
     let printed = output("systemctl", &["show", times[0], times[1], "--", unit])?;
-    let of =
-        |name: &str| printed.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok());
-    let (began, up) = (of("InactiveExitTimestampMonotonic")?, of("ActiveEnterTimestampMonotonic")?);
+    let of = |name: &str| {
+        printed.lines().find_map(|line| {
+            line.strip_prefix(name)?
+                .strip_prefix('=')?
+                .parse::<u64>()
+                .ok()
+        })
+    };
+    let (began, up) = (
+        of("InactiveExitTimestampMonotonic")?,
+        of("ActiveEnterTimestampMonotonic")?,
+    );
     Some(up.saturating_sub(began) / 1000)
 }
 
 /// Returns whether a crypttab(5) entry prompts for a passphrase at boot.
 fn needs_passphrase(crypttab: &str) -> bool {
-    let lines = crypttab.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|arguments| {
-        let options = arguments.get(3).copied().unwrap_or_default();
-        let by_itself =
-            ["tpm2-device=", "fido2-device=", "pkcs11-uri=", "noauto"].iter().any(|word| options.contains(word));
-        matches!(arguments.get(2), None | Some(&("none" | "-"))) && !by_itself
-    })
+    let lines = crypttab
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines
+        .map(|line| line.split_whitespace().collect::<Vec<_>>())
+        .any(|arguments| {
+            let options = arguments.get(3).copied().unwrap_or_default();
+            let by_itself = ["tpm2-device=", "fido2-device=", "pkcs11-uri=", "noauto"]
+                .iter()
+                .any(|word| options.contains(word));
+            matches!(arguments.get(2), None | Some(&("none" | "-"))) && !by_itself
+        })
 }
 
 /// Returns the lowest non-loopback TCP port that a process of `units` listens on.
 fn port(units: &[String]) -> Option<u16> {
-    let groups = units
-        .iter()
-        .filter_map(|unit| output("systemctl", &["show", "--property=ControlGroup", "--value", "--", unit]));
+    let groups = units.iter().filter_map(|unit| {
+        output(
+            "systemctl",
+            &["show", "--property=ControlGroup", "--value", "--", unit],
+        )
+    });
     let directories = groups.filter_map(|group| cgroup::unit_directory(group.trim()));
-    let processes: BTreeSet<String> = directories.flat_map(|directory| processes(&directory)).collect();
+    let processes: BTreeSet<String> = directories
+        .flat_map(|directory| processes(&directory))
+        .collect();
     lowest_public_port(&output("ss", &["-Htlnp"])?, &processes)
 }
 
@@ -148,14 +200,20 @@ fn processes(directory: &Path) -> Vec<String> {
         .flatten()
         .map(|entry| entry.path())
         .filter(|path| path.is_dir());
-    own.lines().map(str::to_owned).chain(below.flat_map(|path| processes(&path))).collect()
+    own.lines()
+        .map(str::to_owned)
+        .chain(below.flat_map(|path| processes(&path)))
+        .collect()
 }
 
 fn lowest_public_port(printed: &str, processes: &BTreeSet<String>) -> Option<u16> {
     let port = |line: &str| {
         let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
-        let own =
-            line.split("pid=").skip(1).filter_map(|rest| rest.split(',').next()).any(|pid| processes.contains(pid));
+        let own = line
+            .split("pid=")
+            .skip(1)
+            .filter_map(|rest| rest.split(',').next())
+            .any(|pid| processes.contains(pid));
         let for_others = !address.starts_with("127.") && !address.starts_with("[::1]");
         port.parse::<u16>().ok().filter(|_| own && for_others)
     };
@@ -174,7 +232,10 @@ LISTEN 0 511 [::]:80 [::]:* users:((\"nginx\",pid=12,fd=7))
 LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:((\"sshd\",pid=7,fd=3))
 LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
 ";
-        assert_eq!(lowest_public_port(printed, &["12".to_owned()].into()), Some(80));
+        assert_eq!(
+            lowest_public_port(printed, &["12".to_owned()].into()),
+            Some(80)
+        );
         assert_eq!(lowest_public_port(printed, &["1".to_owned()].into()), None);
     }
 
@@ -185,8 +246,9 @@ LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
                 && needs_passphrase("data /dev/sdb\n")
         );
         assert!(
-            !needs_passphrase("root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n")
-                && !needs_passphrase("")
+            !needs_passphrase(
+                "root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n"
+            ) && !needs_passphrase("")
         );
     }
 }

@@ -20,25 +20,48 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
     let own = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
     let own = own.display().to_string();
     let mut command = Command::new("systemd-run");
-    command.args(["--quiet", "--collect", &format!("--unit={UNIT}"), "--description=hotspare drill fault"]);
+    command.args([
+        "--quiet",
+        "--collect",
+        &format!("--unit={UNIT}"),
+        "--description=hotspare drill fault",
+    ]);
     command.arg(format!("--property=RuntimeMaxSec={}", seconds + 5));
     // On NixOS, systemd's own PATH has neither nft nor tc.
     command.arg("--setenv=PATH");
-    let heal = [&own, "node", "heal"].into_iter().chain(arguments.iter().copied()).map(hotspare_generator::text::word);
-    command.arg(format!("--property=ExecStopPost={}", heal.collect::<Vec<_>>().join(" ")));
+    let heal = [&own, "node", "heal"]
+        .into_iter()
+        .chain(arguments.iter().copied())
+        .map(hotspare_generator::text::word);
+    command.arg(format!(
+        "--property=ExecStopPost={}",
+        heal.collect::<Vec<_>>().join(" ")
+    ));
     let done = command.args(["--", &own, "node"]).args(arguments).output();
     let done = done.map_err(Exit::Unavailable.context("cannot run systemd-run"))?;
     let printed = String::from_utf8_lossy(&done.stderr);
     if !done.status.success() && output("systemctl", &["is-active", UNIT]).is_some() {
-        return Err(Failure::new(Exit::No, format!("another drill is running on this node ({UNIT}.service)")));
+        return Err(Failure::new(
+            Exit::No,
+            format!("another drill is running on this node ({UNIT}.service)"),
+        ));
     }
-    if done.status.success() { Ok(()) } else { Err(Failure::new(Exit::OsErr, printed.trim())) }
+    if done.status.success() {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::OsErr, printed.trim()))
+    }
 }
 
 /// Implements `hotspare node ARGUMENTS`, which injects or reverts a fault.
 pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let wrong = || Failure::new(Exit::Usage, format!("unknown fault \"{}\"", arguments.join(" ")));
+    let wrong = || {
+        Failure::new(
+            Exit::Usage,
+            format!("unknown fault \"{}\"", arguments.join(" ")),
+        )
+    };
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new(Exit::NoPerm, "this command requires root"));
     }
@@ -68,7 +91,10 @@ pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>, F
     if interfaces.is_empty() {
         return Err(Failure::new(
             Exit::No,
-            format!("no link address of {} is configured on this machine\nRun: hotspare doctor", me.name),
+            format!(
+                "no link address of {} is configured on this machine\nRun: hotspare doctor",
+                me.name
+            ),
         ));
     }
     let names: Vec<&str> = interfaces.iter().map(String::as_str).collect();
@@ -77,7 +103,10 @@ pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>, F
     } else if block("tc", &names, true).is_ok() {
         "tc"
     } else {
-        let why = format!("{}: cannot drop packets with nft or tc\nInstall the nftables package.", config.cluster);
+        let why = format!(
+            "{}: cannot drop packets with nft or tc\nInstall the nftables package.",
+            config.cluster
+        );
         return Err(Failure::new(Exit::No, why));
     };
     Ok([vec![tool.to_owned()], interfaces].concat())
@@ -86,7 +115,15 @@ pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>, F
 /// Drops all traffic in both directions, including ARP. A dry run only checks that this is possible.
 fn block(tool: &str, interfaces: &[&str], dry_run: bool) -> Result<(), String> {
     if tool == "nft" {
-        return run_with_input("nft", if dry_run { &["--check", "-f", "-"] } else { &["-f", "-"] }, &rules(interfaces));
+        return run_with_input(
+            "nft",
+            if dry_run {
+                &["--check", "-f", "-"]
+            } else {
+                &["-f", "-"]
+            },
+            &rules(interfaces),
+        );
     }
     for interface in interfaces {
         let there = output("tc", &["qdisc", "show", "dev", interface]).ok_or("tc does not work")?;
@@ -98,7 +135,13 @@ fn block(tool: &str, interfaces: &[&str], dry_run: bool) -> Result<(), String> {
     for interface in interfaces.iter().filter(|_| !dry_run) {
         run_with_input("tc", &["qdisc", "add", "dev", interface, "clsact"], "")?;
         for direction in ["ingress", "egress"] {
-            run_with_input("tc", &["filter", "add", "dev", interface, direction, "matchall", "action", "drop"], "")?;
+            run_with_input(
+                "tc",
+                &[
+                    "filter", "add", "dev", interface, direction, "matchall", "action", "drop",
+                ],
+                "",
+            )?;
         }
     }
     Ok(())
@@ -112,7 +155,10 @@ fn rules(interfaces: &[&str]) -> String {
             })
             .concat()
     };
-    format!("table netdev {TABLE} {{\n{}}}\n", interfaces.iter().enumerate().map(chain).collect::<String>())
+    format!(
+        "table netdev {TABLE} {{\n{}}}\n",
+        interfaces.iter().enumerate().map(chain).collect::<String>()
+    )
 }
 
 /// Removes the packet filters. Errors are ignored, because they may never have been installed.
@@ -134,12 +180,20 @@ fn run_with_input(program: &str, arguments: &[&str], text: &str) -> Result<(), S
         .stderr(Stdio::piped())
         .spawn();
     let mut child = started.map_err(|error| format!("cannot run {program}: {error}"))?;
-    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(text.as_bytes()));
-    let done = child.wait_with_output().map_err(|error| error.to_string())?;
+    let _ = child
+        .stdin
+        .take()
+        .map(|mut stdin| stdin.write_all(text.as_bytes()));
+    let done = child
+        .wait_with_output()
+        .map_err(|error| error.to_string())?;
     if done.status.success() {
         Ok(())
     } else {
-        Err(format!("{program}: {}", String::from_utf8_lossy(&done.stderr).trim()))
+        Err(format!(
+            "{program}: {}",
+            String::from_utf8_lossy(&done.stderr).trim()
+        ))
     }
 }
 
@@ -151,7 +205,10 @@ mod tests {
     fn blocks_every_interface_in_both_directions() {
         let text = rules(&["eth0", "bond1.7"]);
         assert_eq!(text.matches("policy drop").count(), 4);
-        assert!(text.contains("hook egress device \"bond1.7\"") && text.contains("chain ingress0 "), "{text}");
+        assert!(
+            text.contains("hook egress device \"bond1.7\"") && text.contains("chain ingress0 "),
+            "{text}"
+        );
     }
 
     #[test]

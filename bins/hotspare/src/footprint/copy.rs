@@ -23,7 +23,10 @@ pub fn read(path: &Path, scope: &LocalScope) -> io::Result<Vec<u8>> {
     }
     let content = files::content(path)?;
     if content.len() > SIZE_MAX {
-        return Err(Error::other(format!("it is larger than {} KiB; compare and copy it manually", SIZE_MAX >> 10)));
+        return Err(Error::other(format!(
+            "it is larger than {} KiB; compare and copy it manually",
+            SIZE_MAX >> 10
+        )));
     }
     Ok(content)
 }
@@ -36,28 +39,48 @@ pub fn replace(
     content: &[u8],
     scope: &LocalScope,
 ) -> io::Result<Option<PathBuf>> {
-    let parts = path.parent().zip(path.file_name()).filter(|_| places::can_copy(path) && scope.contains(path));
+    let parts = path
+        .parent()
+        .zip(path.file_name())
+        .filter(|_| places::can_copy(path) && scope.contains(path));
     let (parent, name) = parts.ok_or_else(|| Error::other("it is not a configuration file"))?;
     // The service's user may own a parent directory. An open directory cannot be swapped for a link.
     let directory = File::open(parent)?;
     let handle = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
     if handle.read_link()? != parent {
-        return Err(Error::other("its directory is a symbolic link on this node"));
+        return Err(Error::other(
+            "its directory is a symbolic link on this node",
+        ));
     }
     let target = handle.join(name);
-    let is_outdated =
-        new.is_some_and(|new| matches!(new.content, Content::File(digest) if digest != files::digest(content)));
+    let is_outdated = new.is_some_and(
+        |new| matches!(new.content, Content::File(digest) if digest != files::digest(content)),
+    );
     if is_outdated || files::entry(&target)?.as_ref() != old {
-        return Err(Error::other("it has changed meanwhile; run the command again"));
+        return Err(Error::other(
+            "it has changed meanwhile; run the command again",
+        ));
     }
-    let is_dangling = |path: &Path| scope.resolve(path, &mut Vec::new()).is_some_and(|real| !real.exists());
-    if let Some(Entry { content: Content::Link(link), .. }) = new
+    let is_dangling = |path: &Path| {
+        scope
+            .resolve(path, &mut Vec::new())
+            .is_some_and(|real| !real.exists())
+    };
+    if let Some(Entry {
+        content: Content::Link(link),
+        ..
+    }) = new
         && is_dangling(&parent.join(link))
         && !(old.is_some() && is_dangling(path))
     {
-        return Err(Error::other(format!("it would become a link to {link}, which does not exist on this node")));
+        return Err(Error::other(format!(
+            "it would become a link to {link}, which does not exist on this node"
+        )));
     }
-    let backup = old.filter(|old| old.content != Content::Directory).map(|_| back_up(path)).transpose()?;
+    let backup = old
+        .filter(|old| old.content != Content::Directory)
+        .map(|_| back_up(path))
+        .transpose()?;
     match new {
         None if backup.is_some() => fs::remove_file(&target)?,
         None => fs::remove_dir(&target)?,
@@ -81,8 +104,16 @@ fn back_up(path: &Path) -> io::Result<PathBuf> {
     let backup = PathBuf::from(format!("{STATE_DIRECTORY}/backup{}.{time}", path.display()));
     let parent = backup.parent().expect("it is below the state directory");
     create_private_directory(parent)?;
-    process::run("cp", &["-aT", "--", &path.to_string_lossy(), &backup.to_string_lossy()])
-        .map_err(|it| Error::other(it.message))?;
+    process::run(
+        "cp",
+        &[
+            "-aT",
+            "--",
+            &path.to_string_lossy(),
+            &backup.to_string_lossy(),
+        ],
+    )
+    .map_err(|it| Error::other(it.message))?;
     rustix::fs::syncfs(File::open(parent)?)?;
     Ok(backup)
 }
@@ -91,19 +122,31 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
     let uid = resolve_id(&Account::User(entry.user.clone()));
     let gid = resolve_id(&Account::Group(entry.group.clone()));
     if uid.and(gid).is_none() {
-        return Err(Error::other(format!("its owner {}:{} does not exist on this node", entry.user, entry.group)));
+        return Err(Error::other(format!(
+            "its owner {}:{} does not exist on this node",
+            entry.user, entry.group
+        )));
     }
     let file = match &entry.content {
         Content::Store(_) => return Err(Error::other("NixOS manages it")),
         Content::Present => return Err(Error::other("it is not configuration")),
         Content::Mounted => return Err(Error::other("it is on a volume or a network file system")),
-        Content::Link(target) => return symlink(target, path).and_then(|()| lchown(path, uid, gid)),
+        Content::Link(target) => {
+            return symlink(target, path).and_then(|()| lchown(path, uid, gid));
+        }
         Content::Directory => {
             create_private_directory(path)?;
-            File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_DIRECTORY).open(path)?
+            File::options()
+                .read(true)
+                .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_DIRECTORY)
+                .open(path)?
         }
         Content::File(_) => {
-            let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+            let mut file = File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(path)?;
             file.write_all(content).map(|()| file)?
         }
     };

@@ -26,9 +26,18 @@ pub fn digest(bytes: &[u8]) -> u64 {
 
 /// Condenses an entry. The result is stored and sent to other nodes, so its definition must not change.
 pub fn fingerprint(entry: Option<&Entry>) -> u64 {
-    entry.map_or(MISSING, |Entry { content, user, group, mode, has_acl }| {
-        digest(&serde_json::to_vec(&(content, user, group, mode, has_acl)).expect("plain data"))
-    })
+    entry.map_or(
+        MISSING,
+        |Entry {
+             content,
+             user,
+             group,
+             mode,
+             has_acl,
+         }| {
+            digest(&serde_json::to_vec(&(content, user, group, mode, has_acl)).expect("plain data"))
+        },
+    )
 }
 
 pub fn add_root(roots: &mut Roots, path: String, depth: u8) {
@@ -39,24 +48,42 @@ pub fn add_root(roots: &mut Roots, path: String, depth: u8) {
 /// Returns the compared part of a regular file.
 pub fn content(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let file = File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK).open(path)?;
+    let file = File::options()
+        .read(true)
+        .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK)
+        .open(path)?;
     file.take(CONTENT_MAX).read_to_end(&mut bytes)?;
-    Ok(if path == Path::new(places::PASSWD) { login_accounts(&String::from_utf8_lossy(&bytes)).into() } else { bytes })
+    Ok(if path == Path::new(places::PASSWD) {
+        login_accounts(&String::from_utf8_lossy(&bytes)).into()
+    } else {
+        bytes
+    })
 }
 
 /// System accounts depend on the order in which packages were installed.
 fn login_accounts(passwd: &str) -> String {
     let account = |line: &str| {
-        let [name, _, uid, ..] = line.split(':').collect::<Vec<_>>()[..] else { return None };
-        LOGIN_UIDS.contains(&uid.parse().ok()?).then(|| format!("{name}:{uid}\n"))
+        let [name, _, uid, ..] = line.split(':').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        LOGIN_UIDS
+            .contains(&uid.parse().ok()?)
+            .then(|| format!("{name}:{uid}\n"))
     };
-    passwd.lines().filter_map(account).collect::<BTreeSet<_>>().into_iter().collect()
+    passwd
+        .lines()
+        .filter_map(account)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 /// Describes a file, link or directory. Returns `None` for anything else.
 pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
     let metadata = match path.symlink_metadata() {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
         result => result?,
     };
     let content = match metadata.file_type() {
@@ -66,10 +93,20 @@ pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
         kind if kind.is_file() => Content::File(digest(&content(path)?)),
         _ => return Ok(None),
     };
-    let user = User::from_uid(metadata.uid().into())?.map_or_else(|| metadata.uid().to_string(), |user| user.name);
-    let group = Group::from_gid(metadata.gid().into())?.map_or_else(|| metadata.gid().to_string(), |group| group.name);
-    let has_acl = ACLS.into_iter().any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
-    Ok(Some(Entry { content, user, group, mode: metadata.mode() & 0o7777, has_acl }))
+    let user = User::from_uid(metadata.uid().into())?
+        .map_or_else(|| metadata.uid().to_string(), |user| user.name);
+    let group = Group::from_gid(metadata.gid().into())?
+        .map_or_else(|| metadata.gid().to_string(), |group| group.name);
+    let has_acl = ACLS
+        .into_iter()
+        .any(|name| rustix::fs::lgetxattr(path, name, &mut [0_u8; 0][..]).is_ok());
+    Ok(Some(Entry {
+        content,
+        user,
+        group,
+        mode: metadata.mode() & 0o7777,
+        has_acl,
+    }))
 }
 
 /// Describes the files at `roots`, and the links and directories that lead to them.
@@ -87,7 +124,13 @@ pub fn scan_nodes<'a>(
     // Links can lead to different files on each node. A file counts as missing only if its node has looked for it.
     loop {
         for node in &group.candidates {
-            entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call_with(draft, node, &group.name)?);
+            entries.insert(
+                node,
+                FootprintAction::Scan {
+                    roots: roots.clone(),
+                }
+                .call_with(draft, node, &group.name)?,
+            );
         }
         let known = roots.len();
         let paths = entries.values().flat_map(Entries::keys);
@@ -100,33 +143,56 @@ pub fn scan_nodes<'a>(
     }
 }
 
-fn scan_matching(roots: &Roots, scope: &LocalScope, is_compared: &dyn Fn(&Path) -> bool) -> io::Result<Entries> {
+fn scan_matching(
+    roots: &Roots,
+    scope: &LocalScope,
+    is_compared: &dyn Fn(&Path) -> bool,
+) -> io::Result<Entries> {
     let mut entries = Entries::new();
-    let mut pending: Vec<(PathBuf, u8)> = roots.iter().map(|(path, depth)| (path.into(), *depth)).collect();
+    let mut pending: Vec<(PathBuf, u8)> = roots
+        .iter()
+        .map(|(path, depth)| (path.into(), *depth))
+        .collect();
     let mut listed = BTreeSet::new();
     while let Some((path, depth)) = pending.pop() {
         let mut steps = Vec::new();
         let real = scope.resolve(&path, &mut steps);
-        if let Some(real) = real.as_ref().filter(|real| real.starts_with("/nix/store") && is_compared(&path)) {
+        if let Some(real) = real
+            .as_ref()
+            .filter(|real| real.starts_with("/nix/store") && is_compared(&path))
+        {
             entries.extend(entry(real)?.map(|entry| (path.display().to_string(), entry)));
             continue;
         }
         if real.is_none() && is_compared(&path) && !steps.contains(&path) {
             entries.insert(path.display().to_string(), Entry::unread(Content::Mounted));
         }
-        if depth == 0 && !is_compared(&path) && places::is_content(&path) && real.as_ref().is_none_or(|it| it.exists())
+        if depth == 0
+            && !is_compared(&path)
+            && places::is_content(&path)
+            && real.as_ref().is_none_or(|it| it.exists())
         {
             entries.insert(path.display().to_string(), Entry::unread(Content::Present));
         }
         steps.extend(real.clone());
-        for step in steps.iter().flat_map(|step| step.ancestors()).filter(|step| is_compared(step)) {
+        for step in steps
+            .iter()
+            .flat_map(|step| step.ancestors())
+            .filter(|step| is_compared(step))
+        {
             let name = step.display().to_string();
             if !entries.contains_key(&name) {
-                entries.extend(entry(step).map_err(context("read", step))?.map(|entry| (name, entry)));
+                entries.extend(
+                    entry(step)
+                        .map_err(context("read", step))?
+                        .map(|entry| (name, entry)),
+                );
             }
         }
         if entries.len() > FILES_MAX {
-            return Err(io::Error::other(format!("the services have more than {FILES_MAX} configuration files")));
+            return Err(io::Error::other(format!(
+                "the services have more than {FILES_MAX} configuration files"
+            )));
         }
         if let Some(directory) = real.filter(|real| depth > 0 && is_compared(real) && real.is_dir())
             && listed.insert((directory.clone(), depth))
@@ -152,14 +218,22 @@ pub struct Survey {
 impl Survey {
     pub fn take(scope: &LocalScope) -> Survey {
         let mut survey = Survey::default();
-        let mut pending: Vec<PathBuf> =
-            places::CONFIGURATION.iter().map(PathBuf::from).filter(|it| scope.is_direct(it)).collect();
+        let mut pending: Vec<PathBuf> = places::CONFIGURATION
+            .iter()
+            .map(PathBuf::from)
+            .filter(|it| scope.is_direct(it))
+            .collect();
         while let Some(directory) = pending.pop() {
-            for child in
-                fs::read_dir(&directory).into_iter().flatten().flatten().filter(|it| scope.contains(&it.path()))
+            for child in fs::read_dir(&directory)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter(|it| scope.contains(&it.path()))
             {
                 match child.file_type() {
-                    Ok(kind) if kind.is_dir() && child.file_name() != ".git" => pending.push(child.path()),
+                    Ok(kind) if kind.is_dir() && child.file_name() != ".git" => {
+                        pending.push(child.path())
+                    }
                     Ok(kind) if kind.is_symlink() => survey.links.push(child.path()),
                     _ => {}
                 }
@@ -183,23 +257,50 @@ mod tests {
             fs::create_dir(root.join(name)).unwrap();
             fs::write(root.join(name).join("1"), "").unwrap();
         }
-        for (target, link) in [("../archive/1", "cert"), ("../volume/1", "data"), ("loop", "loop"), (".", "self")] {
+        for (target, link) in [
+            ("../archive/1", "cert"),
+            ("../volume/1", "data"),
+            ("loop", "loop"),
+            (".", "self"),
+        ] {
             symlink(target, root.join("live").join(link)).unwrap();
         }
-        let scope = LocalScope { excluded: vec![root.join("volume")] };
+        let scope = LocalScope {
+            excluded: vec![root.join("volume")],
+        };
         let roots = Roots::from([(format!("{}/live", root.display()), 6)]);
-        let scan = || scan_matching(&roots, &scope, &|path| path.starts_with(root) && path != root).unwrap();
+        let scan = || {
+            scan_matching(&roots, &scope, &|path| {
+                path.starts_with(root) && path != root
+            })
+            .unwrap()
+        };
         let before = scan();
-        let names: Vec<&str> = before.keys().map(|path| &path[root.as_os_str().len() + 1..]).collect();
+        let names: Vec<&str> = before
+            .keys()
+            .map(|path| &path[root.as_os_str().len() + 1..])
+            .collect();
         assert_eq!(
             names,
-            ["archive", "archive/1", "live", "live/1", "live/cert", "live/data", "live/loop", "live/self"]
+            [
+                "archive",
+                "archive/1",
+                "live",
+                "live/1",
+                "live/cert",
+                "live/data",
+                "live/loop",
+                "live/self"
+            ]
         );
         fs::write(root.join("archive/1"), "renewed").unwrap();
         fs::set_permissions(root.join("live/1"), fs::Permissions::from_mode(0o400)).unwrap();
         let after = scan();
         assert_eq!(
-            before.keys().filter(|path| fingerprint(before.get(*path)) != fingerprint(after.get(*path))).count(),
+            before
+                .keys()
+                .filter(|path| fingerprint(before.get(*path)) != fingerprint(after.get(*path)))
+                .count(),
             2
         );
     }
@@ -217,11 +318,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         symlink("mount", root.join("link")).unwrap();
-        let scope = LocalScope { excluded: vec![root.join("mount")] };
-        let paths = ["mount/a", "link/a", "absent"].map(|name| root.join(name).display().to_string());
+        let scope = LocalScope {
+            excluded: vec![root.join("mount")],
+        };
+        let paths =
+            ["mount/a", "link/a", "absent"].map(|name| root.join(name).display().to_string());
         let roots: Roots = paths.iter().map(|path| (path.clone(), 1)).collect();
         let entries = scan_matching(&roots, &scope, &|path| path.starts_with(root)).unwrap();
         let found = paths.map(|path| entries.get(&path).map(|entry| entry.content.clone()));
-        assert_eq!(found, [Some(Content::Mounted), Some(Content::Mounted), None]);
+        assert_eq!(
+            found,
+            [Some(Content::Mounted), Some(Content::Mounted), None]
+        );
     }
 }

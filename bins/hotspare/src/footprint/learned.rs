@@ -40,29 +40,49 @@ impl Learned {
     /// Adds the accesses of services whose sandboxes have the mounts `binds`, as from [`bind_mounts`].
     pub(super) fn record(&mut self, accesses: &Accesses, binds: &[String], scope: &LocalScope) {
         if self.opened.len() >= FILES_MAX {
-            self.opened.retain(|path| scope.is_direct(Path::new(path)) && Path::new(path).exists());
+            self.opened
+                .retain(|path| scope.is_direct(Path::new(path)) && Path::new(path).exists());
         }
-        let opened = accesses.opened.iter().flat_map(|path| host_paths(path, binds, scope));
-        let opened = opened.filter(|path| places::is_configuration(path) && !places::is_transient(path));
-        self.opened.extend(opened.map(|path| path.display().to_string()));
+        let opened = accesses
+            .opened
+            .iter()
+            .flat_map(|path| host_paths(path, binds, scope));
+        let opened =
+            opened.filter(|path| places::is_configuration(path) && !places::is_transient(path));
+        self.opened
+            .extend(opened.map(|path| path.display().to_string()));
         self.refresh_data(scope);
-        for file in accesses.written.values().flat_map(|file| host_paths(file, binds, scope)) {
+        for file in accesses
+            .written
+            .values()
+            .flat_map(|file| host_paths(file, binds, scope))
+        {
             let parent = file.parent().unwrap_or(&file);
-            self.record_data(parent, scope, || Some(file.clone()).filter(|file| is_lasting(file, scope)));
+            self.record_data(parent, scope, || {
+                Some(file.clone()).filter(|file| is_lasting(file, scope))
+            });
             for directory in places::destinations(parent) {
                 self.record_data(&directory, scope, || recent_file(&directory, scope));
             }
         }
     }
 
-    fn record_data(&mut self, parent: &Path, scope: &LocalScope, find_file: impl FnOnce() -> Option<PathBuf>) {
-        let directory =
-            places::data_directory(parent, &scope.excluded).map(|directory| directory.display().to_string());
+    fn record_data(
+        &mut self,
+        parent: &Path,
+        scope: &LocalScope,
+        find_file: impl FnOnce() -> Option<PathBuf>,
+    ) {
+        let directory = places::data_directory(parent, &scope.excluded)
+            .map(|directory| directory.display().to_string());
         if let Some(directory) = directory.filter(|directory| !self.data.contains_key(directory))
             && let Some(file) = find_file()
         {
             let modified = file.metadata().map_or(0, |it| it.mtime());
-            self.since.insert(directory.clone(), modified.saturating_sub_unsigned(RECENT.as_secs()));
+            self.since.insert(
+                directory.clone(),
+                modified.saturating_sub_unsigned(RECENT.as_secs()),
+            );
             self.data.insert(directory, file.display().to_string());
         }
     }
@@ -71,14 +91,16 @@ impl Learned {
     fn refresh_data(&mut self, scope: &LocalScope) {
         for (directory, example) in std::mem::take(&mut self.data) {
             let is_part = |path: &Path| {
-                places::data_directory(path, &scope.excluded).is_some_and(|found| found == Path::new(&directory))
+                places::data_directory(path, &scope.excluded)
+                    .is_some_and(|found| found == Path::new(&directory))
             };
             let since = self.since.get(&directory).copied().unwrap_or_default();
             if let Some(file) = current_example(Path::new(&example), since, scope, is_part) {
                 self.data.insert(directory, file.display().to_string());
             }
         }
-        self.since.retain(|directory, _| self.data.contains_key(directory));
+        self.since
+            .retain(|directory, _| self.data.contains_key(directory));
     }
 
     /// Adds `accesses` and the files that are open now, and returns the whole footprint. The unit files always
@@ -90,33 +112,62 @@ impl Learned {
         scope: &LocalScope,
         survey: &Survey,
     ) -> io::Result<Footprint> {
-        let members = membership::gated(&[group]).into_values().flat_map(BTreeMap::into_keys);
-        let units: Vec<String> =
-            group.units.iter().cloned().chain(members.filter(|unit| !unit.contains("@."))).collect();
+        let members = membership::gated(&[group])
+            .into_values()
+            .flat_map(BTreeMap::into_keys);
+        let units: Vec<String> = group
+            .units
+            .iter()
+            .cloned()
+            .chain(members.filter(|unit| !unit.contains("@.")))
+            .collect();
         let loaded = LoadedUnits::prefetch(&[group]);
-        if let Some(unit) = units.iter().find(|unit| loaded.get(unit).get("Id").is_empty()) {
-            return Err(io::Error::other(format!("cannot query systemd about {unit}")));
+        if let Some(unit) = units
+            .iter()
+            .find(|unit| loaded.get(unit).get("Id").is_empty())
+        {
+            return Err(io::Error::other(format!(
+                "cannot query systemd about {unit}"
+            )));
         }
-        let binds: Vec<String> = units.iter().flat_map(|unit| bind_mounts(&loaded.get(unit))).collect();
+        let binds: Vec<String> = units
+            .iter()
+            .flat_map(|unit| bind_mounts(&loaded.get(unit)))
+            .collect();
         self.record(accesses, &binds, scope);
-        let independent = node::config().map(|config| independent_mounts(&config, group)).unwrap_or_default();
+        let independent = node::config()
+            .map(|config| independent_mounts(&config, group))
+            .unwrap_or_default();
         let mut data = BTreeMap::new();
         let open = written_files(&slice::descriptors(&group.name), &binds, scope);
         for file in &open {
             // Another group's volume is never accessed, so only an open file shows its use.
-            if let Some(mount) = independent.iter().find(|mount| file.starts_with(mount) && !places::is_transient(file))
+            if let Some(mount) = independent
+                .iter()
+                .find(|mount| file.starts_with(mount) && !places::is_transient(file))
             {
                 data.insert(mount.clone(), file.display().to_string());
             }
-            self.record_data(file.parent().unwrap_or(file), scope, || is_lasting(file, scope).then(|| file.clone()));
+            self.record_data(file.parent().unwrap_or(file), scope, || {
+                is_lasting(file, scope).then(|| file.clone())
+            });
         }
-        let state = units.iter().flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
-        for directory in state.filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new())) {
+        let state = units
+            .iter()
+            .flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
+        for directory in state
+            .filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new()))
+        {
             self.record_data(&directory, scope, || recent_file(&directory, scope));
         }
         let mut roots = self.roots(scope, survey);
-        let mounts: Vec<&str> = group.mounts().map(|mount| mount.mount_point.as_str()).collect();
-        declared_files(&loaded, &units, &mounts).into_iter().for_each(|path| add_root(&mut roots, path, DEPTH_MAX));
+        let mounts: Vec<&str> = group
+            .mounts()
+            .map(|mount| mount.mount_point.as_str())
+            .collect();
+        declared_files(&loaded, &units, &mounts)
+            .into_iter()
+            .for_each(|path| add_root(&mut roots, path, DEPTH_MAX));
         let accepted: Accepted = load(group, "accepted")?;
 
         let mut failed_rehearsal = None;
@@ -125,26 +176,48 @@ impl Learned {
                 let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
                 let hints = Hints::gather(&loaded.get(unit), known, scope, survey)?;
                 self.record_hinted_data(&hints, &accepted, scope);
-                hints.roots.into_iter().for_each(|(path, depth)| add_root(&mut roots, path, depth));
+                hints
+                    .roots
+                    .into_iter()
+                    .for_each(|(path, depth)| add_root(&mut roots, path, depth));
             }
             // A standby need not have what the service writes itself.
-            roots.retain(|path, _| !self.data.keys().chain(&accepted.data).any(|it| Path::new(path).starts_with(it)));
+            roots.retain(|path, _| {
+                !self
+                    .data
+                    .keys()
+                    .chain(&accepted.data)
+                    .any(|it| Path::new(path).starts_with(it))
+            });
 
-            if let Some((_, me)) = node::config_and_name().filter(|_| hotspare_local::health::runs_here(&group.name)) {
-                data.extend(named_after_host(group, &me, &open, &accepted).map(|path| (path.clone(), path)));
+            if let Some((_, me)) =
+                node::config_and_name().filter(|_| hotspare_local::health::runs_here(&group.name))
+            {
+                data.extend(
+                    named_after_host(group, &me, &open, &accepted).map(|path| (path.clone(), path)),
+                );
             }
             failed_rehearsal = load(group, "rehearsal")?;
         }
 
         data.extend(self.data.clone());
         data.retain(|directory, _| !accepted.data.contains(directory));
-        Ok(Footprint { roots, data, accepted, limitation: self.limitation.clone(), failed_rehearsal })
+        Ok(Footprint {
+            roots,
+            data,
+            accepted,
+            limitation: self.limitation.clone(),
+            failed_rehearsal,
+        })
     }
 
     /// Attributes recent files to the service. Directories that are only probably its own replace missing observations.
     fn record_hinted_data(&mut self, hints: &Hints, accepted: &Accepted, scope: &LocalScope) {
         let is_limited = self.limitation.is_some();
-        let directories = hints.declared.iter().chain(hints.probable.iter().filter(|_| is_limited));
+        let directories = hints
+            .declared
+            .iter()
+            .chain(hints.probable.iter().filter(|_| is_limited));
         for directory in directories.filter(|it| !accepted.data.contains(&*it.to_string_lossy())) {
             for file in search_data(directory, RECENT, scope) {
                 self.record_data(file.parent().unwrap_or(&file), scope, || Some(file.clone()));
@@ -155,13 +228,20 @@ impl Learned {
     /// The kernel reports the target of a link, so the links to an opened file or its directories are added.
     pub(super) fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
         let is_opened = |real: PathBuf| {
-            places::is_configuration(&real) && self.opened.iter().any(|it| Path::new(it).starts_with(&real))
+            places::is_configuration(&real)
+                && self
+                    .opened
+                    .iter()
+                    .any(|it| Path::new(it).starts_with(&real))
         };
         let links = survey
             .links
             .iter()
             .filter(|link| !places::is_by_product(link))
-            .filter(|link| !self.opened.is_empty() && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened));
+            .filter(|link| {
+                !self.opened.is_empty()
+                    && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened)
+            });
         links
             .map(|link| (link.display().to_string(), 0))
             .chain(self.opened.iter().map(|path| (path.clone(), 1)))
@@ -170,19 +250,35 @@ impl Learned {
 }
 
 /// Returns replicated data that the service finds only under one host name. The volume itself is not accessed.
-fn named_after_host(group: &Group, me: &str, open: &[PathBuf], accepted: &Accepted) -> Option<String> {
+fn named_after_host(
+    group: &Group,
+    me: &str,
+    open: &[PathBuf],
+    accepted: &Accepted,
+) -> Option<String> {
     if group.hostname.is_some() {
         return None;
     }
     if let Some(path) = &accepted.named_after_host {
-        return (!is_named_after(path, me) && super::is_replicated(group, path)).then(|| path.clone());
+        return (!is_named_after(path, me) && super::is_replicated(group, path))
+            .then(|| path.clone());
     }
 
     let is_near_top = |path: &&Path| {
-        path.ancestors().skip(1).take(2).any(|it| group.mounts().any(|mount| it == Path::new(&mount.mount_point)))
+        path.ancestors().skip(1).take(2).any(|it| {
+            group
+                .mounts()
+                .any(|mount| it == Path::new(&mount.mount_point))
+        })
     };
-    let directories = open.iter().filter(|it| !places::is_transient(it)).flat_map(|file| file.ancestors().skip(1));
-    directories.filter(is_near_top).map(|it| it.display().to_string()).find(|path| is_named_after(path, me))
+    let directories = open
+        .iter()
+        .filter(|it| !places::is_transient(it))
+        .flat_map(|file| file.ancestors().skip(1));
+    directories
+        .filter(is_near_top)
+        .map(|it| it.display().to_string())
+        .find(|path| is_named_after(path, me))
 }
 
 /// Returns a lasting file that is younger than `age` for each data directory in or around `root`.
@@ -191,11 +287,17 @@ pub fn search_data(root: &Path, age: Duration, scope: &LocalScope) -> Vec<PathBu
     let mut pending = VecDeque::from([root.to_path_buf()]);
     let mut budget = FILES_MAX;
     while let Some(directory) = pending.pop_front() {
-        let Some(owner) = places::data_directory(&directory, &scope.excluded).filter(|it| !found.contains_key(it))
+        let Some(owner) = places::data_directory(&directory, &scope.excluded)
+            .filter(|it| !found.contains_key(it))
         else {
             continue;
         };
-        for child in std::fs::read_dir(&directory).into_iter().flatten().flatten().take(budget) {
+        for child in std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .take(budget)
+        {
             budget -= 1;
             let path = child.path();
             let name = child.file_name().to_string_lossy().into_owned();
@@ -217,18 +319,27 @@ pub fn search_data(root: &Path, age: Duration, scope: &LocalScope) -> Vec<PathBu
 }
 
 fn is_younger(file: &Path, age: Duration) -> bool {
-    file.symlink_metadata().and_then(|it| it.modified()).is_ok_and(|at| at.elapsed().unwrap_or_default() < age)
+    file.symlink_metadata()
+        .and_then(|it| it.modified())
+        .is_ok_and(|at| at.elapsed().unwrap_or_default() < age)
 }
 
 /// Returns the local directories in which `unit` has lasting files open for writing.
 pub fn written_directories(unit: &str, scope: &LocalScope) -> BTreeSet<String> {
     let binds = bind_mounts(&LoadedUnits::default().get(unit));
     let files = written_files(&slice::unit_descriptors(unit), &binds, scope);
-    files.iter().filter(|it| is_lasting(it, scope)).filter_map(|it| Some(it.parent()?.display().to_string())).collect()
+    files
+        .iter()
+        .filter(|it| is_lasting(it, scope))
+        .filter_map(|it| Some(it.parent()?.display().to_string()))
+        .collect()
 }
 
 fn written_files(open: &[slice::Descriptor], binds: &[String], scope: &LocalScope) -> Vec<PathBuf> {
-    open.iter().filter(|it| it.is_writable).flat_map(|it| host_paths(&it.target, binds, scope)).collect()
+    open.iter()
+        .filter(|it| it.is_writable)
+        .flat_map(|it| host_paths(&it.target, binds, scope))
+        .collect()
 }
 
 /// Lists the host's paths that `unit` sees elsewhere, each as `SOURCE:DESTINATION` with optional flags.
@@ -247,10 +358,20 @@ fn host_paths(file: &Path, binds: &[String], scope: &LocalScope) -> Vec<PathBuf>
         let mut parts = bind.trim_start_matches('-').split(':');
         let source = Path::new(parts.next()?);
         let rest = file.strip_prefix(parts.next()?).ok()?;
-        let real = scope.resolve(source, &mut Vec::new()).unwrap_or_else(|| source.to_path_buf());
-        Some(real.components().chain(rest.components()).collect::<PathBuf>())
+        let real = scope
+            .resolve(source, &mut Vec::new())
+            .unwrap_or_else(|| source.to_path_buf());
+        Some(
+            real.components()
+                .chain(rest.components())
+                .collect::<PathBuf>(),
+        )
     };
-    binds.iter().filter_map(translate).chain([file.to_path_buf()]).collect()
+    binds
+        .iter()
+        .filter_map(translate)
+        .chain([file.to_path_buf()])
+        .collect()
 }
 
 fn is_lasting(file: &Path, scope: &LocalScope) -> bool {
@@ -263,23 +384,37 @@ fn is_lasting(file: &Path, scope: &LocalScope) -> bool {
 /// Recognises a list of running instances or their sockets: a tiny file in which every line refers to /run.
 fn is_runtime_pointer(file: &Path) -> bool {
     file.metadata().is_ok_and(|it| it.len() <= POINTER_MAX)
-        && std::fs::read_to_string(file).is_ok_and(|text| text.lines().all(|line| line.contains("/run/")))
+        && std::fs::read_to_string(file)
+            .is_ok_and(|text| text.lines().all(|line| line.contains("/run/")))
 }
 
 /// Returns `example`, or if that is gone, another file that was modified after `since`. It searches the directories
 /// around `example` that `is_part` accepts. If those have too many files, the data is assumed to be still there.
-fn current_example(example: &Path, since: i64, scope: &LocalScope, is_part: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+fn current_example(
+    example: &Path,
+    since: i64,
+    scope: &LocalScope,
+    is_part: impl Fn(&Path) -> bool,
+) -> Option<PathBuf> {
     if is_lasting(example, scope) {
         return Some(example.into());
     }
     let is_searched = |path: &Path| is_part(path) && scope.is_direct(path);
     // The nearest directory is searched first.
-    let mut pending: Vec<PathBuf> =
-        example.ancestors().skip(1).filter(|it| is_searched(it)).map(Path::to_path_buf).collect();
+    let mut pending: Vec<PathBuf> = example
+        .ancestors()
+        .skip(1)
+        .filter(|it| is_searched(it))
+        .map(Path::to_path_buf)
+        .collect();
     pending.reverse();
     let mut seen = 0;
     while let Some(directory) = pending.pop() {
-        for child in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
+        for child in std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             let path = child.path();
             seen += 1;
             if seen > FILES_MAX {
@@ -297,7 +432,10 @@ fn current_example(example: &Path, since: i64, scope: &LocalScope, is_part: impl
 }
 
 fn recent_file(directory: &Path, scope: &LocalScope) -> Option<PathBuf> {
-    let children = scope.is_direct(directory).then(|| std::fs::read_dir(directory))?.ok()?;
+    let children = scope
+        .is_direct(directory)
+        .then(|| std::fs::read_dir(directory))?
+        .ok()?;
     children
         .flatten()
         .take(FILES_MAX)
@@ -323,11 +461,17 @@ mod tests {
         ] {
             fs::write(root.path().join(name), text).unwrap();
         }
-        fs::File::open(root.path().join("old")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        fs::File::open(root.path().join("old"))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
         let mut scope = LocalScope::default();
         assert_eq!(recent_file(root.path(), &scope), None);
         fs::write(root.path().join("000003.log"), "1").unwrap();
-        assert_eq!(recent_file(root.path(), &scope), Some(root.path().join("000003.log")));
+        assert_eq!(
+            recent_file(root.path(), &scope),
+            Some(root.path().join("000003.log"))
+        );
         scope.excluded.push(root.path().into());
         assert_eq!(recent_file(root.path(), &scope), None);
     }
@@ -335,12 +479,21 @@ mod tests {
     #[test]
     fn data_that_is_named_after_a_host_is_accepted_only_there() {
         let mut group =
-            crate::change::edit::parse(include_str!("../../../../kdl-examples/volume.kdl")).unwrap().groups.remove(0);
+            crate::change::edit::parse(include_str!("../../../../kdl-examples/volume.kdl"))
+                .unwrap()
+                .groups
+                .remove(0);
         let path = format!("{}/queue@alpha", group.mounts().next().unwrap().mount_point);
         let open = [Path::new(&path).join("1")];
-        assert_eq!(named_after_host(&group, "alpha", &open, &Accepted::default()), Some(path.clone()));
+        assert_eq!(
+            named_after_host(&group, "alpha", &open, &Accepted::default()),
+            Some(path.clone())
+        );
 
-        let accepted = Accepted { named_after_host: Some(path.clone()), ..Accepted::default() };
+        let accepted = Accepted {
+            named_after_host: Some(path.clone()),
+            ..Accepted::default()
+        };
         assert_eq!(named_after_host(&group, "alpha", &open, &accepted), None);
         assert_eq!(named_after_host(&group, "beta", &[], &accepted), Some(path));
 
@@ -354,35 +507,73 @@ mod tests {
         let links = ["live", "other"].map(|name| root.path().join(name));
         std::os::unix::fs::symlink("/etc/example/cert2.pem", &links[0]).unwrap();
         std::os::unix::fs::symlink("/etc/example/cert1.pem", &links[1]).unwrap();
-        let opened = ["/etc", "/etc/machine-id", "/etc/example/cert2.pem"].map(PathBuf::from).into();
+        let opened = ["/etc", "/etc/machine-id", "/etc/example/cert2.pem"]
+            .map(PathBuf::from)
+            .into();
         let mut learned = Learned::default();
-        learned.record(&Accesses { opened, ..Accesses::default() }, &[], &LocalScope::default());
-        let roots = learned.roots(&LocalScope::default(), &Survey { links: links.to_vec(), ..Survey::default() });
-        assert_eq!(roots, [("/etc/example/cert2.pem".into(), 1), (links[0].display().to_string(), 0)].into());
+        learned.record(
+            &Accesses {
+                opened,
+                ..Accesses::default()
+            },
+            &[],
+            &LocalScope::default(),
+        );
+        let roots = learned.roots(
+            &LocalScope::default(),
+            &Survey {
+                links: links.to_vec(),
+                ..Survey::default()
+            },
+        );
+        assert_eq!(
+            roots,
+            [
+                ("/etc/example/cert2.pem".into(), 1),
+                (links[0].display().to_string(), 0)
+            ]
+            .into()
+        );
     }
 
     #[test]
     fn a_write_through_a_bind_mount_is_traced_to_the_host() {
-        let binds = ["-/srv/shop:/data:rbind", "/srv/shop.db:/app/db", "/srv/other:/dat"].map(String::from);
+        let binds = [
+            "-/srv/shop:/data:rbind",
+            "/srv/shop.db:/app/db",
+            "/srv/other:/dat",
+        ]
+        .map(String::from);
         let paths = |file: &str| host_paths(Path::new(file), &binds, &LocalScope::default());
-        assert_eq!(paths("/data/a/1"), ["/srv/shop/a/1", "/data/a/1"].map(PathBuf::from));
+        assert_eq!(
+            paths("/data/a/1"),
+            ["/srv/shop/a/1", "/data/a/1"].map(PathBuf::from)
+        );
         assert_eq!(paths("/app/db")[0].to_str(), Some("/srv/shop.db"));
         assert_eq!(paths("/var/lib/a"), [PathBuf::from("/var/lib/a")]);
     }
 
     #[test]
     fn a_root_directory_and_bound_configuration_are_traced_to_the_host() {
-        let unit = Properties::parse("RootDirectory=/srv/tree\nBindReadOnlyPaths=/etc/example:/run/certs:rbind\n");
+        let unit = Properties::parse(
+            "RootDirectory=/srv/tree\nBindReadOnlyPaths=/etc/example:/run/certs:rbind\n",
+        );
         let binds = bind_mounts(&unit);
         let scope = LocalScope::default();
         assert_eq!(
             host_paths(Path::new("/data/db"), &binds, &scope),
             ["/srv/tree/data/db", "/data/db"].map(PathBuf::from)
         );
-        let accesses = Accesses { opened: [PathBuf::from("/run/certs/key.pem")].into(), ..Accesses::default() };
+        let accesses = Accesses {
+            opened: [PathBuf::from("/run/certs/key.pem")].into(),
+            ..Accesses::default()
+        };
         let mut learned = Learned::default();
         learned.record(&accesses, &binds, &scope);
-        assert_eq!(learned.opened, BTreeSet::from(["/etc/example/key.pem".to_owned()]));
+        assert_eq!(
+            learned.opened,
+            BTreeSet::from(["/etc/example/key.pem".to_owned()])
+        );
         assert!(bind_mounts(&Properties::parse("RootDirectory=\nBindPaths=\n")).is_empty());
     }
 
@@ -396,14 +587,23 @@ mod tests {
         for name in ["new/1", "cur/2", "cur/old", "cache/3"] {
             fs::write(path(name), "1").unwrap();
         }
-        fs::File::open(path("cur/old")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        fs::File::open(path("cur/old"))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
         let is_part = |it: &Path| it.starts_with(root.path()) && !it.ends_with("cache");
         let current = |scope: &LocalScope| current_example(&path("new/1"), 1, scope, is_part);
         let scope = LocalScope::default();
         assert_eq!(current(&scope), Some(path("new/1")));
         fs::remove_dir_all(path("new")).unwrap();
         assert_eq!(current(&scope), Some(path("cur/2")));
-        assert_eq!(current(&LocalScope { excluded: vec![root.path().into()] }), None, "it has moved to a volume");
+        assert_eq!(
+            current(&LocalScope {
+                excluded: vec![root.path().into()]
+            }),
+            None,
+            "it has moved to a volume"
+        );
         fs::remove_file(path("cur/2")).unwrap();
         assert_eq!(current(&scope), None);
     }

@@ -28,35 +28,58 @@ impl Manifest {
             is_primary: true,
             accepted: Accepted::default(),
             roots,
-            files: entries.iter().map(|(path, entry)| (path.clone(), fingerprint(Some(entry)))).collect(),
+            files: entries
+                .iter()
+                .map(|(path, entry)| (path.clone(), fingerprint(Some(entry))))
+                .collect(),
         }
     }
 
     pub fn of_standby(roots: Roots) -> Manifest {
-        Manifest { is_primary: false, roots, files: BTreeMap::new(), accepted: Accepted::default() }
+        Manifest {
+            is_primary: false,
+            roots,
+            files: BTreeMap::new(),
+            accepted: Accepted::default(),
+        }
     }
 
     /// Adds the paths of a standby to those that the primary scans.
     pub fn add_standby_roots(&self, roots: &mut Roots) {
         if !self.is_primary {
-            self.roots.iter().for_each(|(path, depth)| add_root(roots, path.clone(), *depth));
+            self.roots
+                .iter()
+                .for_each(|(path, depth)| add_root(roots, path.clone(), *depth));
         }
     }
 
     /// Returns what a standby scans. Its links may lead elsewhere, so this includes every file of the primary.
     pub fn roots(&self) -> Roots {
-        self.files.keys().map(|path| (path.clone(), 0)).chain(self.roots.clone()).collect()
+        self.files
+            .keys()
+            .map(|path| (path.clone(), 0))
+            .chain(self.roots.clone())
+            .collect()
     }
 
     /// Checks whether the primary has looked for `path`. It has not if only a standby's link leads there.
     fn covers(&self, path: &str) -> bool {
         let depth = |parent: &Path| self.roots.get(parent.to_str()?).copied().map(usize::from);
-        Path::new(path).ancestors().enumerate().any(|(level, parent)| depth(parent) >= Some(level))
+        Path::new(path)
+            .ancestors()
+            .enumerate()
+            .any(|(level, parent)| depth(parent) >= Some(level))
     }
 
     /// Returns the paths at which `local` differs in a way that has not been accepted.
     pub fn differences(&self, local: &Entries, accepted: &Accepted) -> BTreeSet<String> {
-        let both = |path| [self.files.get(path).copied().unwrap_or(MISSING), fingerprint(local.get(path))].into();
+        let both = |path| {
+            [
+                self.files.get(path).copied().unwrap_or(MISSING),
+                fingerprint(local.get(path)),
+            ]
+            .into()
+        };
         self.files
             .keys()
             .chain(local.keys().filter(|path| self.covers(path)))
@@ -77,7 +100,15 @@ impl Manifest {
         let count = u16::try_from(parts.len()).unwrap_or(u16::MAX);
         (0..count)
             .zip(parts)
-            .map(|(index, part)| [&version[..], &index.to_be_bytes(), &count.to_be_bytes(), part].concat())
+            .map(|(index, part)| {
+                [
+                    &version[..],
+                    &index.to_be_bytes(),
+                    &count.to_be_bytes(),
+                    part,
+                ]
+                .concat()
+            })
             .collect()
     }
 }
@@ -102,7 +133,13 @@ impl Assembler {
         if self.parts.len() < u16::from_be_bytes(*count).into() {
             return None;
         }
-        serde_json::from_slice(&std::mem::take(&mut self.parts).into_values().collect::<Vec<_>>().concat()).ok()
+        serde_json::from_slice(
+            &std::mem::take(&mut self.parts)
+                .into_values()
+                .collect::<Vec<_>>()
+                .concat(),
+        )
+        .ok()
     }
 }
 
@@ -119,7 +156,9 @@ mod tests {
             mode: 0o644,
             has_acl: false,
         };
-        files.map(|n| (format!("/etc/{n}"), entry.clone())).collect()
+        files
+            .map(|n| (format!("/etc/{n}"), entry.clone()))
+            .collect()
     }
 
     #[test]
@@ -128,7 +167,11 @@ mod tests {
         let pages = new.pages();
         assert!(pages.len() > 3 && pages.iter().all(|page| page.len() <= MESSAGE_MAX));
         let mut assembler = Assembler::default();
-        for page in [&old.pages()[0], &vec![1]].into_iter().chain(pages[1..].iter().rev()).chain(&pages[1..]) {
+        for page in [&old.pages()[0], &vec![1]]
+            .into_iter()
+            .chain(pages[1..].iter().rev())
+            .chain(&pages[1..])
+        {
             assert_eq!(assembler.add(page), None);
         }
         assert_eq!(assembler.add(&pages[0]), Some(new));
@@ -142,8 +185,12 @@ mod tests {
         received.add_standby_roots(&mut roots);
         let former_primary = Manifest::new([("/etc/2".into(), 0)].into(), &Entries::new());
         former_primary.add_standby_roots(&mut roots);
-        assert_eq!(roots, Roots::from([("/etc/0".into(), 6), ("/etc/1".into(), 0)]));
-        let found = Manifest::new(roots, &entries(0..1, 1)).differences(&entries(0..2, 1), &Accepted::default());
+        assert_eq!(
+            roots,
+            Roots::from([("/etc/0".into(), 6), ("/etc/1".into(), 0)])
+        );
+        let found = Manifest::new(roots, &entries(0..1, 1))
+            .differences(&entries(0..2, 1), &Accepted::default());
         assert_eq!(found, BTreeSet::from(["/etc/1".to_owned()]));
     }
 
@@ -151,9 +198,25 @@ mod tests {
     fn an_accepted_difference_returns_when_a_file_changes_again() {
         let manifest = Manifest::new([("/etc/2".into(), 0)].into(), &entries(0..2, 1));
         let mut accepted = Accepted::default();
-        assert_eq!(manifest.differences(&entries(1..4, 1), &accepted), ["/etc/0".into(), "/etc/2".into()].into());
-        accepted.files.insert("/etc/0".into(), [1, 2].map(|it| fingerprint(entries(0..1, it).get("/etc/0"))).into());
-        assert!(!manifest.differences(&entries(0..2, 2), &accepted).contains("/etc/0"));
-        assert!(manifest.differences(&entries(0..2, 3), &accepted).contains("/etc/0"));
+        assert_eq!(
+            manifest.differences(&entries(1..4, 1), &accepted),
+            ["/etc/0".into(), "/etc/2".into()].into()
+        );
+        accepted.files.insert(
+            "/etc/0".into(),
+            [1, 2]
+                .map(|it| fingerprint(entries(0..1, it).get("/etc/0")))
+                .into(),
+        );
+        assert!(
+            !manifest
+                .differences(&entries(0..2, 2), &accepted)
+                .contains("/etc/0")
+        );
+        assert!(
+            manifest
+                .differences(&entries(0..2, 3), &accepted)
+                .contains("/etc/0")
+        );
     }
 }

@@ -4,7 +4,9 @@ use super::files::{self, Survey};
 use super::learned::Learned;
 use super::manifest::{Assembler, Manifest};
 use super::watch::{Accesses, Watcher};
-use super::{STATE_DIRECTORY, UNIT, UNITS_ONLY, can_rehearse_on, is_replicated, load, save, state_file};
+use super::{
+    STATE_DIRECTORY, UNIT, UNITS_ONLY, can_rehearse_on, is_replicated, load, save, state_file,
+};
 use crate::local::{control, node};
 use crate::remote::footprint::Footprint;
 use crate::storage::scope::{LocalScope, mount_points};
@@ -36,7 +38,9 @@ pub(super) fn request_round(directory: &Path, timeout: Duration) -> io::Result<(
     let started = Instant::now();
     while request.try_exists()? {
         if started.elapsed() > timeout {
-            return Err(io::Error::other(format!("{UNIT} does not answer\nSee: journalctl -u {UNIT}")));
+            return Err(io::Error::other(format!(
+                "{UNIT} does not answer\nSee: journalctl -u {UNIT}"
+            )));
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -53,12 +57,16 @@ pub fn run(every: Duration) -> Result<Exit, Failure> {
         let here = node::config_and_name();
         let me = here.as_ref().map_or("", |(_, me)| me);
         let groups = here.iter().flat_map(|(config, _)| config.groups_of(me));
-        let groups: Vec<&Group> = groups.filter(|group| !group.is_lock() && group.candidates.len() > 1).collect();
+        let groups: Vec<&Group> = groups
+            .filter(|group| !group.is_lock() && group.candidates.len() > 1)
+            .collect();
         // The scope is read last, so that it excludes a volume that has just been mounted.
         let mounts = mount_points()?;
         let scope = LocalScope::read()?;
         let survey = Survey::take(&scope);
-        let watching = watcher.clone().and_then(|watcher| watcher.watch(&survey, &mounts, &scope));
+        let watching = watcher
+            .clone()
+            .and_then(|watcher| watcher.watch(&survey, &mounts, &scope));
         let limitation = match watching {
             Err(errno) => Some(format!("fanotify is unavailable ({}), {UNITS_ONLY}", errno.desc())),
             Ok(()) if watcher.as_ref().is_ok_and(|watcher| watcher.has_lost_events()) => {
@@ -70,20 +78,44 @@ pub fn run(every: Duration) -> Result<Exit, Failure> {
         if here.is_none() {
             watcher.iter().for_each(|it| it.suspend_muting());
         }
-        let accesses = watcher.as_ref().ok().filter(|_| here.is_some()).map(|it| it.take()).unwrap_or_default();
-        let round = Round { scope, survey, limitation, accesses };
+        let accesses = watcher
+            .as_ref()
+            .ok()
+            .filter(|_| here.is_some())
+            .map(|it| it.take())
+            .unwrap_or_default();
+        let round = Round {
+            scope,
+            survey,
+            limitation,
+            accesses,
+        };
         monitors.retain(|name, _| groups.iter().any(|group| group.name == *name));
-        groups.iter().for_each(|group| monitors.entry(group.name.clone()).or_default().check(group, me, &round));
-        let is_saved = monitors.values().all(|monitor| monitor.unsaved == Accesses::default());
+        groups.iter().for_each(|group| {
+            monitors
+                .entry(group.name.clone())
+                .or_default()
+                .check(group, me, &round)
+        });
+        let is_saved = monitors
+            .values()
+            .all(|monitor| monitor.unsaved == Accesses::default());
         if is_requested && is_saved {
-            monitors.iter_mut().for_each(|(name, monitor)| monitor.exchange(name));
-            std::fs::remove_file(&request).map_err(Exit::IoErr.context("cannot confirm the requested round"))?;
+            monitors
+                .iter_mut()
+                .for_each(|(name, monitor)| monitor.exchange(name));
+            std::fs::remove_file(&request)
+                .map_err(Exit::IoErr.context("cannot confirm the requested round"))?;
         }
         let started = Instant::now();
         while started.elapsed() < every && !(is_saved && request.exists()) {
-            monitors.iter_mut().for_each(|(name, monitor)| monitor.exchange(name));
+            monitors
+                .iter_mut()
+                .for_each(|(name, monitor)| monitor.exchange(name));
             std::thread::sleep(EXCHANGE_INTERVAL.min(every));
-            if started.elapsed() > RECHECK_INTERVAL && monitors.values().any(|monitor| monitor.is_unsettled) {
+            if started.elapsed() > RECHECK_INTERVAL
+                && monitors.values().any(|monitor| monitor.is_unsettled)
+            {
                 break;
             }
         }
@@ -133,7 +165,11 @@ impl GroupMonitor {
     fn check(&mut self, group: &Group, me: &str, round: &Round) {
         self.peers.retain(|name, _| group.candidates.contains(name));
         for name in group.candidates.iter().filter(|name| *name != me) {
-            let new = || Peer { heard: Instant::now(), assembler: Assembler::default(), manifest: None };
+            let new = || Peer {
+                heard: Instant::now(),
+                assembler: Assembler::default(),
+                manifest: None,
+            };
             self.peers.entry(name.clone()).or_insert_with(new);
         }
         let was_primary = std::mem::replace(&mut self.is_primary, runs_here(&group.name));
@@ -144,13 +180,20 @@ impl GroupMonitor {
 
         let earlier = self.suspects.clone();
         let result = self.find(group, me, round);
-        self.is_unsettled = !self.suspects.is_subset(&earlier) || (result.is_err() && self.findings.notices.is_empty());
+        self.is_unsettled = !self.suspects.is_subset(&earlier)
+            || (result.is_err() && self.findings.notices.is_empty());
         let mut findings = result.unwrap_or_else(|error| Findings {
             faults: self.findings.faults.clone(),
             notices: vec![format!("files are not compared: {error}")],
         });
         if !group.enforces_footprint {
-            findings.notices.splice(..0, findings.faults.drain(..).map(|text| format!("{text} (hotspare drift)")));
+            findings.notices.splice(
+                ..0,
+                findings
+                    .faults
+                    .drain(..)
+                    .map(|text| format!("{text} (hotspare drift)")),
+            );
         }
         self.is_unsettled |= !findings.faults.is_empty();
 
@@ -164,7 +207,11 @@ impl GroupMonitor {
     }
 
     /// Passes the `new` accesses to `store`, together with those that it failed to store before.
-    fn learn<T>(&mut self, new: Option<&Accesses>, store: impl FnOnce(&Accesses) -> io::Result<T>) -> io::Result<T> {
+    fn learn<T>(
+        &mut self,
+        new: Option<&Accesses>,
+        store: impl FnOnce(&Accesses) -> io::Result<T>,
+    ) -> io::Result<T> {
         if let Some(new) = new {
             self.unsaved.merge(new);
         }
@@ -199,22 +246,34 @@ impl GroupMonitor {
             let mut manifest = Manifest::new(roots, &entries);
             manifest.accepted = footprint.accepted;
             self.pages = manifest.pages();
-            findings.notices.extend(footprint.limitation.filter(|_| gives_advice));
+            findings
+                .notices
+                .extend(footprint.limitation.filter(|_| gives_advice));
             return Ok(findings);
         }
 
         self.pages = Manifest::of_standby(roots).pages();
         if gives_advice
             && can_rehearse_on(group, me)
-            && !moves::read(Path::new(moves::FILE))?.iter().any(|record| record.group == group.name)
+            && !moves::read(Path::new(moves::FILE))?
+                .iter()
+                .any(|record| record.group == group.name)
         {
-            findings.notices.push(format!("has never run the group (hotspare rehearse {})", group.name));
+            findings.notices.push(format!(
+                "has never run the group (hotspare rehearse {})",
+                group.name
+            ));
         }
         Ok(findings)
     }
 
     /// Reports this node's data and its differences from the primary, if the previous round has found them too.
-    fn compare(&mut self, group: &Group, footprint: &Footprint, scope: &LocalScope) -> io::Result<Findings> {
+    fn compare(
+        &mut self,
+        group: &Group,
+        footprint: &Footprint,
+        scope: &LocalScope,
+    ) -> io::Result<Findings> {
         let earlier = std::mem::take(&mut self.suspects);
         let mut confirm = |paths: BTreeSet<String>| {
             self.suspects.extend(paths.iter().cloned());
@@ -222,10 +281,22 @@ impl GroupMonitor {
         };
 
         let mut faults = Vec::new();
-        let (named, local) = footprint.data.keys().cloned().partition(|path| is_replicated(group, path));
+        let (named, local) = footprint
+            .data
+            .keys()
+            .cloned()
+            .partition(|path| is_replicated(group, path));
         faults.extend(confirm(local).map(|paths| format!("the data in {paths} is not replicated")));
-        faults.extend(confirm(named).map(|paths| format!("{paths} is named after one host, so others may not use it")));
-        faults.extend(footprint.failed_rehearsal.as_ref().map(|_| "the last rehearsal failed".to_owned()));
+        faults.extend(
+            confirm(named)
+                .map(|paths| format!("{paths} is named after one host, so others may not use it")),
+        );
+        faults.extend(
+            footprint
+                .failed_rehearsal
+                .as_ref()
+                .map(|_| "the last rehearsal failed".to_owned()),
+        );
 
         let mut notices = Vec::new();
         for (name, peer) in &self.peers {
@@ -233,20 +304,34 @@ impl GroupMonitor {
                 // Status already reports a node that is down.
                 let is_down = group.enforces_footprint && unreachable(group).contains(name);
                 if !is_down && confirm([name.clone()].into()).is_some() {
-                    notices.push(format!("files are not compared with {name}, whose {UNIT} does not answer"));
+                    notices.push(format!(
+                        "files are not compared with {name}, whose {UNIT} does not answer"
+                    ));
                 }
-            } else if let Some(manifest) = peer.manifest.as_ref().filter(|it| it.is_primary && !self.is_primary) {
+            } else if let Some(manifest) = peer
+                .manifest
+                .as_ref()
+                .filter(|it| it.is_primary && !self.is_primary)
+            {
                 if group.enforces_footprint && !state_file(group, "accepted").exists() {
                     save(group, "accepted", &manifest.accepted)?;
                 }
 
                 let entries = files::scan(&manifest.roots(), scope)?;
-                let is_lacking =
-                    |path: &String| group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path);
-                let (lacking, other) =
-                    manifest.differences(&entries, &footprint.accepted).into_iter().partition(is_lacking);
-                faults.extend(confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")));
-                notices.extend(confirm(other).map(|paths| format!("differs from {name} in {paths} (hotspare drift)")));
+                let is_lacking = |path: &String| {
+                    group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path)
+                };
+                let (lacking, other) = manifest
+                    .differences(&entries, &footprint.accepted)
+                    .into_iter()
+                    .partition(is_lacking);
+                faults.extend(
+                    confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")),
+                );
+                notices.extend(
+                    confirm(other)
+                        .map(|paths| format!("differs from {name} in {paths} (hotspare drift)")),
+                );
             }
         }
         Ok(Findings { faults, notices })
@@ -257,8 +342,14 @@ impl GroupMonitor {
         if self.unsent.is_empty() {
             self.unsent.clone_from(&self.pages);
         }
-        let count = if self.is_primary { PAGES_PER_EXCHANGE } else { 1 };
-        let send = self.unsent.split_off(self.unsent.len().saturating_sub(count));
+        let count = if self.is_primary {
+            PAGES_PER_EXCHANGE
+        } else {
+            1
+        };
+        let send = self
+            .unsent
+            .split_off(self.unsent.len().saturating_sub(count));
         let request = ControlRequest::Footprint {
             group: group.into(),
             notices: self.findings.notices.clone(),
@@ -267,9 +358,13 @@ impl GroupMonitor {
         };
         self.is_unsettled |= self.is_primary != runs_here(group);
         // If this keeps failing, the peers report that this monitor does not answer.
-        let Ok(ControlReply::Footprint { received }) = control::call(&request) else { return };
+        let Ok(ControlReply::Footprint { received }) = control::call(&request) else {
+            return;
+        };
         for (name, page) in received {
-            let Some(peer) = self.peers.get_mut(&name) else { continue };
+            let Some(peer) = self.peers.get_mut(&name) else {
+                continue;
+            };
             self.is_unsettled |= peer.heard.elapsed() > SILENCE_MAX;
             peer.heard = Instant::now();
             let manifest = peer.assembler.add(&page);
@@ -283,14 +378,23 @@ impl GroupMonitor {
 
 /// Lists the candidates that the lease client does not reach.
 fn unreachable(group: &Group) -> Vec<String> {
-    let candidates = control::group_status(&group.name).into_iter().flat_map(|status| status.candidates);
-    candidates.filter(|it| it.reasons.is_none()).map(|it| it.name).collect()
+    let candidates = control::group_status(&group.name)
+        .into_iter()
+        .flat_map(|status| status.candidates);
+    candidates
+        .filter(|it| it.reasons.is_none())
+        .map(|it| it.name)
+        .collect()
 }
 
 /// Names the first path and counts the others, because all findings of a node share one datagram.
 fn summarise(paths: &BTreeSet<String>) -> Option<String> {
     let first = paths.first()?;
-    Some(if paths.len() == 1 { first.clone() } else { format!("{first} and {} more", paths.len() - 1) })
+    Some(if paths.len() == 1 {
+        first.clone()
+    } else {
+        format!("{first} and {} more", paths.len() - 1)
+    })
 }
 
 #[cfg(test)]
@@ -299,10 +403,19 @@ mod tests {
 
     #[test]
     fn accesses_outlast_a_failed_round() {
-        let opened = |path: &str| Accesses { opened: [std::path::PathBuf::from(path)].into(), ..Accesses::default() };
+        let opened = |path: &str| Accesses {
+            opened: [std::path::PathBuf::from(path)].into(),
+            ..Accesses::default()
+        };
         let count = |accesses: &Accesses| Ok::<_, io::Error>(accesses.opened.len());
         let mut monitor = GroupMonitor::default();
-        assert!(monitor.learn::<()>(Some(&opened("/etc/a")), |_| Err(io::Error::other("the disk is full"))).is_err());
+        assert!(
+            monitor
+                .learn::<()>(Some(&opened("/etc/a")), |_| Err(io::Error::other(
+                    "the disk is full"
+                )))
+                .is_err()
+        );
         assert_eq!(monitor.learn(Some(&opened("/etc/b")), count).unwrap(), 2);
         assert_eq!(monitor.learn(None, count).unwrap(), 0);
     }

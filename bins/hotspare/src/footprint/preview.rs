@@ -16,30 +16,68 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub fn gather(config: &Config, me: &Node, group: &Group, scope: &LocalScope) -> io::Result<Preview> {
-    let mut preview = Preview { warnings: crate::checks::preview(config, me, group), ..Preview::default() };
+pub fn gather(
+    config: &Config,
+    me: &Node,
+    group: &Group,
+    scope: &LocalScope,
+) -> io::Result<Preview> {
+    let mut preview = Preview {
+        warnings: crate::checks::preview(config, me, group),
+        ..Preview::default()
+    };
     if !group.candidates.contains(&me.name) {
         return Ok(preview);
     }
 
     let loaded = LoadedUnits::query(&group.units);
-    let mut members = [group.units.clone(), membership::expected(&loaded, &group.units)].concat();
-    members.retain(|unit| !unit.contains("@.") && group.replica.as_ref().is_none_or(|it| it.unit != *unit));
-    let mounts: Vec<&str> = group.mounts().map(|mount| mount.mount_point.as_str()).collect();
+    let mut members = [
+        group.units.clone(),
+        membership::expected(&loaded, &group.units),
+    ]
+    .concat();
+    members.retain(|unit| {
+        !unit.contains("@.") && group.replica.as_ref().is_none_or(|it| it.unit != *unit)
+    });
+    let mounts: Vec<&str> = group
+        .mounts()
+        .map(|mount| mount.mount_point.as_str())
+        .collect();
     let survey = Survey::take(scope);
 
     for unit in &members {
         let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
         let hints = Hints::gather(&loaded.get(unit), known, scope, &survey)?;
-        hints.roots.into_iter().for_each(|(path, depth)| add_root(&mut preview.roots, path, depth));
+        hints
+            .roots
+            .into_iter()
+            .for_each(|(path, depth)| add_root(&mut preview.roots, path, depth));
 
-        let stored = hints.declared.union(&hints.probable).flat_map(|it| search_data(it, Duration::MAX, scope));
-        let open = written_directories(unit, scope).into_iter().map(PathBuf::from);
-        let name =
-            |path: PathBuf| Some((places::data_directory(&path, &scope.excluded)?.display().to_string(), unit.clone()));
-        preview.data.extend(stored.filter_map(|file| file.parent().map(PathBuf::from)).chain(open).filter_map(name));
-        let unreplicated =
-            hints.declared.into_iter().filter(|it| !mounts.iter().any(|at| Path::new(at).starts_with(it)));
+        let stored = hints
+            .declared
+            .union(&hints.probable)
+            .flat_map(|it| search_data(it, Duration::MAX, scope));
+        let open = written_directories(unit, scope)
+            .into_iter()
+            .map(PathBuf::from);
+        let name = |path: PathBuf| {
+            Some((
+                places::data_directory(&path, &scope.excluded)?
+                    .display()
+                    .to_string(),
+                unit.clone(),
+            ))
+        };
+        preview.data.extend(
+            stored
+                .filter_map(|file| file.parent().map(PathBuf::from))
+                .chain(open)
+                .filter_map(name),
+        );
+        let unreplicated = hints
+            .declared
+            .into_iter()
+            .filter(|it| !mounts.iter().any(|at| Path::new(at).starts_with(it)));
         preview.writable.extend(unreplicated.filter_map(name));
 
         if !group.addresses.is_empty() {
@@ -47,7 +85,10 @@ pub fn gather(config: &Config, me: &Node, group: &Group, scope: &LocalScope) -> 
         }
     }
 
-    let members: Vec<String> = members.iter().map(|unit| loaded.get(unit).get("Id").to_owned()).collect();
+    let members: Vec<String> = members
+        .iter()
+        .map(|unit| loaded.get(unit).get("Id").to_owned())
+        .collect();
     if !mounts.is_empty() {
         preview.warnings.extend(other_users(&mounts, &members)?);
     }
@@ -57,7 +98,9 @@ pub fn gather(config: &Config, me: &Node, group: &Group, scope: &LocalScope) -> 
 /// Warns of UDP sockets for which the kernel chooses the source address, unless the server does.
 fn wildcard_warning(unit: &str) -> io::Result<Option<String>> {
     let listeners = activity::listeners(&slice::unit_descriptors(unit))?;
-    let wildcards = listeners.iter().filter(|it| it.protocol == "UDP" && it.address.ip().is_unspecified());
+    let wildcards = listeners
+        .iter()
+        .filter(|it| it.protocol == "UDP" && it.address.ip().is_unspecified());
     Ok(wildcards.map(|it| it.address.port()).min().map(|port| {
         format!(
             "{unit} listens on UDP port {port} of the wildcard address, so it may reply from the node's own address, \
@@ -68,7 +111,8 @@ fn wildcard_warning(unit: &str) -> io::Result<Option<String>> {
 
 /// Describes the units, cron jobs and local clients outside the group that use the directories `mounts`.
 fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<String>> {
-    let mut services = units::loaded_services().ok_or_else(|| io::Error::other("cannot list the services"))?;
+    let mut services =
+        units::loaded_services().ok_or_else(|| io::Error::other("cannot list the services"))?;
     services.retain(|unit| !members.contains(unit) && !is_own_unit(unit));
     let loaded = LoadedUnits::query(&services);
 
@@ -78,19 +122,36 @@ fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<Strin
         let mut paths = hints::writable(&properties);
         paths.extend(hints::arguments(&properties));
         if properties.get("ActiveState") == "active" {
-            paths.extend(slice::unit_descriptors(&unit).into_iter().map(|it| it.target));
+            paths.extend(
+                slice::unit_descriptors(&unit)
+                    .into_iter()
+                    .map(|it| it.target),
+            );
         }
-        users.push((unit, paths, "Add it, or the unit that triggers it, with --unit"));
+        users.push((
+            unit,
+            paths,
+            "Add it, or the unit that triggers it, with --unit",
+        ));
     }
     for file in cron_files() {
         let paths = hints::paths_in(&crate::storage::writers::read(&file));
-        users.push((file.display().to_string(), paths, "Make the job a timer of the group"));
+        users.push((
+            file.display().to_string(),
+            paths,
+            "Make the job a timer of the group",
+        ));
     }
 
     let mut warnings = BTreeSet::new();
     for mount in mounts {
-        for (user, _, fix) in users.iter().filter(|(_, paths, _)| paths.iter().any(|path| path.starts_with(mount))) {
-            warnings.insert(format!("{user} also uses {mount}, which only the primary will have. {fix}"));
+        for (user, _, fix) in users
+            .iter()
+            .filter(|(_, paths, _)| paths.iter().any(|path| path.starts_with(mount)))
+        {
+            warnings.insert(format!(
+                "{user} also uses {mount}, which only the primary will have. {fix}"
+            ));
         }
 
         // Sockets, pipes and sticky drop directories exist for other programs.
@@ -106,8 +167,17 @@ fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<Strin
 }
 
 fn cron_files() -> impl Iterator<Item = PathBuf> {
-    let system = ["d", "hourly", "daily", "weekly", "monthly"].map(|name| format!("/etc/cron.{name}"));
-    let directories = system.into_iter().chain(["/var/spool/cron", "/var/spool/cron/crontabs"].map(String::from));
-    let files = directories.flat_map(std::fs::read_dir).flatten().flatten().map(|entry| entry.path());
-    files.chain(["/etc/crontab".into()]).filter(|path| path.is_file())
+    let system =
+        ["d", "hourly", "daily", "weekly", "monthly"].map(|name| format!("/etc/cron.{name}"));
+    let directories = system
+        .into_iter()
+        .chain(["/var/spool/cron", "/var/spool/cron/crontabs"].map(String::from));
+    let files = directories
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    files
+        .chain(["/etc/crontab".into()])
+        .filter(|path| path.is_file())
 }

@@ -43,7 +43,9 @@ impl Accesses {
         if mask.contains(MaskFlags::FAN_CLOSE_WRITE)
             && !places::is_log(&path)
             && let Some(parent) = path.parent()
-            && places::destinations(parent).iter().any(|it| places::data_directory(it, &[]).is_some())
+            && places::destinations(parent)
+                .iter()
+                .any(|it| places::data_directory(it, &[]).is_some())
         {
             self.written.insert(parent.into(), path.clone());
         }
@@ -56,11 +58,17 @@ impl Accesses {
 
 /// Checks whether the file system that is mounted on `point` is local and can hold lasting data.
 fn can_hold_data(point: &Path, scope: &LocalScope) -> bool {
-    scope.contains(point) && (point == Path::new("/") || places::data_directory(point, &[]).is_some())
+    scope.contains(point)
+        && (point == Path::new("/") || places::data_directory(point, &[]).is_some())
 }
 
 fn mark(queue: &Fanotify, flags: MarkFlags, mask: MaskFlags, path: &Path) -> nix::Result<()> {
-    match queue.mark(flags | MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_DONT_FOLLOW, mask, AT_FDCWD, Some(path)) {
+    match queue.mark(
+        flags | MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_DONT_FOLLOW,
+        mask,
+        AT_FDCWD,
+        Some(path),
+    ) {
         Err(Errno::ENOENT) => Ok(()),
         result => result,
     }
@@ -87,7 +95,10 @@ pub struct Watcher {
 
 impl Watcher {
     fn new() -> nix::Result<Watcher> {
-        let flags = EventFFlags::O_RDONLY | EventFFlags::O_LARGEFILE | EventFFlags::O_CLOEXEC | EventFFlags::O_NONBLOCK;
+        let flags = EventFFlags::O_RDONLY
+            | EventFFlags::O_LARGEFILE
+            | EventFFlags::O_CLOEXEC
+            | EventFFlags::O_NONBLOCK;
         Ok(Watcher {
             reads: Fanotify::init(InitFlags::FAN_CLOEXEC, flags)?,
             writes: Fanotify::init(InitFlags::FAN_CLOEXEC, flags)?,
@@ -117,21 +128,31 @@ impl Watcher {
         if poll(&mut polled, PollTimeout::NONE).is_err() {
             return;
         }
-        let ready = queues.into_iter().zip(&polled).filter(|(_, polled)| polled.any() == Some(true));
+        let ready = queues
+            .into_iter()
+            .zip(&polled)
+            .filter(|(_, polled)| polled.any() == Some(true));
         let mut groups = BTreeMap::new();
         // An error concerns one event, whose file the kernel could not open.
         for event in ready.flat_map(|(queue, _)| queue.read_events().unwrap_or_default()) {
             let mut is_lost = event.mask().contains(MaskFlags::FAN_Q_OVERFLOW);
             if !is_lost
-                && let Some(group) = groups.entry(event.pid()).or_insert_with(|| group_of(event.pid()))
-                && let Some(Ok(path)) =
-                    event.fd().map(|fd| std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())))
+                && let Some(group) = groups
+                    .entry(event.pid())
+                    .or_insert_with(|| group_of(event.pid()))
+                && let Some(Ok(path)) = event
+                    .fd()
+                    .map(|fd| std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())))
             {
                 let mut seen = self.observations.lock().expect("no holder panics");
                 if event.mask().contains(MaskFlags::FAN_CLOSE_WRITE) {
                     self.count_write(&mut seen.write_counts, &path);
                 }
-                is_lost = !seen.accesses.entry(group.clone()).or_default().record(path, event.mask());
+                is_lost = !seen
+                    .accesses
+                    .entry(group.clone())
+                    .or_default()
+                    .record(path, event.mask());
             }
             if is_lost {
                 *self.overflowed.lock().expect("no holder panics") = Some(Instant::now());
@@ -141,7 +162,9 @@ impl Watcher {
 
     /// Mutes the directory of `file` once it is busy. Logs do not count, because they could hide data next to them.
     fn count_write(&self, counts: &mut BTreeMap<PathBuf, u32>, file: &Path) {
-        let Some(directory) = file.parent().filter(|_| !places::is_log(file)) else { return };
+        let Some(directory) = file.parent().filter(|_| !places::is_log(file)) else {
+            return;
+        };
         if counts.len() >= files::FILES_MAX && !counts.contains_key(directory) {
             return;
         }
@@ -149,19 +172,42 @@ impl Watcher {
         *count = count.saturating_add(1);
         // A path from a sandbox can lead to a volume on the host.
         if *count == WRITES_MAX
-            && self.scope.lock().expect("no holder panics").as_ref().is_some_and(|scope| scope.is_direct(directory))
+            && self
+                .scope
+                .lock()
+                .expect("no holder panics")
+                .as_ref()
+                .is_some_and(|scope| scope.is_direct(directory))
         {
             let flags = MarkFlags::FAN_MARK_IGNORE_SURV | MarkFlags::FAN_MARK_ONLYDIR;
             // Before Linux 6.0, this fails and the events continue.
-            let _ = mark(&self.writes, flags, MaskFlags::FAN_CLOSE_WRITE | MaskFlags::FAN_EVENT_ON_CHILD, directory);
+            let _ = mark(
+                &self.writes,
+                flags,
+                MaskFlags::FAN_CLOSE_WRITE | MaskFlags::FAN_EVENT_ON_CHILD,
+                directory,
+            );
         }
     }
 
     /// Watches the configuration directories and the local ones among `mounts`. Repeating this adds those that are new.
-    pub fn watch(&self, survey: &Survey, mounts: &[PathBuf], scope: &LocalScope) -> nix::Result<()> {
-        *self.scope.lock().expect("no holder panics") = Some(LocalScope { excluded: scope.excluded.clone() });
-        survey.directories.iter().try_for_each(|directory| self.watch_reads(directory))?;
-        mounts.iter().filter(|point| can_hold_data(point, scope)).try_for_each(|point| self.watch_writes(point))
+    pub fn watch(
+        &self,
+        survey: &Survey,
+        mounts: &[PathBuf],
+        scope: &LocalScope,
+    ) -> nix::Result<()> {
+        *self.scope.lock().expect("no holder panics") = Some(LocalScope {
+            excluded: scope.excluded.clone(),
+        });
+        survey
+            .directories
+            .iter()
+            .try_for_each(|directory| self.watch_reads(directory))?;
+        mounts
+            .iter()
+            .filter(|point| can_hold_data(point, scope))
+            .try_for_each(|point| self.watch_writes(point))
     }
 
     /// Reports when `directory` is listed or a file in it is opened.
@@ -176,12 +222,20 @@ impl Watcher {
 
     /// Reports writes to the file system of `path`. It must not be a volume, because an event keeps its mount busy.
     fn watch_writes(&self, path: &Path) -> nix::Result<()> {
-        mark(&self.writes, MarkFlags::FAN_MARK_FILESYSTEM, MaskFlags::FAN_CLOSE_WRITE, path)
+        mark(
+            &self.writes,
+            MarkFlags::FAN_MARK_FILESYSTEM,
+            MaskFlags::FAN_CLOSE_WRITE,
+            path,
+        )
     }
 
     /// Checks whether events have been dropped recently.
     pub fn has_lost_events(&self) -> bool {
-        self.overflowed.lock().expect("no holder panics").is_some_and(|at| at.elapsed() < LOSS_MEMORY)
+        self.overflowed
+            .lock()
+            .expect("no holder panics")
+            .is_some_and(|at| at.elapsed() < LOSS_MEMORY)
     }
 
     /// Returns the accesses since the last call, by group, and unmutes all directories.
@@ -199,7 +253,16 @@ impl Watcher {
     }
 
     fn unmute(&self) {
-        if self.writes.mark(MarkFlags::FAN_MARK_FLUSH, MaskFlags::empty(), AT_FDCWD, None::<&Path>).is_err() {
+        if self
+            .writes
+            .mark(
+                MarkFlags::FAN_MARK_FLUSH,
+                MaskFlags::empty(),
+                AT_FDCWD,
+                None::<&Path>,
+            )
+            .is_err()
+        {
             *self.overflowed.lock().expect("no holder panics") = Some(Instant::now());
         }
     }
@@ -229,9 +292,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let enter = || {
             unshare(CloneFlags::CLONE_NEWNS).unwrap();
-            let prelude =
-                "mount --make-rprivate /; mount -t tmpfs tmpfs $0; cd $0; mkdir old proc; mount --rbind /proc proc";
-            run("sh", &["-ec", &format!("{prelude}; {script}"), directory.path().to_str().unwrap()]).unwrap();
+            let prelude = "mount --make-rprivate /; mount -t tmpfs tmpfs $0; cd $0; mkdir old proc; mount --rbind /proc proc";
+            run(
+                "sh",
+                &[
+                    "-ec",
+                    &format!("{prelude}; {script}"),
+                    directory.path().to_str().unwrap(),
+                ],
+            )
+            .unwrap();
             nix::unistd::pivot_root(directory.path(), &directory.path().join("old")).unwrap();
             test();
         };
@@ -246,17 +316,29 @@ mod tests {
             echo root:x:0:0::: > etc/passwd; echo root:x:0: > etc/group; \
             touch etc/hosts etc/app/unused etc/keys/1; ln -s ../keys/1 etc/app/key";
         with_private_root(script, || {
-            let scope = LocalScope { excluded: vec!["/srv/volume".into()] };
+            let scope = LocalScope {
+                excluded: vec!["/srv/volume".into()],
+            };
             let survey = Survey::take(&scope);
-            watcher.watch(&survey, &["/", "/home", "/srv/volume"].map(PathBuf::from), &scope).unwrap();
+            watcher
+                .watch(
+                    &survey,
+                    &["/", "/home", "/srv/volume"].map(PathBuf::from),
+                    &scope,
+                )
+                .unwrap();
             let service = || {
                 unshare(CloneFlags::CLONE_NEWNS).unwrap();
                 for path in ["/etc/app/key", "/etc/hosts"] {
                     fs::read(path).unwrap();
                 }
                 fs::read_dir("/etc/app/conf.d").unwrap().for_each(drop);
-                for path in ["/var/lib/app/state.tmp", "/var/log/app", "/home/anna/Maildir/tmp/1", "/srv/volume/table"]
-                {
+                for path in [
+                    "/var/lib/app/state.tmp",
+                    "/var/log/app",
+                    "/home/anna/Maildir/tmp/1",
+                    "/srv/volume/table",
+                ] {
                     fs::write(path, "1").unwrap();
                 }
                 watcher.read_batch(|_| Some("web".into()));
@@ -265,12 +347,28 @@ mod tests {
             };
             std::thread::scope(|threads| threads.spawn(service).join().unwrap());
             let accesses = &watcher.take()["web"];
-            assert!(!accesses.written.contains_key(Path::new("/srv/volume")), "an event would keep the volume busy");
+            assert!(
+                !accesses.written.contains_key(Path::new("/srv/volume")),
+                "an event would keep the volume busy"
+            );
             let mut learned = Learned::default();
             learned.record(accesses, &[], &scope);
-            let compared =
-                || files::scan(&learned.roots(&scope, &survey), &scope).unwrap().into_keys().collect::<Vec<_>>();
-            assert_eq!(compared(), ["/etc/app", "/etc/app/conf.d", "/etc/app/key", "/etc/keys", "/etc/keys/1"]);
+            let compared = || {
+                files::scan(&learned.roots(&scope, &survey), &scope)
+                    .unwrap()
+                    .into_keys()
+                    .collect::<Vec<_>>()
+            };
+            assert_eq!(
+                compared(),
+                [
+                    "/etc/app",
+                    "/etc/app/conf.d",
+                    "/etc/app/key",
+                    "/etc/keys",
+                    "/etc/keys/1"
+                ]
+            );
             fs::write("/etc/app/conf.d/shop.conf", "").unwrap();
             assert!(compared().contains(&"/etc/app/conf.d/shop.conf".into()));
             let data = json!({"/home/anna": "/home/anna/Maildir/new/1", "/var/lib/app": "/var/lib/app/state"});
@@ -278,7 +376,10 @@ mod tests {
             fs::rename("/home/anna/Maildir/new", "/home/anna/Maildir/cur").unwrap();
             fs::remove_file("/var/lib/app/state").unwrap();
             learned.record(&Accesses::default(), &[], &scope);
-            assert_eq!(json!(learned)["data"], json!({"/home/anna": "/home/anna/Maildir/cur/1"}));
+            assert_eq!(
+                json!(learned)["data"],
+                json!({"/home/anna": "/home/anna/Maildir/cur/1"})
+            );
         });
     }
 
@@ -314,37 +415,73 @@ mod tests {
     fn a_busy_directory_is_muted_until_the_next_round() {
         let Some(watcher) = watcher() else { return };
         with_private_root("mkdir -p srv/busy/inner srv/logging", || {
-            if mark(&watcher.reads, MarkFlags::FAN_MARK_IGNORE_SURV, MaskFlags::FAN_OPEN, Path::new("/"))
-                == Err(Errno::EINVAL)
+            if mark(
+                &watcher.reads,
+                MarkFlags::FAN_MARK_IGNORE_SURV,
+                MaskFlags::FAN_OPEN,
+                Path::new("/"),
+            ) == Err(Errno::EINVAL)
             {
                 return eprintln!("skipped: muting requires Linux 6.0");
             }
-            watcher.watch(&Survey::default(), &[PathBuf::from("/")], &LocalScope::default()).unwrap();
+            watcher
+                .watch(
+                    &Survey::default(),
+                    &[PathBuf::from("/")],
+                    &LocalScope::default(),
+                )
+                .unwrap();
             let write = |paths: &[&str]| {
                 paths.iter().for_each(|path| fs::write(path, "1").unwrap());
                 watcher.read_batch(|_| Some("web".into()));
             };
-            let last_files = || watcher.take().remove("web").unwrap().written.into_values().collect::<Vec<_>>();
+            let last_files = || {
+                watcher
+                    .take()
+                    .remove("web")
+                    .unwrap()
+                    .written
+                    .into_values()
+                    .collect::<Vec<_>>()
+            };
             (0..WRITES_MAX).for_each(|_| write(&["/srv/busy/early", "/srv/logging/access.log"]));
             write(&["/srv/busy/late", "/srv/busy/inner/1", "/srv/logging/db"]);
-            assert_eq!(last_files(), ["/srv/busy/early", "/srv/busy/inner/1", "/srv/logging/db"].map(PathBuf::from));
+            assert_eq!(
+                last_files(),
+                ["/srv/busy/early", "/srv/busy/inner/1", "/srv/logging/db"].map(PathBuf::from)
+            );
             write(&["/srv/busy/late", "/srv/logging/db"]);
-            assert_eq!(last_files(), ["/srv/busy/late", "/srv/logging/db"].map(PathBuf::from));
+            assert_eq!(
+                last_files(),
+                ["/srv/busy/late", "/srv/logging/db"].map(PathBuf::from)
+            );
             (0..WRITES_MAX).for_each(|_| write(&["/srv/busy/early"]));
             watcher.suspend_muting();
             (0..WRITES_MAX).for_each(|_| write(&["/srv/logging/early"]));
             write(&["/srv/busy/late", "/srv/logging/db", "/srv/busy/inner/1"]);
-            assert_eq!(last_files(), ["/srv/busy/late", "/srv/busy/inner/1", "/srv/logging/db"].map(PathBuf::from));
+            assert_eq!(
+                last_files(),
+                ["/srv/busy/late", "/srv/busy/inner/1", "/srv/logging/db"].map(PathBuf::from)
+            );
         });
     }
 
     #[test]
     fn every_local_file_system_for_data_is_watched() {
-        let scope = LocalScope { excluded: vec!["/srv/volume".into()] };
+        let scope = LocalScope {
+            excluded: vec!["/srv/volume".into()],
+        };
         for point in ["/", "/var", "/home", "/data", "/var/mail", "/mnt/disk"] {
             assert!(can_hold_data(Path::new(point), &scope), "{point}");
         }
-        for point in ["/srv/volume", "/srv/volume/inner", "/dev", "/run/user/0", "/tmp", "/var/log"] {
+        for point in [
+            "/srv/volume",
+            "/srv/volume/inner",
+            "/dev",
+            "/run/user/0",
+            "/tmp",
+            "/var/log",
+        ] {
             assert!(!can_hold_data(Path::new(point), &scope), "{point}");
         }
     }
@@ -353,11 +490,18 @@ mod tests {
     fn a_large_cache_hides_no_data_and_a_full_record_is_a_loss() {
         let mut accesses = Accesses::default();
         let mut write = |path: String| accesses.record(path.into(), MaskFlags::FAN_CLOSE_WRITE);
-        assert!((0..=files::FILES_MAX).all(|number| write(format!("/var/cache/nginx/{number}/page"))));
+        assert!(
+            (0..=files::FILES_MAX).all(|number| write(format!("/var/cache/nginx/{number}/page")))
+        );
         assert!((0..files::FILES_MAX).all(|number| write(format!("/home/{number}/Maildir/tmp/1"))));
         assert!(!write("/var/www/uploads/1".into()));
         assert_eq!(accesses.written.len(), files::FILES_MAX);
-        assert!(accesses.written.keys().all(|directory| directory.starts_with("/home")));
+        assert!(
+            accesses
+                .written
+                .keys()
+                .all(|directory| directory.starts_with("/home"))
+        );
     }
 
     #[test]

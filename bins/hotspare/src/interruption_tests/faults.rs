@@ -32,7 +32,10 @@ pub struct Simulation {
 
 impl Simulation {
     pub fn new() -> Simulation {
-        Simulation { world: World::new().into(), ..Simulation::default() }
+        Simulation {
+            world: World::new().into(),
+            ..Simulation::default()
+        }
     }
 
     /// Ends the command, and lets the nodes recover for this long.
@@ -47,15 +50,32 @@ impl Simulation {
     }
 
     fn run_watchers(&self, busy: Option<&str>, waited: Duration) {
-        for node in self.disconnected.borrow().iter().filter(|node| Some(**node) != busy) {
+        for node in self
+            .disconnected
+            .borrow()
+            .iter()
+            .filter(|node| Some(**node) != busy)
+        {
             self.resume(node, Some(waited)).unwrap();
         }
     }
 
     fn resume(&self, node: &str, waited: Option<Duration>) -> Result<(), Failure> {
-        let Some((recovery, epoch)) = self.pending.borrow().get(node).cloned() else { return Ok(()) };
-        let is_new_term = self.world.borrow().holder.as_ref().map(|_| self.world.borrow().epoch > epoch);
-        if recovery.standby.as_ref().zip(waited).is_some_and(|(wait, waited)| wait.must_wait(is_new_term, waited)) {
+        let Some((recovery, epoch)) = self.pending.borrow().get(node).cloned() else {
+            return Ok(());
+        };
+        let is_new_term = self
+            .world
+            .borrow()
+            .holder
+            .as_ref()
+            .map(|_| self.world.borrow().epoch > epoch);
+        if recovery
+            .standby
+            .as_ref()
+            .zip(waited)
+            .is_some_and(|(wait, waited)| wait.must_wait(is_new_term, waited))
+        {
             return Ok(());
         }
         self.pending.borrow_mut().remove(node);
@@ -63,7 +83,12 @@ impl Simulation {
         recovery.run(is_installed, |request| self.execute(node, request, None))
     }
 
-    fn execute(&self, node: &str, request: &NodeRequest, fault: Option<Fault>) -> Result<(), Failure> {
+    fn execute(
+        &self,
+        node: &str,
+        request: &NodeRequest,
+        fault: Option<Fault>,
+    ) -> Result<(), Failure> {
         let mut world = self.world.borrow_mut();
         let swap = |world: &mut World| {
             if let (NodeRequest::Volume { text, .. }, Some(Fault::SwapDisk)) = (request, fault) {
@@ -87,12 +112,19 @@ impl Cluster for Simulation {
     }
 
     fn open(&self, node: &str) -> Result<(), Failure> {
-        if self.disconnected.borrow().contains(&node) { Err(Failure::new(Exit::Unavailable, "cut")) } else { Ok(()) }
+        if self.disconnected.borrow().contains(&node) {
+            Err(Failure::new(Exit::Unavailable, "cut"))
+        } else {
+            Ok(())
+        }
     }
 
     fn send(&self, node: &str, action: SessionAction) -> Result<(), Failure> {
         let step = self.steps.replace(self.steps.get() + 1);
-        let fault = self.fault.filter(|(at, _)| *at == step).map(|(_, fault)| fault);
+        let fault = self
+            .fault
+            .filter(|(at, _)| *at == step)
+            .map(|(_, fault)| fault);
         self.open(node)?;
         match fault {
             Some(Fault::Kill) => self.disconnected.borrow_mut().extend(NODES),
@@ -104,7 +136,9 @@ impl Cluster for Simulation {
             _ if matches!(fault, Some(Fault::Cut(victim, false)) if victim == node) => Ok(()),
             SessionAction::Step { request, recovery } => {
                 if !recovery.is_empty() {
-                    self.pending.borrow_mut().insert(node.into(), (*recovery, self.world.borrow().epoch));
+                    self.pending
+                        .borrow_mut()
+                        .insert(node.into(), (*recovery, self.world.borrow().epoch));
                 }
                 self.execute(node, &request, fault)
             }
@@ -128,9 +162,17 @@ impl Cluster for Simulation {
     }
 
     fn distribute(&self, _: &str, text: &str) -> Result<(), Failure> {
-        let request = Box::new(NodeRequest::Install { text: text.into(), open: false });
-        let step = SessionAction::Step { request, recovery: Box::default() };
-        NODES.iter().try_for_each(|node| self.send(node, step.clone()))
+        let request = Box::new(NodeRequest::Install {
+            text: text.into(),
+            open: false,
+        });
+        let step = SessionAction::Step {
+            request,
+            recovery: Box::default(),
+        };
+        NODES
+            .iter()
+            .try_for_each(|node| self.send(node, step.clone()))
     }
 
     fn now(&self) -> Duration {

@@ -24,7 +24,10 @@ pub const NODES: [&str; 3] = ["beta", "alpha", "witness"];
 pub const BYSTANDER: &str = "/dev/bystander";
 /// The only write in the backup image.
 pub const BACKUP: u64 = u64::MAX;
-const INITIAL: Option<ReplicaFacts> = Some(ReplicaFacts { generation: 0, consistent: true });
+const INITIAL: Option<ReplicaFacts> = Some(ReplicaFacts {
+    generation: 0,
+    consistent: true,
+});
 
 type Writes = BTreeSet<u64>;
 
@@ -67,21 +70,52 @@ pub struct World {
 pub fn group(text: &str) -> Option<Arc<Group>> {
     static PARSED: Mutex<BTreeMap<String, Option<Arc<Group>>>> = Mutex::new(BTreeMap::new());
     let mut parsed = PARSED.lock().unwrap();
-    parsed.entry(text.into()).or_insert_with(|| Some(parse(text).ok()?.groups.remove(0).into())).clone()
+    parsed
+        .entry(text.into())
+        .or_insert_with(|| Some(parse(text).ok()?.groups.remove(0).into()))
+        .clone()
 }
 
 pub fn backing(text: &str, node: &str) -> Option<String> {
-    Some(group(text)?.volumes.first()?.backings.get(node)?.path.display().to_string())
+    Some(
+        group(text)?
+            .volumes
+            .first()?
+            .backings
+            .get(node)?
+            .path
+            .display()
+            .to_string(),
+    )
 }
 
 impl World {
     pub fn new() -> World {
         let disk = |path: &str, data: &[u64]| {
-            (path.to_owned(), Disk { device: path.into(), data: data.iter().copied().collect(), ..Disk::default() })
+            (
+                path.to_owned(),
+                Disk {
+                    device: path.into(),
+                    data: data.iter().copied().collect(),
+                    ..Disk::default()
+                },
+            )
         };
-        let disks = [disk("/dev/a", &[]), disk("/dev/b", &[]), disk(BYSTANDER, &[0]), disk("/backup", &[BACKUP])];
-        let host = |name| Host { is_standalone: name == "alpha", disks: disks.clone().into(), ..Host::default() };
-        World { hosts: NODES.map(|name| (name.into(), host(name))).into(), ..World::default() }
+        let disks = [
+            disk("/dev/a", &[]),
+            disk("/dev/b", &[]),
+            disk(BYSTANDER, &[0]),
+            disk("/backup", &[BACKUP]),
+        ];
+        let host = |name| Host {
+            is_standalone: name == "alpha",
+            disks: disks.clone().into(),
+            ..Host::default()
+        };
+        World {
+            hosts: NODES.map(|name| (name.into(), host(name))).into(),
+            ..World::default()
+        }
     }
 
     pub fn host(&mut self, node: &str) -> &mut Host {
@@ -89,25 +123,33 @@ impl World {
     }
 
     pub fn group(&self, node: &str) -> Option<Arc<Group>> {
-        group(&self.hosts[node].config.active).filter(|group| group.candidates.iter().any(|it| it == node))
+        group(&self.hosts[node].config.active)
+            .filter(|group| group.candidates.iter().any(|it| it == node))
     }
 
     fn running_replica(&mut self, node: &str) -> Option<&mut Disk> {
         let host = self.host(node);
         let path = backing(&host.config.active, node).filter(|_| host.replicates)?;
-        host.disks.get_mut(&path).filter(|disk| disk.replica.is_some())
+        host.disks
+            .get_mut(&path)
+            .filter(|disk| disk.replica.is_some())
     }
 
     fn data(&mut self, node: &str) -> &mut Writes {
         if self.hosts[node].is_standalone || self.group(node).unwrap().volumes.is_empty() {
             return &mut self.host(node).directory;
         }
-        &mut self.running_replica(node).expect("the primary's replica was stopped").data
+        &mut self
+            .running_replica(node)
+            .expect("the primary's replica was stopped")
+            .data
     }
 
     /// Returns the node on which the service runs.
     pub fn server(&mut self) -> Option<String> {
-        let mut active = NODES.iter().filter(|it| self.hosts[**it].is_standalone || self.holder.as_deref() == Some(it));
+        let mut active = NODES
+            .iter()
+            .filter(|it| self.hosts[**it].is_standalone || self.holder.as_deref() == Some(it));
         let node = *active.next()?;
         assert_eq!(active.next(), None, "two nodes are active");
         let is_broken = self.is_broken.filter(|_| self.holder.is_some());
@@ -116,7 +158,9 @@ impl World {
     }
 
     fn bid(&mut self, node: &str) {
-        let Some(group) = self.group(node).filter(|_| self.hosts[node].is_standby) else { return };
+        let Some(group) = self.group(node).filter(|_| self.hosts[node].is_standby) else {
+            return;
+        };
         let generation = self.generation;
         let abandon = group.abandoned().filter(|it| it.generation == generation);
         let replica = self.running_replica(node).and_then(|disk| disk.replica);
@@ -127,20 +171,30 @@ impl World {
             }
             self.generation = 0;
             self.in_sync.clear();
-        } else if replica == INITIAL && (generation == 0 || abandon.is_some_and(|it| it.to == node)) {
+        } else if replica == INITIAL && (generation == 0 || abandon.is_some_and(|it| it.to == node))
+        {
             self.generation = self.epoch + 1;
             self.in_sync = vec![node.into()];
-            self.running_replica(node).unwrap().replica =
-                Some(ReplicaFacts { generation: self.generation, consistent: true });
+            self.running_replica(node).unwrap().replica = Some(ReplicaFacts {
+                generation: self.generation,
+                consistent: true,
+            });
         } else {
-            let is_usable = group.volumes.is_empty() || replica == Some(ReplicaFacts { generation, consistent: true });
+            let is_usable = group.volumes.is_empty()
+                || replica
+                    == Some(ReplicaFacts {
+                        generation,
+                        consistent: true,
+                    });
             if !is_usable || abandon.is_some() || !self.in_sync.iter().any(|it| it == node) {
                 return;
             }
         }
         self.holder = Some(node.into());
         self.epoch += 1;
-        self.hosts.values_mut().for_each(|host| host.is_standalone &= !host.has_daemons);
+        self.hosts
+            .values_mut()
+            .for_each(|host| host.is_standalone &= !host.has_daemons);
     }
 
     pub fn tick(&mut self) {
@@ -157,22 +211,40 @@ impl World {
         let data = self.data(&server).clone();
         if data == [BACKUP].into() {
             let mut files = self.hosts.values().flat_map(|host| &host.disks);
-            let is_kept =
-                files.any(|(path, file)| path.starts_with("/kept") && file.data.is_superset(&self.acknowledged));
-            assert!(is_kept, "the restore kept no copy of the acknowledged writes");
+            let is_kept = files.any(|(path, file)| {
+                path.starts_with("/kept") && file.data.is_superset(&self.acknowledged)
+            });
+            assert!(
+                is_kept,
+                "the restore kept no copy of the acknowledged writes"
+            );
             self.acknowledged.clone_from(&data);
         }
-        assert!(data.is_superset(&self.acknowledged), "{server} serves without all acknowledged writes");
+        assert!(
+            data.is_superset(&self.acknowledged),
+            "{server} serves without all acknowledged writes"
+        );
         self.data(&server).insert(write);
         self.acknowledged.insert(write);
-        let Some(primary) = self.running_replica(&server).cloned().filter(|_| self.holder.is_some()) else { return };
+        let Some(primary) = self
+            .running_replica(&server)
+            .cloned()
+            .filter(|_| self.holder.is_some())
+        else {
+            return;
+        };
         self.in_sync.clear();
         for node in NODES {
             let accepted = [0, self.generation];
-            if let Some(disk) =
-                self.running_replica(node).filter(|it| accepted.contains(&it.replica.unwrap().generation))
+            if let Some(disk) = self
+                .running_replica(node)
+                .filter(|it| accepted.contains(&it.replica.unwrap().generation))
             {
-                *disk = Disk { device: disk.device.clone(), is_staged: false, ..primary.clone() };
+                *disk = Disk {
+                    device: disk.device.clone(),
+                    is_staged: false,
+                    ..primary.clone()
+                };
                 self.in_sync.push(node.into());
             }
         }
@@ -180,10 +252,19 @@ impl World {
 
     fn status(&mut self, node: &str) -> GroupStatus {
         let is_primary = self.holder.is_some() && self.server().as_deref() == Some(node);
-        let peer = PeerProgress { node: "beta".into(), state: SyncState::InSync, lag_bytes: None, clone_percent: None };
+        let peer = PeerProgress {
+            node: "beta".into(),
+            state: SyncState::InSync,
+            lag_bytes: None,
+            clone_percent: None,
+        };
         GroupStatus {
             name: "default".into(),
-            role: if is_primary { Role::Primary } else { Role::Standby },
+            role: if is_primary {
+                Role::Primary
+            } else {
+                Role::Standby
+            },
             holder: self.holder.clone(),
             quorum: true,
             copies: self.in_sync.clone(),
@@ -193,13 +274,25 @@ impl World {
     }
 
     pub fn install(&mut self, node: &str, text: &str) {
-        let history = self.hosts.values().map(|host| host.config.revisions.clone()).max_by_key(Vec::len);
+        let history = self
+            .hosts
+            .values()
+            .map(|host| host.config.revisions.clone())
+            .max_by_key(Vec::len);
         let mut revisions = history.unwrap();
         if revisions.last().is_none_or(|last| last.digest != text) {
-            revisions.push(Revision { number: revisions.len() as u64 + 1, digest: text.into(), ..Revision::default() });
+            revisions.push(Revision {
+                number: revisions.len() as u64 + 1,
+                digest: text.into(),
+                ..Revision::default()
+            });
         }
         let host = self.host(node);
-        host.config = ConfigState { active: text.into(), edit: None, revisions };
+        host.config = ConfigState {
+            active: text.into(),
+            edit: None,
+            revisions,
+        };
         host.replicates = host.has_daemons;
     }
 
@@ -210,17 +303,34 @@ impl World {
     }
 
     /// Runs a request. One that `fails` stops halfway.
-    pub fn handle(&mut self, node: &str, request: &NodeRequest, fails: bool) -> Result<NodeReply, Failure> {
+    pub fn handle(
+        &mut self,
+        node: &str,
+        request: &NodeRequest,
+        fails: bool,
+    ) -> Result<NodeReply, Failure> {
         let mut reply = Value::Null;
         match request {
-            NodeRequest::Volume { text, action, disk, .. } => {
-                reply =
-                    self.volume_step(node, &backing(text, node).unwrap_or_default(), action, disk.as_ref(), fails)?;
+            NodeRequest::Volume {
+                text, action, disk, ..
+            } => {
+                reply = self.volume_step(
+                    node,
+                    &backing(text, node).unwrap_or_default(),
+                    action,
+                    disk.as_ref(),
+                    fails,
+                )?;
             }
             _ if fails => return Err(refusal("injected")),
-            NodeRequest::ConfigState => return Ok(NodeReply::ConfigState(self.hosts[node].config.clone())),
+            NodeRequest::ConfigState => {
+                return Ok(NodeReply::ConfigState(self.hosts[node].config.clone()));
+            }
             NodeRequest::Status => {
-                let status = NodeStatus { groups: vec![self.status(node)], ..NodeStatus::default() };
+                let status = NodeStatus {
+                    groups: vec![self.status(node)],
+                    ..NodeStatus::default()
+                };
                 reply = json!(ControlReply::Status(status.into()));
             }
             NodeRequest::Install { text, .. } => self.install(node, text),
@@ -249,11 +359,18 @@ impl World {
             },
             other => panic!("the model lacks {other:?}"),
         }
-        Ok(NodeReply::Text { text: reply.to_string() })
+        Ok(NodeReply::Text {
+            text: reply.to_string(),
+        })
     }
 
     fn state(&mut self, node: &str) -> VolumeState {
-        let peer = |node| ReplicaStatus { node, joined: true, counts: Some(true), ..ReplicaStatus::default() };
+        let peer = |node| ReplicaStatus {
+            node,
+            joined: true,
+            counts: Some(true),
+            ..ReplicaStatus::default()
+        };
         let status = VolumeStatus {
             bytes: 1,
             copies: self.in_sync.iter().cloned().map(peer).collect(),
@@ -287,25 +404,55 @@ impl World {
         let is_mounted = self.holder.as_deref() == Some(node);
         let host = self.host(node);
         let mut disk = host.disks[path].clone();
-        let writes = matches!(action, Create { .. } | Import(_) | WriteImage { .. } | RevertImage { .. });
-        let reads = matches!(action, Export(_) | Reclaim | SaveImage { .. } | Extend { .. });
-        if ((writes || reads) && planned.is_some_and(|it| it.device != disk.device)) || (fails && !writes) {
+        let writes = matches!(
+            action,
+            Create { .. } | Import(_) | WriteImage { .. } | RevertImage { .. }
+        );
+        let reads = matches!(
+            action,
+            Export(_) | Reclaim | SaveImage { .. } | Extend { .. }
+        );
+        if ((writes || reads) && planned.is_some_and(|it| it.device != disk.device))
+            || (fails && !writes)
+        {
             return Err(refusal("injected"));
         }
-        let is_open =
-            host.replicates && disk.replica.is_some() && backing(&host.config.active, node).as_deref() == Some(path);
-        assert!(!(writes && is_open), "{node}: {action:?} while the replica runs");
+        let is_open = host.replicates
+            && disk.replica.is_some()
+            && backing(&host.config.active, node).as_deref() == Some(path);
+        assert!(
+            !(writes && is_open),
+            "{node}: {action:?} while the replica runs"
+        );
         match action {
             Survey => {
-                let identity = DiskIdentity { device: disk.device, uuids: Vec::new() };
+                let identity = DiskIdentity {
+                    device: disk.device,
+                    uuids: Vec::new(),
+                };
                 let content = (!disk.data.is_empty()).then(|| "data".into());
-                let Disk { replica, is_staged, .. } = disk;
-                return Ok(json!(DiskFacts { identity, capacity: Some(1 << 30), content, replica, is_staged }));
+                let Disk {
+                    replica, is_staged, ..
+                } = disk;
+                return Ok(json!(DiskFacts {
+                    identity,
+                    capacity: Some(1 << 30),
+                    content,
+                    replica,
+                    is_staged
+                }));
             }
-            InspectData { .. } => return Ok(json!(DataFacts { running: vec!["app".into()], ..DataFacts::default() })),
+            InspectData { .. } => {
+                return Ok(json!(DataFacts {
+                    running: vec!["app".into()],
+                    ..DataFacts::default()
+                }));
+            }
             ListAccounts if !is_mounted => return Err(refusal("not mounted")),
             ListAccounts | ResolveIds { .. } | AlignIds { .. } => return Ok(json!([])),
-            CheckDisk { overwrite: false, .. } if !disk.data.is_empty() && !disk.is_staged => {
+            CheckDisk {
+                overwrite: false, ..
+            } if !disk.data.is_empty() && !disk.is_staged => {
                 return Err(refusal("not empty"));
             }
             CheckDisk { size, .. } => return Ok(json!(size)),
@@ -328,7 +475,11 @@ impl World {
             SaveImage { image } => drop(host.disks.insert(image.clone(), disk.clone())),
             WriteImage { image, id, .. } => {
                 disk.data.clone_from(&host.disks[image].data);
-                disk.replica = if fails { Some(ReplicaFacts::default()) } else { INITIAL };
+                disk.replica = if fails {
+                    Some(ReplicaFacts::default())
+                } else {
+                    INITIAL
+                };
                 host.restoring.clone_from(id);
             }
             RevertImage { saved } => {
@@ -351,6 +502,10 @@ impl World {
             | Trim => {}
         }
         self.host(node).disks.insert(path.into(), disk);
-        if fails { Err(refusal("injected")) } else { Ok(Value::Null) }
+        if fails {
+            Err(refusal("injected"))
+        } else {
+            Ok(Value::Null)
+        }
     }
 }

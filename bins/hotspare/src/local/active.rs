@@ -17,7 +17,9 @@ pub fn running_config() -> Option<Config> {
 /// Returns the path of the copy that the last good copy of `file` has replaced. The start of any daemon saves a changed
 /// file, so the others may still run with this one.
 pub fn previous_path(file: &Path) -> Option<PathBuf> {
-    active_config::last_good_paths(file).first().map(|copy| copy.with_added_extension("old"))
+    active_config::last_good_paths(file)
+        .first()
+        .map(|copy| copy.with_added_extension("old"))
 }
 
 /// Returns `current` or a saved copy of `file`, whichever has the `digest` of a running daemon.
@@ -26,19 +28,28 @@ pub fn applied_config(file: &Path, current: &Config, digest: &str) -> Option<Con
     if is_applied(current) {
         return Some(current.clone());
     }
-    let copies = active_config::last_good_paths(file).into_iter().chain(previous_path(file));
-    copies.filter_map(|copy| hotspare_config::load(&copy).ok()).find(is_applied)
+    let copies = active_config::last_good_paths(file)
+        .into_iter()
+        .chain(previous_path(file));
+    copies
+        .filter_map(|copy| hotspare_config::load(&copy).ok())
+        .find(is_applied)
 }
 
 /// Returns whether `config` has the same settings as the configuration with the `digest` of a running daemon.
 pub fn is_applied(config: &Config, digest: &str) -> bool {
-    applied_config(Path::new(PATH), config, digest).is_some_and(|applied| applied.settings == config.settings)
+    applied_config(Path::new(PATH), config, digest)
+        .is_some_and(|applied| applied.settings == config.settings)
 }
 
 /// Returns the configuration that a changed file would replace, also on a node where hotspare-leased does not run.
 pub fn last_applied() -> Option<Config> {
     let copies = active_config::last_good_paths(Path::new(PATH));
-    running_config().or_else(|| copies.iter().find_map(|copy| hotspare_config::load(copy).ok()))
+    running_config().or_else(|| {
+        copies
+            .iter()
+            .find_map(|copy| hotspare_config::load(copy).ok())
+    })
 }
 
 /// Returns the text of the active configuration, also on a witness. It is empty on a new node.
@@ -52,13 +63,18 @@ pub fn text() -> String {
 
 /// Returns the text of the configuration file, which need not be valid or applied.
 pub fn file_text() -> Option<String> {
-    hotspare_config::read(Path::new(PATH)).ok().map(|bytes| decode(&bytes))
+    hotspare_config::read(Path::new(PATH))
+        .ok()
+        .map(|bytes| decode(&bytes))
 }
 
 /// Converts a configuration file in any supported encoding to text.
 pub fn decode(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec())
-        .unwrap_or_else(|_| hotspare_config::decode(bytes).map(|file| file.text.to_string()).unwrap_or_default())
+    String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| {
+        hotspare_config::decode(bytes)
+            .map(|file| file.text.to_string())
+            .unwrap_or_default()
+    })
 }
 
 /// Returns the local arbiter's status for this node's own cluster.
@@ -68,16 +84,27 @@ pub fn voter_status() -> Option<ClusterStatus> {
 
 /// Returns the local arbiter's status for `cluster`, which an edit of the file may have renamed.
 pub fn voter_status_of(cluster: &str) -> Option<ClusterStatus> {
-    super::control::arbiter_status().ok()?.into_iter().find(|status| status.cluster == cluster)
+    super::control::arbiter_status()
+        .ok()?
+        .into_iter()
+        .find(|status| status.cluster == cluster)
 }
 
 /// Names the nodes that run with another configuration, from `known` and the status of the local voter.
-pub fn describe_differences(mut known: Vec<String>, voter: Option<&ClusterStatus>) -> Option<String> {
-    known.extend(voter.into_iter().flat_map(|status| status.config_differs.clone()));
+pub fn describe_differences(
+    mut known: Vec<String>,
+    voter: Option<&ClusterStatus>,
+) -> Option<String> {
+    known.extend(
+        voter
+            .into_iter()
+            .flat_map(|status| status.config_differs.clone()),
+    );
     known.sort();
     known.dedup();
     let names = known.join(", ");
-    (!known.is_empty()).then(|| format!("{PATH} differs on {names}; run `hotspare config sync` on any node"))
+    (!known.is_empty())
+        .then(|| format!("{PATH} differs on {names}; run `hotspare config sync` on any node"))
 }
 
 /// Returns the digest of the configuration that hotspare-leased runs with.
@@ -97,19 +124,30 @@ pub fn load_file() -> Result<Config, String> {
 
 /// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
 #[must_use]
-pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>, links: &[LinkStatus]) -> Vec<String> {
+pub fn pending(
+    status: &NodeStatus,
+    voter: Option<&ClusterStatus>,
+    links: &[LinkStatus],
+) -> Vec<String> {
     let config = match load_file() {
         Ok(config) => config,
         Err(why) => return vec![why],
     };
     let mut lines = Vec::new();
     if !is_applied(&config, &status.config) {
-        lines.push(format!("{PATH} has changed; run `hotspare apply` to activate it"));
+        lines.push(format!(
+            "{PATH} has changed; run `hotspare apply` to activate it"
+        ));
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
     lines.extend(deferred_changes(&config));
-    let unfinished = config.unfinished_voter_change().map(|change| change.stage.as_str());
-    lines.extend(unfinished.map(|stage| format!("the voters are changing (stage {stage}); see `hotspare voters`")));
+    let unfinished = config
+        .unfinished_voter_change()
+        .map(|change| change.stage.as_str());
+    lines
+        .extend(unfinished.map(|stage| {
+            format!("the voters are changing (stage {stage}); see `hotspare voters`")
+        }));
     let by_heartbeat = differing_peers(links, &status.config);
     lines.extend(describe_differences(by_heartbeat, voter));
     lines
@@ -118,7 +156,11 @@ pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>, links: &[Link
 /// Checks whether a change affects a group's units. A new backing only restarts the replica daemon.
 fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config::Group) -> bool {
     let [mut running, mut wanted] = [running.clone(), wanted.clone()];
-    running.volumes.iter_mut().chain(&mut wanted.volumes).for_each(|volume| volume.backings.clear());
+    running
+        .volumes
+        .iter_mut()
+        .chain(&mut wanted.volumes)
+        .for_each(|volume| volume.backings.clear());
     running != wanted
 }
 
@@ -127,17 +169,28 @@ pub fn deferred_changes(config: &Config) -> Vec<String> {
     let changed = config.groups.iter().filter(|group| {
         let active = Path::new(GATES).join(format!("{}.kdl", group.name));
         let active = hotspare_config::load(&active).ok();
-        active.is_some_and(|active| active.group(&group.name).is_some_and(|held| needs_restart(held, group)))
+        active.is_some_and(|active| {
+            active
+                .group(&group.name)
+                .is_some_and(|held| needs_restart(held, group))
+        })
     });
     let line = |group: &hotspare_config::Group| {
-        format!("{}: the change takes effect at the next switchover (hotspare switchover {})", group.name, group.name)
+        format!(
+            "{}: the change takes effect at the next switchover (hotspare switchover {})",
+            group.name, group.name
+        )
     };
     changed.map(line).collect()
 }
 
 pub fn voters_of(status: &NodeStatus) -> Vec<&str> {
-    let mut names: Vec<&str> =
-        status.groups.iter().flat_map(|group| &group.voters).map(|voter| voter.name.as_str()).collect();
+    let mut names: Vec<&str> = status
+        .groups
+        .iter()
+        .flat_map(|group| &group.voters)
+        .map(|voter| voter.name.as_str())
+        .collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -146,18 +199,27 @@ pub fn voters_of(status: &NodeStatus) -> Vec<&str> {
 /// Checks whether a voter rejects this node's voter list. Changing the list is then allowed, because the voters
 /// validate the new one themselves.
 pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
-    status.groups.iter().flat_map(|group| &group.voters).any(|voter| voter.refuses)
+    status
+        .groups
+        .iter()
+        .flat_map(|group| &group.voters)
+        .any(|voter| voter.refuses)
 }
 
 /// Returns the number of links with heartbeats, and the nodes whose configuration digest differs from `own`. Returns
 /// `None` if hotspare-heartbeat does not respond.
 pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
     let links = links::query(Duration::from_secs(1)).ok()?;
-    Some((links.iter().filter(|link| link.config.is_some()).count(), differing_peers(&links, own)))
+    Some((
+        links.iter().filter(|link| link.config.is_some()).count(),
+        differing_peers(&links, own),
+    ))
 }
 
 fn differing_peers(links: &[LinkStatus], own: &str) -> Vec<String> {
-    let differing = links.iter().filter(|link| link.config.as_ref().is_some_and(|digest| digest != own));
+    let differing = links
+        .iter()
+        .filter(|link| link.config.as_ref().is_some_and(|digest| digest != own));
     let mut names: Vec<String> = differing.map(|link| link.peer.clone()).collect();
     names.dedup();
     names

@@ -22,7 +22,10 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
     }
     // A rejected client is sent the reason before its request is read, so read it even if sending failed.
     match client.receive() {
-        Ok(ControlReply::Refused { reason, retry: true }) if !matches!(request, ControlRequest::Switchover { .. }) => {
+        Ok(ControlReply::Refused {
+            reason,
+            retry: true,
+        }) if !matches!(request, ControlRequest::Switchover { .. }) => {
             Err(Failure::new(Exit::TempFail, format!("refused: {reason}")))
         }
         received => received.map_err(|error| to_failure(sent.err().unwrap_or(error))),
@@ -31,11 +34,17 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
 
 /// Returns a group as hotspare-leased sees it.
 pub fn group_status(name: &str) -> Option<hotspare_local::GroupStatus> {
-    status(call)?.groups.into_iter().find(|group| group.name == name)
+    status(call)?
+        .groups
+        .into_iter()
+        .find(|group| group.name == name)
 }
 
 /// Sends a request that has several replies, and passes each to `on_reply` until that returns a value.
-pub fn follow<T>(request: &ControlRequest, mut on_reply: impl FnMut(ControlReply) -> Option<T>) -> Result<T, Failure> {
+pub fn follow<T>(
+    request: &ControlRequest,
+    mut on_reply: impl FnMut(ControlReply) -> Option<T>,
+) -> Result<T, Failure> {
     let mut client = Client::leased().map_err(to_failure)?;
     client.send(request).map_err(to_failure)?;
     loop {
@@ -50,12 +59,19 @@ pub fn follow<T>(request: &ControlRequest, mut on_reply: impl FnMut(ControlReply
 pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
     match reply {
         ControlReply::Done { text } => Ok(text),
-        ControlReply::Refused { reason, retry } => {
-            Err(Failure::new(if retry { Exit::TempFail } else { Exit::No }, format!("refused: {reason}")))
-        }
-        ControlReply::Error { reason, denied: true } => Err(Failure::new(Exit::NoPerm, reason)),
+        ControlReply::Refused { reason, retry } => Err(Failure::new(
+            if retry { Exit::TempFail } else { Exit::No },
+            format!("refused: {reason}"),
+        )),
+        ControlReply::Error {
+            reason,
+            denied: true,
+        } => Err(Failure::new(Exit::NoPerm, reason)),
         ControlReply::Error { reason, .. } => Err(Failure::new(Exit::Usage, reason)),
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("unexpected reply {other:?}"),
+        )),
     }
 }
 
@@ -63,7 +79,8 @@ pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
 pub fn arbiter_status() -> Result<Vec<ClusterStatus>, Failure> {
     let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(to_failure)?;
     wait(&mut client, "hotspare-arbiter", REPLY_TIMEOUT)?;
-    serde_json::from_str(&client.line().map_err(to_failure)?).map_err(|error| to_failure(error.into()))
+    serde_json::from_str(&client.line().map_err(to_failure)?)
+        .map_err(|error| to_failure(error.into()))
 }
 
 /// Returns the status of this node's replica of a volume.
@@ -82,9 +99,10 @@ fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result<(), Failur
     let seconds = timeout.as_secs();
     let waits = || eprintln!("hotspare: waiting for {what} (timeout {seconds} s)");
     client.wait(timeout, waits).map_err(|error| match error {
-        ControlError::Slow { .. } => {
-            Failure::new(Exit::TempFail, format!("timed out after {seconds} s waiting for {what}"))
-        }
+        ControlError::Slow { .. } => Failure::new(
+            Exit::TempFail,
+            format!("timed out after {seconds} s waiting for {what}"),
+        ),
         error => to_failure(error),
     })
 }
@@ -98,7 +116,8 @@ fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> 
             result => return result.map_err(to_failure),
         }
         let mut what = format!("the switchover of {group}");
-        let state = status(call).and_then(|status| status.groups.into_iter().find(|state| state.name == group));
+        let state = status(call)
+            .and_then(|status| status.groups.into_iter().find(|state| state.name == group));
         if let Some((units, holder)) = state.and_then(|state| state.stopping.zip(state.holder)) {
             progress_at = Instant::now();
             if !units.is_empty() {
@@ -107,7 +126,10 @@ fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> 
         }
         if progress_at.elapsed() > SWITCHOVER_TIMEOUT {
             let seconds = SWITCHOVER_TIMEOUT.as_secs();
-            return Err(Failure::new(Exit::TempFail, format!("timed out after {seconds} s waiting for {what}")));
+            return Err(Failure::new(
+                Exit::TempFail,
+                format!("timed out after {seconds} s waiting for {what}"),
+            ));
         }
         if what != shown {
             eprintln!("hotspare: waiting for {what}");
@@ -136,7 +158,9 @@ fn to_failure(error: ControlError) -> Failure {
     Failure::new(exit, error)
 }
 
-pub fn status(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Option<Box<NodeStatus>> {
+pub fn status(
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Option<Box<NodeStatus>> {
     match call(&ControlRequest::Status) {
         Ok(ControlReply::Status(status)) => Some(status),
         _ => None,

@@ -39,9 +39,13 @@ impl Notification {
         let quoted = |text| {
             ["\\", "\"", "$", "`"]
                 .iter()
-                .fold(escape_controls(text, false), |text, mark| text.replace(mark, &format!("\\{mark}")))
+                .fold(escape_controls(text, false), |text, mark| {
+                    text.replace(mark, &format!("\\{mark}"))
+                })
         };
-        self.variables().map(|(name, text)| format!("{name}=\"{}\"\n", quoted(text))).concat()
+        self.variables()
+            .map(|(name, text)| format!("{name}=\"{}\"\n", quoted(text)))
+            .concat()
     }
 }
 
@@ -71,12 +75,21 @@ impl Hook<'_> {
                     .args(["show", "-p", "LoadState,Type,RemainAfterExit", "--", &unit])
                     .output();
                 let asked = asked.map_err(Exit::OsErr.context("cannot run systemctl"))?;
-                let has = |line: &str| String::from_utf8_lossy(&asked.stdout).lines().any(|property| property == line);
+                let has = |line: &str| {
+                    String::from_utf8_lossy(&asked.stdout)
+                        .lines()
+                        .any(|property| property == line)
+                };
                 if !asked.status.success() {
-                    let why = format!("cannot query {unit}: {}", String::from_utf8_lossy(&asked.stderr).trim());
+                    let why = format!(
+                        "cannot query {unit}: {}",
+                        String::from_utf8_lossy(&asked.stderr).trim()
+                    );
                     return Err(Failure::new(Exit::Unavailable, why));
                 } else if !has("LoadState=loaded") {
-                    format!("{unit} is not installed, is masked or is invalid\nCheck: systemctl status {unit}")
+                    format!(
+                        "{unit} is not installed, is masked or is invalid\nCheck: systemctl status {unit}"
+                    )
                 } else if !has("Type=oneshot") || has("RemainAfterExit=yes") {
                     format!(
                         "{unit} would miss events while it is active\nSet Type=oneshot and remove RemainAfterExit=."
@@ -92,25 +105,32 @@ impl Hook<'_> {
     /// Returns the state directory. For a unit it is owned by root, because the environment file controls the unit.
     pub fn state_directory(self) -> PathBuf {
         match self {
-            Hook::Program => {
-                std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_else(|| "/run/hotspare-notify".into()).into()
-            }
+            Hook::Program => std::env::var_os("RUNTIME_DIRECTORY")
+                .unwrap_or_else(|| "/run/hotspare-notify".into())
+                .into(),
             Hook::Unit(name) => format!("/run/hotspare-notify-{name}").into(),
         }
     }
 
     /// Runs the hook and waits for it, so that events are delivered in order.
     pub fn run(self, notification: &Notification) -> Result<(), String> {
-        let Hook::Unit(name) = self else { return run_to_completion(PROGRAM, &mut program(notification)) };
+        let Hook::Unit(name) = self else {
+            return run_to_completion(PROGRAM, &mut program(notification));
+        };
         let unit = format!("{name}.service");
         let file = self.state_directory().join("event.env");
         let written = atomic_file::create_directory(&self.state_directory())
             .and_then(|()| atomic_file::write(&file, notification.file().as_bytes(), 0o644));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
         // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
-        let _ = Command::new("systemctl").args(["reset-failed", "--", &unit]).output();
+        let _ = Command::new("systemctl")
+            .args(["reset-failed", "--", &unit])
+            .output();
         // `start` would merely join a run that is still hanging from the previous event.
-        run_to_completion(&unit, Command::new("timeout").args([TIMEOUT_SECONDS, "systemctl", "restart", "--", &unit]))
+        run_to_completion(
+            &unit,
+            Command::new("timeout").args([TIMEOUT_SECONDS, "systemctl", "restart", "--", &unit]),
+        )
     }
 }
 
@@ -121,21 +141,32 @@ pub fn run_unprivileged(notification: &Notification) -> Result<(), String> {
     }
     let mut program = program(notification);
     if let Some(user) = User::from_name("hotspare").ok().flatten() {
-        program.uid(user.uid.as_raw()).gid(user.gid.as_raw()).env("HOME", user.dir).current_dir("/");
+        program
+            .uid(user.uid.as_raw())
+            .gid(user.gid.as_raw())
+            .env("HOME", user.dir)
+            .current_dir("/");
     }
     run_to_completion(PROGRAM, &mut program)
 }
 
 fn program(notification: &Notification) -> Command {
     let mut program = Command::new("timeout");
-    program.args([TIMEOUT_SECONDS, PROGRAM]).envs(notification.variables());
+    program
+        .args([TIMEOUT_SECONDS, PROGRAM])
+        .envs(notification.variables());
     program
 }
 
 fn run_to_completion(what: &str, command: &mut Command) -> Result<(), String> {
-    match command.status().map_err(|error| format!("cannot run {what}: {error}"))? {
+    match command
+        .status()
+        .map_err(|error| format!("cannot run {what}: {error}"))?
+    {
         status if status.success() => Ok(()),
-        status if status.code() == Some(124) => Err(format!("{what} timed out after {TIMEOUT_SECONDS} s")),
+        status if status.code() == Some(124) => {
+            Err(format!("{what} timed out after {TIMEOUT_SECONDS} s"))
+        }
         status => Err(format!("{what} failed with {status}")),
     }
 }
@@ -149,8 +180,12 @@ pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result<(
         text: text.into(),
         ..Notification::default()
     };
-    run_unprivileged(&notification)
-        .map_err(|why| Failure::new(Exit::No, format!("{text}\ncannot send the notification: {why}")))
+    run_unprivileged(&notification).map_err(|why| {
+        Failure::new(
+            Exit::No,
+            format!("{text}\ncannot send the notification: {why}"),
+        )
+    })
 }
 
 #[cfg(test)]
@@ -160,10 +195,17 @@ mod tests {
     #[test]
     fn environment_file_quotes_values() {
         crate::escaping_tests::samples::awkward(1, |words| {
-            let script = Notification { text: words[0].clone(), ..Notification::default() }.file()
+            let script = Notification {
+                text: words[0].clone(),
+                ..Notification::default()
+            }
+            .file()
                 + "printf %s \"$HOTSPARE_TEXT\"";
             let read = Command::new("sh").args(["-c", &script]).output().unwrap();
-            assert_eq!(String::from_utf8(read.stdout).unwrap(), escape_controls(&words[0], false));
+            assert_eq!(
+                String::from_utf8(read.stdout).unwrap(),
+                escape_controls(&words[0], false)
+            );
         });
     }
 }

@@ -10,22 +10,31 @@ pub const SPARE: &str = "/etc/hotspare/node.key.spare";
 
 /// Returns the public key of the private key in `path`.
 pub fn public(path: &str) -> Result<String, Failure> {
-    let key = identity::read_key(Path::new(path)).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
-    let key = key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{path} does not hold a key")))?;
+    let key = identity::read_key(Path::new(path))
+        .map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+    let key =
+        key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{path} does not hold a key")))?;
     Ok(identity::format_key(&key).1)
 }
 
 /// Checks whether `config` names the key in `path` for this node.
 pub fn is_configured(config: &Config, path: &str) -> bool {
     let key = identity::read_key(Path::new(path)).ok().flatten();
-    key.zip(identity::this_node(config, None).ok()).is_some_and(|(key, me)| key.public() == me.key)
+    key.zip(identity::this_node(config, None).ok())
+        .is_some_and(|(key, me)| key.public() == me.key)
 }
 
 /// Swaps the active and the spare key if `config` names the spare one.
 pub fn select(config: &Config) -> std::io::Result<()> {
     use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
     if is_configured(config, SPARE) {
-        renameat2(AT_FDCWD, SPARE, AT_FDCWD, identity::KEY, RenameFlags::RENAME_EXCHANGE)?;
+        renameat2(
+            AT_FDCWD,
+            SPARE,
+            AT_FDCWD,
+            identity::KEY,
+            RenameFlags::RENAME_EXCHANGE,
+        )?;
     }
     Ok(())
 }
@@ -33,7 +42,8 @@ pub fn select(config: &Config) -> std::io::Result<()> {
 /// Generates a private key and writes it to `out`.
 pub fn generate(out: &Path) -> Result<(), Failure> {
     let private = identity::format_key(&Key::generate()).0;
-    write(out, &private).map_err(Exit::CantCreate.context(format!("cannot write {}", out.display())))
+    write(out, &private)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", out.display())))
 }
 
 pub fn write(out: &Path, private: &str) -> std::io::Result<()> {

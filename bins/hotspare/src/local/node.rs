@@ -17,7 +17,9 @@ pub fn config_and_name() -> Option<(Config, String)> {
 
 /// Returns the active configuration.
 pub fn config() -> Option<Config> {
-    active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config)
+    active_config::find(Path::new(PATH), hotspare_config::load)
+        .ok()
+        .map(|found| found.config)
 }
 
 /// Returns `groups` as their units describe them. A group that is primary here keeps the units that it started with.
@@ -27,28 +29,44 @@ pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
     let mut saved = |name: &str| {
         let path = paths::file(name, "kdl");
         let text = hotspare_config::read(&path).ok()?;
-        let config = parsed.entry(text).or_insert_with_key(|text| hotspare_config::load_from(&path, text).ok());
+        let config = parsed
+            .entry(text)
+            .or_insert_with_key(|text| hotspare_config::load_from(&path, text).ok());
         config.as_ref()?.group(name).cloned()
     };
-    groups.map(|group| saved(&group.name).unwrap_or_else(|| group.clone())).collect()
+    groups
+        .map(|group| saved(&group.name).unwrap_or_else(|| group.clone()))
+        .collect()
 }
 
 /// Returns the active configuration for `file`, with a warning if that is not the file itself.
 pub fn load(file: &Path) -> Result<Config, Failure> {
     let found = active_config::find(file, hotspare_config::load)?;
     if let Some(why) = &found.refused {
-        eprintln!("hotspare: warning: {}", active_config::fallback_message(file, &found.file, why));
+        eprintln!(
+            "hotspare: warning: {}",
+            active_config::fallback_message(file, &found.file, why)
+        );
     }
     Ok(found.config)
 }
 
 /// Lists the configured `nodes`, `groups` or `volumes`, one per line.
 pub fn names(what: &str) -> String {
-    let Some(config) = config() else { return String::new() };
+    let Some(config) = config() else {
+        return String::new();
+    };
     let names: Vec<&str> = match what {
         "nodes" => config.nodes.iter().map(|node| node.name.as_str()).collect(),
-        "groups" => config.groups.iter().map(|group| group.name.as_str()).collect(),
-        "volumes" => config.volumes().map(|(_, volume)| volume.name.as_str()).collect(),
+        "groups" => config
+            .groups
+            .iter()
+            .map(|group| group.name.as_str())
+            .collect(),
+        "volumes" => config
+            .volumes()
+            .map(|(_, volume)| volume.name.as_str())
+            .collect(),
         _ => Vec::new(),
     };
     names.iter().map(|name| format!("{name}\n")).collect()
@@ -67,7 +85,10 @@ pub fn is_witness() -> bool {
 pub fn no_daemons_message() -> Option<String> {
     let (config, me) = config_and_name().filter(|(config, me)| config.voters.contains(me))?;
     let (dead, units) = match config.groups_of(&me).next() {
-        Some(_) => ("hotspare-leased and hotspare-arbiter are", "hotspare-leased.service hotspare-arbiter.service"),
+        Some(_) => (
+            "hotspare-leased and hotspare-arbiter are",
+            "hotspare-leased.service hotspare-arbiter.service",
+        ),
         None => ("hotspare-arbiter is", "hotspare-arbiter.service"),
     };
     let mut text = format!("{dead} not running, so {me} cannot vote or report the cluster status");
@@ -86,14 +107,26 @@ pub fn no_daemons_message() -> Option<String> {
 /// Returns a problem that prevents all daemons from starting, if the caller has permission to detect it.
 pub fn startup_problem() -> Option<String> {
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
-        return Some("the user hotspare does not exist; run `systemd-sysusers` and start the daemon again".into());
+        return Some(
+            "the user hotspare does not exist; run `systemd-sysusers` and start the daemon again"
+                .into(),
+        );
     }
-    if !Path::new(PATH).exists() && active_config::last_good_paths(Path::new(PATH)).iter().all(|kept| !kept.exists()) {
-        return Some(format!("this host is not in a cluster; run `hotspare setup` or create {PATH}"));
+    if !Path::new(PATH).exists()
+        && active_config::last_good_paths(Path::new(PATH))
+            .iter()
+            .all(|kept| !kept.exists())
+    {
+        return Some(format!(
+            "this host is not in a cluster; run `hotspare setup` or create {PATH}"
+        ));
     }
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?;
-    identity::load_key(&config, me).err().filter(|failure| failure.exit != Exit::NoPerm).map(|failure| failure.message)
+    identity::load_key(&config, me)
+        .err()
+        .filter(|failure| failure.exit != Exit::NoPerm)
+        .map(|failure| failure.message)
 }
 
 /// Explains why `daemon` is not expected to run on this node.
@@ -102,13 +135,19 @@ pub fn unused_daemon_message(daemon: &str) -> Option<String> {
     match identity::this_node(&config, None) {
         Ok(me) => redirect_message(&config, me, daemon),
         // Only root can read the key that might identify the node.
-        Err(failure) => nix::unistd::geteuid().is_root().then(|| unknown_node_message(&failure)),
+        Err(failure) => nix::unistd::geteuid()
+            .is_root()
+            .then(|| unknown_node_message(&failure)),
     }
 }
 
 fn redirect_message(config: &Config, me: &Node, daemon: &str) -> Option<String> {
-    let mut candidates: Vec<&str> =
-        config.groups.iter().flat_map(|group| &group.candidates).map(String::as_str).collect();
+    let mut candidates: Vec<&str> = config
+        .groups
+        .iter()
+        .flat_map(|group| &group.candidates)
+        .map(String::as_str)
+        .collect();
     candidates.sort_unstable();
     candidates.dedup();
     match daemon {
@@ -128,7 +167,10 @@ fn redirect_message(config: &Config, me: &Node, daemon: &str) -> Option<String> 
 
 /// Explains the effect of this host not matching any configured node.
 pub fn unknown_node_message(failure: &Failure) -> String {
-    format!("all cluster services are blocked on this host: {}", failure.message)
+    format!(
+        "all cluster services are blocked on this host: {}",
+        failure.message
+    )
 }
 
 #[cfg(test)]
@@ -138,13 +180,21 @@ mod tests {
     #[test]
     fn a_node_without_a_daemon_names_the_nodes_that_run_it() {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
-        let text = text.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"witness\"");
-        let config = Config::parse("three-node.kdl", &text).unwrap();
-        let message = |name: &str, daemon| redirect_message(&config, config.node(name).unwrap(), daemon);
-        assert!(
-            message("witness", "hotspare-leased").is_some_and(|message| message.ends_with("run this on alpha or beta"))
+        let text = text.replace(
+            "voters \"alpha\" \"beta\" \"witness\"",
+            "voters \"witness\"",
         );
-        assert!(message("alpha", "hotspare-arbiter").is_some_and(|message| message.ends_with("run this on witness")));
+        let config = Config::parse("three-node.kdl", &text).unwrap();
+        let message =
+            |name: &str, daemon| redirect_message(&config, config.node(name).unwrap(), daemon);
+        assert!(
+            message("witness", "hotspare-leased")
+                .is_some_and(|message| message.ends_with("run this on alpha or beta"))
+        );
+        assert!(
+            message("alpha", "hotspare-arbiter")
+                .is_some_and(|message| message.ends_with("run this on witness"))
+        );
         assert_eq!(message("alpha", "hotspare-leased"), None);
         assert_eq!(message("witness", "hotspare-arbiter"), None);
     }

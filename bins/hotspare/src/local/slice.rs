@@ -15,7 +15,10 @@ pub struct Descriptor {
 /// Lists what the group's services have open, without accessing any of it.
 pub fn descriptors(group: &str) -> Vec<Descriptor> {
     let mut found = Vec::new();
-    collect(&cgroup::slice_directory(&format!("cluster-{group}.slice")), &mut found);
+    collect(
+        &cgroup::slice_directory(&format!("cluster-{group}.slice")),
+        &mut found,
+    );
     found
 }
 
@@ -31,24 +34,39 @@ pub fn unit_descriptors(unit: &str) -> Vec<Descriptor> {
 /// Lists the real uids of a unit's processes. Nested cgroups hold containers, which have their own users.
 pub fn unit_uids(unit: &str) -> Vec<u32> {
     let directory = cgroup::unit_directory(&super::units::property(unit, "ControlGroup"));
-    let pids = directory.and_then(|it| fs::read_to_string(it.join("cgroup.procs")).ok()).unwrap_or_default();
-    pids.lines().filter_map(|pid| parse_uid(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?)).collect()
+    let pids = directory
+        .and_then(|it| fs::read_to_string(it.join("cgroup.procs")).ok())
+        .unwrap_or_default();
+    pids.lines()
+        .filter_map(|pid| parse_uid(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?))
+        .collect()
 }
 
 fn parse_uid(status: &str) -> Option<u32> {
-    status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().next()?.parse().ok()
+    status
+        .lines()
+        .find_map(|line| line.strip_prefix("Uid:"))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// Processes and cgroups can disappear at any time, so errors are skipped.
 fn collect(cgroup: &Path, found: &mut Vec<Descriptor>) {
     let list = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
-    for pid in fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default().lines() {
-        found.extend(list(Path::new(&format!("/proc/{pid}/fd"))).filter_map(|link| {
-            Some(Descriptor {
-                target: link.path().read_link().ok()?,
-                is_writable: link.metadata().ok()?.mode() & 0o200 != 0,
-            })
-        }));
+    for pid in fs::read_to_string(cgroup.join("cgroup.procs"))
+        .unwrap_or_default()
+        .lines()
+    {
+        found.extend(
+            list(Path::new(&format!("/proc/{pid}/fd"))).filter_map(|link| {
+                Some(Descriptor {
+                    target: link.path().read_link().ok()?,
+                    is_writable: link.metadata().ok()?.mode() & 0o200 != 0,
+                })
+            }),
+        );
     }
     for child in list(cgroup).filter(|child| child.file_type().is_ok_and(|kind| kind.is_dir())) {
         if !is_own_unit(&child.file_name().to_string_lossy()) {
@@ -63,8 +81,12 @@ pub fn group_of(pid: i32) -> Option<String> {
 }
 
 fn parse_group(cgroups: &str) -> Option<&str> {
-    let path = cgroups.lines().find_map(|line| line.strip_prefix("0::/cluster.slice/cluster-"))?;
-    path.split_once(".slice/").filter(|(_, unit)| !is_own_unit(unit)).map(|(group, _)| group)
+    let path = cgroups
+        .lines()
+        .find_map(|line| line.strip_prefix("0::/cluster.slice/cluster-"))?;
+    path.split_once(".slice/")
+        .filter(|(_, unit)| !is_own_unit(unit))
+        .map(|(group, _)| group)
 }
 
 #[cfg(test)]
@@ -73,14 +95,26 @@ mod tests {
 
     #[test]
     fn only_the_services_of_the_user_belong_to_a_group() {
-        assert_eq!(parse_group("1:cpu:/\n0::/cluster.slice/cluster-web.slice/a.service/worker\n"), Some("web"));
-        assert_eq!(parse_group("0::/cluster.slice/cluster-web.slice/cluster-promote@web.service\n"), None);
-        assert_eq!(parse_group("0::/user.slice/cluster.slice/cluster-web.slice/a.service\n"), None);
+        assert_eq!(
+            parse_group("1:cpu:/\n0::/cluster.slice/cluster-web.slice/a.service/worker\n"),
+            Some("web")
+        );
+        assert_eq!(
+            parse_group("0::/cluster.slice/cluster-web.slice/cluster-promote@web.service\n"),
+            None
+        );
+        assert_eq!(
+            parse_group("0::/user.slice/cluster.slice/cluster-web.slice/a.service\n"),
+            None
+        );
     }
 
     #[test]
     fn a_process_counts_with_its_real_uid() {
-        assert_eq!(parse_uid("Name:\trpc.statd\nUid:\t103\t0\t0\t0\nGid:\t65534\t0\t0\t0\n"), Some(103));
+        assert_eq!(
+            parse_uid("Name:\trpc.statd\nUid:\t103\t0\t0\t0\nGid:\t65534\t0\t0\t0\n"),
+            Some(103)
+        );
         assert_eq!(parse_uid(""), None);
     }
 }

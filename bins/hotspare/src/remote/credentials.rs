@@ -20,22 +20,47 @@ impl Invoker {
     /// Returns the users to run ssh as, in order. `None` is the current user. Under sudo, root comes first only if it
     /// has an ssh identity of its own.
     pub fn candidates() -> Vec<Option<Invoker>> {
-        let Some(invoker) = Invoker::current() else { return vec![None] };
-        let mut files = std::fs::read_dir("/root/.ssh").into_iter().flatten().flatten().map(|file| file.file_name());
-        let root_has_identity = files.any(|name| name == "config" || name.as_bytes().starts_with(b"id_"));
-        if root_has_identity { vec![None, Some(invoker)] } else { vec![Some(invoker), None] }
+        let Some(invoker) = Invoker::current() else {
+            return vec![None];
+        };
+        let mut files = std::fs::read_dir("/root/.ssh")
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|file| file.file_name());
+        let root_has_identity =
+            files.any(|name| name == "config" || name.as_bytes().starts_with(b"id_"));
+        if root_has_identity {
+            vec![None, Some(invoker)]
+        } else {
+            vec![Some(invoker), None]
+        }
     }
 
     fn current() -> Option<Invoker> {
-        let name = std::env::var("SUDO_USER").ok().filter(|_| geteuid().is_root())?;
-        let user = User::from_name(&name).ok().flatten().filter(|user| !user.uid.is_root())?;
+        let name = std::env::var("SUDO_USER")
+            .ok()
+            .filter(|_| geteuid().is_root())?;
+        let user = User::from_name(&name)
+            .ok()
+            .flatten()
+            .filter(|user| !user.uid.is_root())?;
         let (uid, gid) = (user.uid.as_raw(), user.gid.as_raw());
-        Some(Invoker { uid, gid, home: user.dir, agent: variable("SSH_AUTH_SOCK") })
+        Some(Invoker {
+            uid,
+            gid,
+            home: user.dir,
+            agent: variable("SSH_AUTH_SOCK"),
+        })
     }
 
     /// Makes `command` run as this user.
     pub fn impersonate(&self, command: &mut Command) {
-        command.uid(self.uid).gid(self.gid).env("HOME", &self.home).current_dir("/");
+        command
+            .uid(self.uid)
+            .gid(self.gid)
+            .env("HOME", &self.home)
+            .current_dir("/");
         command.envs(self.agent.iter().map(|socket| ("SSH_AUTH_SOCK", socket)));
     }
 }
@@ -46,7 +71,9 @@ fn variable(name: &str) -> Option<OsString> {
         std::env::var_os("SUDO_USER")?;
         let environment = std::fs::read(format!("/proc/{}/environ", getppid())).ok()?;
         let prefix = format!("{name}=");
-        let value = environment.split(|byte| *byte == 0).find_map(|entry| entry.strip_prefix(prefix.as_bytes()))?;
+        let value = environment
+            .split(|byte| *byte == 0)
+            .find_map(|entry| entry.strip_prefix(prefix.as_bytes()))?;
         Some(OsStr::from_bytes(value).to_owned())
     })
 }
@@ -63,9 +90,17 @@ pub fn ask_password(node: &str) -> Option<String> {
         }
     } else {
         command = Command::new("systemd-ask-password");
-        command.args(["--echo=no", "--emoji=no", "--"]).stdin(std::fs::File::open("/dev/tty").ok()?);
+        command
+            .args(["--echo=no", "--emoji=no", "--"])
+            .stdin(std::fs::File::open("/dev/tty").ok()?);
     }
-    let answer = command.arg(format!("[sudo] password on {node}:")).stderr(Stdio::inherit()).output().ok()?;
-    let text = String::from_utf8(answer.stdout).ok().filter(|_| answer.status.success())?;
+    let answer = command
+        .arg(format!("[sudo] password on {node}:"))
+        .stderr(Stdio::inherit())
+        .output()
+        .ok()?;
+    let text = String::from_utf8(answer.stdout)
+        .ok()
+        .filter(|_| answer.status.success())?;
     text.lines().next().map(str::to_owned)
 }

@@ -13,7 +13,11 @@ pub struct RemoteError {
 
 impl RemoteError {
     pub fn new(exit: Exit, reason: String) -> RemoteError {
-        RemoteError { reason, unreachable: exit == Exit::Unavailable, exit }
+        RemoteError {
+            reason,
+            unreachable: exit == Exit::Unavailable,
+            exit,
+        }
     }
 
     /// Builds the error for a request that the node rejected.
@@ -22,7 +26,11 @@ impl RemoteError {
     }
 
     pub fn into_failure(self, name: &str) -> Failure {
-        let exit = if self.exit == Exit::Usage { Exit::No } else { self.exit };
+        let exit = if self.exit == Exit::Usage {
+            Exit::No
+        } else {
+            self.exit
+        };
         Failure::new(exit, format!("{name}: {}", self.reason))
     }
 }

@@ -31,7 +31,9 @@ pub fn read_request() -> Result<String, Failure> {
         let result = io::stdin().lock().take(REQUEST_MAX).read_line(&mut text);
         let _ = sender.send(result.map(|_| text));
     });
-    let result = receiver.recv_timeout(2 * TIMEOUT).unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+    let result = receiver
+        .recv_timeout(2 * TIMEOUT)
+        .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
     result.map_err(Exit::IoErr.context("cannot read the request"))
 }
 
@@ -51,7 +53,11 @@ pub fn greet() {
 pub fn wait_while_caller_is_alive() {
     let stdin = io::stdin();
     let timeout = u16::try_from(TIMEOUT.as_millis()).unwrap_or(u16::MAX);
-    while poll(&mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)], timeout).is_ok_and(|ready| ready > 0)
+    while poll(
+        &mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)],
+        timeout,
+    )
+    .is_ok_and(|ready| ready > 0)
         && nix::unistd::read(&stdin, &mut [0; 64]).is_ok_and(|count| count > 0)
     {}
 }
@@ -79,7 +85,11 @@ pub struct Exchange {
 
 impl Exchange {
     pub fn start(command: &mut Command, input: String, timeouts: Timeouts) -> io::Result<Exchange> {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
         for pipe in pipes(&child, true) {
             fcntl(pipe.as_fd(), FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         }
@@ -100,7 +110,11 @@ impl Exchange {
     pub fn line(&mut self) -> Option<String> {
         self.wait_until(|it| it.stdout.contains(&b'\n') || it.child.stdout.is_none());
         let end = self.stdout.iter().position(|byte| *byte == b'\n')?;
-        Some(String::from_utf8_lossy(self.stdout.drain(..=end).as_slice()).trim().to_owned())
+        Some(
+            String::from_utf8_lossy(self.stdout.drain(..=end).as_slice())
+                .trim()
+                .to_owned(),
+        )
     }
 
     /// Sends keepalives until the sender of `stop` is dropped.
@@ -122,8 +136,15 @@ impl Exchange {
         });
         self.transfer();
         match (status, self.error) {
-            (Some(status), None) => Ok(Output { status, stdout: self.stdout, stderr: self.stderr }),
-            (_, error) => Err(RemoteError::new(Exit::Unavailable, error.unwrap_or_default())),
+            (Some(status), None) => Ok(Output {
+                status,
+                stdout: self.stdout,
+                stderr: self.stderr,
+            }),
+            (_, error) => Err(RemoteError::new(
+                Exit::Unavailable,
+                error.unwrap_or_default(),
+            )),
         }
     }
 
@@ -133,38 +154,60 @@ impl Exchange {
         while self.error.is_none() && !is_done(self) {
             let began = Instant::now();
             // After the end of its output, the process is about to exit.
-            let interval = if self.child.stdout.is_some() { POLL_MILLISECONDS } else { 1 };
+            let interval = if self.child.stdout.is_some() {
+                POLL_MILLISECONDS
+            } else {
+                1
+            };
             let _ = poll(&mut pipes(&self.child, !self.unsent.is_empty()), interval);
             let has_progressed = self.transfer();
             // The time during which this command was suspended does not count.
             let elapsed = began.elapsed().min(Duration::from_secs(1));
             total += elapsed;
-            idle = if has_progressed { Duration::ZERO } else { idle + elapsed };
+            idle = if has_progressed {
+                Duration::ZERO
+            } else {
+                idle + elapsed
+            };
             if !self.greeted && total > self.timeouts.greeting {
-                self.abandon(total, "hotspare to start; check that ssh and sudo work there without further input");
+                self.abandon(
+                    total,
+                    "hotspare to start; check that ssh and sudo work there without further input",
+                );
             } else if self.greeted && idle > self.timeouts.keepalive {
                 self.abandon(idle, "a keepalive; check the node and its network");
             } else if total > self.timeouts.reply {
-                self.abandon(total, "the reply; check `systemctl list-jobs` and the journal there");
+                self.abandon(
+                    total,
+                    "the reply; check `systemctl list-jobs` and the journal there",
+                );
             }
         }
     }
 
     fn abandon(&mut self, waited: Duration, what: &str) {
-        self.error = Some(format!("timed out after {} s waiting for {what}", waited.as_secs()));
+        self.error = Some(format!(
+            "timed out after {} s waiting for {what}",
+            waited.as_secs()
+        ));
         self.child.stdin = None;
         let _ = self.child.kill();
     }
 
     /// Writes and reads what is possible without blocking. Returns whether any output arrived.
     fn transfer(&mut self) -> bool {
-        match self.child.stdin.as_mut().map(|stdin| stdin.write(&self.unsent)) {
+        match self
+            .child
+            .stdin
+            .as_mut()
+            .map(|stdin| stdin.write(&self.unsent))
+        {
             Some(Ok(count)) => drop(self.unsent.drain(..count)),
             Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
             _ => self.unsent.clear(), // The exit status tells why the process does not read.
         }
-        let count =
-            receive(&mut self.child.stdout, &mut self.stdout) + receive(&mut self.child.stderr, &mut self.stderr);
+        let count = receive(&mut self.child.stdout, &mut self.stdout)
+            + receive(&mut self.child.stderr, &mut self.stderr);
         self.stderr.retain(|byte| *byte != KEEPALIVE);
         self.greeted = self.greeted || has_greeting(&self.stderr);
         count > 0
@@ -176,15 +219,29 @@ pub fn has_greeting(stderr: &[u8]) -> bool {
 }
 
 fn pipes(child: &Child, with_input: bool) -> Vec<PollFd<'_>> {
-    let input = child.stdin.iter().filter(|_| with_input).map(|pipe| PollFd::new(pipe.as_fd(), PollFlags::POLLOUT));
-    let outputs = child.stdout.iter().map(AsFd::as_fd).chain(child.stderr.iter().map(AsFd::as_fd));
-    input.chain(outputs.map(|pipe| PollFd::new(pipe, PollFlags::POLLIN))).collect()
+    let input = child
+        .stdin
+        .iter()
+        .filter(|_| with_input)
+        .map(|pipe| PollFd::new(pipe.as_fd(), PollFlags::POLLOUT));
+    let outputs = child
+        .stdout
+        .iter()
+        .map(AsFd::as_fd)
+        .chain(child.stderr.iter().map(AsFd::as_fd));
+    input
+        .chain(outputs.map(|pipe| PollFd::new(pipe, PollFlags::POLLIN)))
+        .collect()
 }
 
 /// Appends the available bytes to `buffer` and returns their number. Closes the pipe at its end.
 fn receive(pipe: &mut Option<impl Read>, buffer: &mut Vec<u8>) -> usize {
     let before = buffer.len();
-    pipe.take_if(|pipe| !pipe.read_to_end(buffer).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
+    pipe.take_if(|pipe| {
+        !pipe
+            .read_to_end(buffer)
+            .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    });
     buffer.len() - before
 }
 
@@ -192,24 +249,59 @@ fn receive(pipe: &mut Option<impl Read>, buffer: &mut Vec<u8>) -> usize {
 mod tests {
     use super::*;
 
-    const LONG: Timeouts = Timeouts { greeting: TIMEOUT, keepalive: TIMEOUT, reply: TIMEOUT };
+    const LONG: Timeouts = Timeouts {
+        greeting: TIMEOUT,
+        keepalive: TIMEOUT,
+        reply: TIMEOUT,
+    };
     const SHORT: Duration = Duration::from_millis(200);
 
     fn start(script: &str, input: String, timeouts: Timeouts) -> Exchange {
-        Exchange::start(Command::new("sh").args(["-c", script, GREETING]), input, timeouts).unwrap()
+        Exchange::start(
+            Command::new("sh").args(["-c", script, GREETING]),
+            input,
+            timeouts,
+        )
+        .unwrap()
     }
 
     #[test]
     fn a_hung_process_times_out_even_if_it_does_not_read() {
         for (script, timeouts, cause) in [
-            ("kill -STOP $$", Timeouts { greeting: SHORT, ..LONG }, "to start"),
-            ("printf \"$0\" >&2; kill -STOP $$", Timeouts { keepalive: SHORT, ..LONG }, "keepalive"),
-            ("kill -STOP $$", Timeouts { keepalive: Duration::ZERO, reply: SHORT, ..LONG }, "the reply"),
+            (
+                "kill -STOP $$",
+                Timeouts {
+                    greeting: SHORT,
+                    ..LONG
+                },
+                "to start",
+            ),
+            (
+                "printf \"$0\" >&2; kill -STOP $$",
+                Timeouts {
+                    keepalive: SHORT,
+                    ..LONG
+                },
+                "keepalive",
+            ),
+            (
+                "kill -STOP $$",
+                Timeouts {
+                    keepalive: Duration::ZERO,
+                    reply: SHORT,
+                    ..LONG
+                },
+                "the reply",
+            ),
         ] {
             for size in [1, 1 << 20] {
                 let mut exchange = start(script, " ".repeat(size), timeouts);
                 assert_eq!(exchange.line(), None);
-                assert!(exchange.finish().is_err_and(|error| error.unreachable && error.reason.contains(cause)));
+                assert!(
+                    exchange
+                        .finish()
+                        .is_err_and(|error| error.unreachable && error.reason.contains(cause))
+                );
             }
         }
     }
@@ -217,14 +309,26 @@ mod tests {
     #[test]
     fn keepalives_extend_the_wait() {
         let script = r#"printf "$0" >&2; while printf '\0' >&2; do sleep 0.1; done"#;
-        let timeouts = Timeouts { keepalive: Duration::from_secs(2), reply: Duration::from_secs(3), ..LONG };
-        assert!(start(script, String::new(), timeouts).finish().is_err_and(|error| error.reason.contains("the reply")));
+        let timeouts = Timeouts {
+            keepalive: Duration::from_secs(2),
+            reply: Duration::from_secs(3),
+            ..LONG
+        };
+        assert!(
+            start(script, String::new(), timeouts)
+                .finish()
+                .is_err_and(|error| error.reason.contains("the reply"))
+        );
     }
 
     #[test]
     fn large_output_on_both_pipes_does_not_block() {
         let mut exchange = start("echo first; tee /dev/stderr", "x".repeat(1 << 20), LONG);
         assert_eq!(exchange.line().as_deref(), Some("first"));
-        assert!(exchange.finish().is_ok_and(|output| output.stdout.len() == 1 << 20 && output.stderr == output.stdout));
+        assert!(
+            exchange.finish().is_ok_and(
+                |output| output.stdout.len() == 1 << 20 && output.stderr == output.stdout
+            )
+        );
     }
 }

@@ -70,7 +70,10 @@ impl Facts {
     }
 
     pub fn networks(&self) -> Vec<(&str, IpNetwork)> {
-        self.networks.iter().filter_map(|(interface, net)| Some((interface.as_str(), net.parse().ok()?))).collect()
+        self.networks
+            .iter()
+            .filter_map(|(interface, net)| Some((interface.as_str(), net.parse().ok()?)))
+            .collect()
     }
 
     /// Returns the interface of the default route in the family of `ip`.
@@ -79,13 +82,23 @@ impl Facts {
     }
 
     /// Gathers the facts for the cluster in `file`.
-    pub fn gather(file: &Path, units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
+    pub fn gather(
+        file: &Path,
+        units: &[String],
+        addresses: &[String],
+        port: u16,
+    ) -> Result<Facts, Failure> {
         let is = |word: &str, unit: &str| output("systemctl", &[word, "-q", "--", unit]).is_some();
         let loaded = |unit: &&String| {
-            output("systemctl", &["show", "-p", "LoadState", "--value", "--", unit])
-                .is_some_and(|state| state.trim() == "loaded")
+            output(
+                "systemctl",
+                &["show", "-p", "LoadState", "--value", "--", unit],
+            )
+            .is_some_and(|state| state.trim() == "loaded")
         };
-        let runs = ["hotspare-arbiter.service", "hotspare-leased.service"].iter().any(|unit| is("is-active", unit));
+        let runs = ["hotspare-arbiter.service", "hotspare-leased.service"]
+            .iter()
+            .any(|unit| is("is-active", unit));
         let installed = clusters::installed();
         let own = installed.iter().find(|it| it.file == file);
         let version = output("systemctl", &["--version"]).unwrap_or_default();
@@ -95,27 +108,54 @@ impl Facts {
             host: identity::host_name()?,
             key: crate::local::key::public(identity::KEY).ok(),
             version: env!("CARGO_PKG_VERSION").into(),
-            keywords: hotspare_config::KEYWORDS.iter().map(ToString::to_string).collect(),
-            clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
-            systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),
+            keywords: hotspare_config::KEYWORDS
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            clock: SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .map_or(0, |since| since.as_secs()),
+            systemd: version
+                .split_whitespace()
+                .nth(1)
+                .and_then(|word| word.parse().ok())
+                .unwrap_or(0),
             standalone: false,
-            networks: networks().into_iter().map(|(interface, net)| (interface, net.to_string())).collect(),
+            networks: networks()
+                .into_iter()
+                .map(|(interface, net)| (interface, net.to_string()))
+                .collect(),
             default_interfaces: ["-4", "-6"].map(default_interface),
             text: std::fs::read_to_string(file).ok(),
             runs: runs && (own.is_some() || installed.is_empty()),
             clusters: Some(clusters::texts()),
-            knows_no_primary: knows_no_primary(file, own.and_then(|it| active::voter_status_of(&it.config.cluster))),
+            knows_no_primary: knows_no_primary(
+                file,
+                own.and_then(|it| active::voter_status_of(&it.config.cluster)),
+            ),
             installed: units.iter().filter(loaded).cloned().collect(),
-            active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
+            active: units
+                .iter()
+                .filter(|unit| is("is-active", unit))
+                .cloned()
+                .collect(),
             running: crate::local::units::running_with_dependents(units),
             written: units
                 .iter()
                 .chain(&members)
                 .map(|unit| (unit.clone(), written_directories(unit, &scope)))
                 .collect(),
-            busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
+            busy: if runs {
+                Vec::new()
+            } else {
+                (port..port + 3).filter(|port| is_busy(*port)).collect()
+            },
             firewall: Firewall::active().map(|firewall| firewall.name()),
-            taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),
+            taken: addresses
+                .iter()
+                .filter(|ip| ip.parse().is_ok_and(is_in_use))
+                .cloned()
+                .collect(),
         })
     }
 }
@@ -127,15 +167,23 @@ fn knows_no_primary(file: &Path, voter: Option<ClusterStatus>) -> bool {
     status.groups.iter().all(|group| match &group.state {
         VotingState::Voting(record) => record.epoch == 0,
         // These have a register, but do not report its contents.
-        VotingState::Joining { joining: JoinStage::Returning, .. } | VotingState::Refused { .. } => false,
+        VotingState::Joining {
+            joining: JoinStage::Returning,
+            ..
+        }
+        | VotingState::Refused { .. } => false,
         VotingState::Joining { .. } => true,
     })
 }
 
 /// Checks whether this host or a neighbour has `ip`. ARP and neighbour discovery also find hosts that ignore pings.
 fn is_in_use(ip: IpAddr) -> bool {
-    let Some((interface, own)) = networks().into_iter().find(|(_, net)| net.contains(ip)) else { return false };
-    let announcer = interface_index(&interface).ok().and_then(|index| Announcer::new(index, ip).ok());
+    let Some((interface, own)) = networks().into_iter().find(|(_, net)| net.contains(ip)) else {
+        return false;
+    };
+    let announcer = interface_index(&interface)
+        .ok()
+        .and_then(|index| Announcer::new(index, ip).ok());
     let answers = |announcer: &Announcer| {
         let _ = announcer.probe();
         std::thread::sleep(Duration::from_millis(100));
@@ -146,11 +194,16 @@ fn is_in_use(ip: IpAddr) -> bool {
 
 fn default_interface(family: &str) -> Option<String> {
     let routes = output("ip", &[family, "route", "show", "default"])?;
-    routes.split_whitespace().skip_while(|word| *word != "dev").nth(1).map(str::to_owned)
+    routes
+        .split_whitespace()
+        .skip_while(|word| *word != "dev")
+        .nth(1)
+        .map(str::to_owned)
 }
 
 fn is_busy(port: u16) -> bool {
-    UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+    UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port))
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
 }
 
 /// Lists the addresses at which other nodes can reach this host.
@@ -159,19 +212,35 @@ fn networks() -> Vec<(String, IpNetwork)> {
         let (address, mask) = (item.address?, item.netmask?);
         let pair = match (address.as_sockaddr_in(), mask.as_sockaddr_in()) {
             (Some(ip), Some(mask)) => (ip.ip().into(), mask.ip().into()),
-            _ => (address.as_sockaddr_in6()?.ip().into(), mask.as_sockaddr_in6()?.ip().into()),
+            _ => (
+                address.as_sockaddr_in6()?.ip().into(),
+                mask.as_sockaddr_in6()?.ip().into(),
+            ),
         };
         let net = IpNetwork::with_netmask(pair.0, pair.1).ok()?;
         // DHCPv6 assigns /128 addresses from a /64 network.
-        let net = if net.prefix() == 128 { IpNetwork::new(net.ip(), 64).ok()? } else { net };
-        let local = net.ip().is_loopback() || matches!(net, IpNetwork::V6(net) if net.ip().is_unicast_link_local());
+        let net = if net.prefix() == 128 {
+            IpNetwork::new(net.ip(), 64).ok()?
+        } else {
+            net
+        };
+        let local = net.ip().is_loopback()
+            || matches!(net, IpNetwork::V6(net) if net.ip().is_unicast_link_local());
         (!local).then_some((item.interface_name, net))
     };
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
+    nix::ifaddrs::getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(network)
+        .collect()
 }
 
 /// Returns the interface whose subnet contains `net`.
 pub fn interface_for<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
     let same = |(_, known): &(&str, IpNetwork)| known.contains(net.ip()) && known.ip() != net.ip();
-    facts.networks().into_iter().find(same).map(|(interface, _)| interface)
+    facts
+        .networks()
+        .into_iter()
+        .find(same)
+        .map(|(interface, _)| interface)
 }

@@ -33,12 +33,27 @@ struct Ports {
 
 impl Ports {
     fn all(config: &Config) -> Vec<Ports> {
-        let tcp = config.volumes().map(|(_, volume)| Ports { protocol: "tcp", first: volume.port, last: volume.port });
-        [Ports { protocol: "udp", first: config.port, last: config.port + 2 }].into_iter().chain(tcp).collect()
+        let tcp = config.volumes().map(|(_, volume)| Ports {
+            protocol: "tcp",
+            first: volume.port,
+            last: volume.port,
+        });
+        [Ports {
+            protocol: "udp",
+            first: config.port,
+            last: config.port + 2,
+        }]
+        .into_iter()
+        .chain(tcp)
+        .collect()
     }
 
     fn range(&self, separator: char) -> String {
-        if self.first == self.last { self.first.to_string() } else { format!("{}{separator}{}", self.first, self.last) }
+        if self.first == self.last {
+            self.first.to_string()
+        } else {
+            format!("{}{separator}{}", self.first, self.last)
+        }
     }
 }
 
@@ -64,7 +79,11 @@ impl Firewall {
         let uses_iptables = uses_iptables();
         let mut chains = filtering_chains(&ruleset());
         chains.retain(|chain| !uses_iptables || !chain.ends_with(" filter INPUT"));
-        if chains.is_empty() { uses_iptables.then_some(Firewall::Iptables) } else { Some(Firewall::Nftables(chains)) }
+        if chains.is_empty() {
+            uses_iptables.then_some(Firewall::Iptables)
+        } else {
+            Some(Firewall::Nftables(chains))
+        }
     }
 
     pub fn name(&self) -> String {
@@ -83,7 +102,10 @@ impl Firewall {
             self.remove_rules(config);
         }
         // A host may have IPv6 disabled.
-        if let Some(failed) = commands.iter().find(|command| !succeeds(command) && !command.starts_with("ip6tables")) {
+        if let Some(failed) = commands
+            .iter()
+            .find(|command| !succeeds(command) && !command.starts_with("ip6tables"))
+        {
             return Err(format!("cannot open the cluster ports: `{failed}` failed"));
         }
         let mut message = format!("opened the cluster ports in {}", self.name());
@@ -124,18 +146,26 @@ impl Firewall {
             }
             remove_marked_rules();
         } else {
-            self.commands(config, false).iter().for_each(|command| _ = succeeds(command));
+            self.commands(config, false)
+                .iter()
+                .for_each(|command| _ = succeeds(command));
         }
     }
 
     /// Returns the commands that add or remove the rules.
     fn commands(&self, config: &Config, add: bool) -> Vec<String> {
-        let zones = if *self == Firewall::Firewalld { zone_options(config) } else { Vec::new() };
+        let zones = if *self == Firewall::Firewalld {
+            zone_options(config)
+        } else {
+            Vec::new()
+        };
         let mut commands = Vec::new();
         let mut all = Ports::all(config);
         if let Firewall::Nftables(_) = self {
             // These rules replace all marked ones, including those of the machine's other clusters.
-            let others = clusters::installed().into_iter().filter(|it| it.config.cluster != config.cluster);
+            let others = clusters::installed()
+                .into_iter()
+                .filter(|it| it.config.cluster != config.cluster);
             all.extend(others.flat_map(|it| Ports::all(&it.config)));
         }
         for ports in all {
@@ -168,42 +198,79 @@ impl Firewall {
 fn zone_options(config: &Config) -> Vec<String> {
     let current = link_zones(config, &[]);
     let at_boot = link_zones(config, &["--permanent"]);
-    let permanent = current.iter().chain(at_boot.iter().filter(|zone| !current.contains(zone)));
-    current.iter().cloned().chain(permanent.map(|zone| format!("{zone} --permanent"))).collect()
+    let permanent = current
+        .iter()
+        .chain(at_boot.iter().filter(|zone| !current.contains(zone)));
+    current
+        .iter()
+        .cloned()
+        .chain(permanent.map(|zone| format!("{zone} --permanent")))
+        .collect()
 }
 
 /// Returns firewalld's `--zone` option for each link of this node. It is empty for the default zone.
 fn link_zones(config: &Config, scope: &[&str]) -> Vec<String> {
-    let links = identity::this_node(config, None).map(|me| me.links.clone()).unwrap_or_default();
+    let links = identity::this_node(config, None)
+        .map(|me| me.links.clone())
+        .unwrap_or_default();
     let zone = |interface: String| {
-        let zone = output("firewall-cmd", &[scope, &[&format!("--get-zone-of-interface={interface}")]].concat());
-        zone.map(|zone| format!(" --zone={}", zone.trim())).unwrap_or_default()
+        let zone = output(
+            "firewall-cmd",
+            &[scope, &[&format!("--get-zone-of-interface={interface}")]].concat(),
+        );
+        zone.map(|zone| format!(" --zone={}", zone.trim()))
+            .unwrap_or_default()
     };
     let mut zones: Vec<String> = links.iter().filter_map(interface_of).map(zone).collect();
     zones.dedup();
-    if zones.is_empty() { vec![String::new()] } else { zones }
+    if zones.is_empty() {
+        vec![String::new()]
+    } else {
+        zones
+    }
 }
 
 fn ruleset() -> Vec<Value> {
     let text = output("nft", &["-j", "list", "ruleset"]).unwrap_or_default();
-    serde_json::from_str::<Value>(&text).ok().and_then(|all| all["nftables"].as_array().cloned()).unwrap_or_default()
+    serde_json::from_str::<Value>(&text)
+        .ok()
+        .and_then(|all| all["nftables"].as_array().cloned())
+        .unwrap_or_default()
 }
 
 fn chain_name(item: &Value, key: &str) -> String {
-    ["family", "table", key].map(|key| item[key].as_str().unwrap_or_default()).join(" ")
+    ["family", "table", key]
+        .map(|key| item[key].as_str().unwrap_or_default())
+        .join(" ")
 }
 
 /// Lists the input filter chains that drop by policy or have rules, any of which may lead to a drop.
 fn filtering_chains(ruleset: &[Value]) -> Vec<String> {
-    let has_rules = |name: &str| ruleset.iter().any(|item| chain_name(&item["rule"], "chain") == name);
-    let inputs = ruleset.iter().map(|item| &item["chain"]).filter(|it| it["hook"] == "input" && it["type"] == "filter");
-    let filtering = inputs.filter(|chain| chain["policy"] == "drop" || has_rules(&chain_name(chain, "name")));
+    let has_rules = |name: &str| {
+        ruleset
+            .iter()
+            .any(|item| chain_name(&item["rule"], "chain") == name)
+    };
+    let inputs = ruleset
+        .iter()
+        .map(|item| &item["chain"])
+        .filter(|it| it["hook"] == "input" && it["type"] == "filter");
+    let filtering =
+        inputs.filter(|chain| chain["policy"] == "drop" || has_rules(&chain_name(chain, "name")));
     filtering.map(|chain| chain_name(chain, "name")).collect()
 }
 
 fn remove_marked_rules() {
-    for rule in ruleset().iter().map(|item| &item["rule"]).filter(|rule| rule["comment"] == MARK) {
-        succeeds(&format!("nft delete rule {} handle {}", chain_name(rule, "chain"), rule["handle"]));
+    for rule in ruleset()
+        .iter()
+        .map(|item| &item["rule"])
+        .filter(|rule| rule["comment"] == MARK)
+    {
+        succeeds(&format!(
+            "nft delete rule {} handle {}",
+            chain_name(rule, "chain"),
+            rule["handle"]
+        ));
     }
 }
 
@@ -218,7 +285,14 @@ mod tests {
         let rule = |chain: &str| json!({"rule": {"family": "ip", "table": "t", "chain": chain}});
         let [policy, last, empty] = [("policy", "drop"), ("last", "accept"), ("empty", "accept")]
             .map(|(name, policy)| chain(name, "filter", policy));
-        let ruleset = [policy, last, rule("last"), empty, chain("nat", "nat", "accept"), rule("nat")];
+        let ruleset = [
+            policy,
+            last,
+            rule("last"),
+            empty,
+            chain("nat", "nat", "accept"),
+            rule("nat"),
+        ];
         assert_eq!(filtering_chains(&ruleset), ["ip t policy", "ip t last"]);
     }
 }

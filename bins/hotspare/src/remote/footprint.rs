@@ -53,13 +53,24 @@ impl FootprintAction {
     }
 
     /// Runs the step for a group of the configuration `draft`, or else of the installed one.
-    pub fn call_with<T: DeserializeOwned>(self, draft: Option<&str>, node: &str, group: &str) -> Result<T, Failure> {
-        let request = NodeRequest::Footprint { group: group.into(), act: self, draft: draft.map(String::from) };
+    pub fn call_with<T: DeserializeOwned>(
+        self,
+        draft: Option<&str>,
+        node: &str,
+        group: &str,
+    ) -> Result<T, Failure> {
+        let request = NodeRequest::Footprint {
+            group: group.into(),
+            act: self,
+            draft: draft.map(String::from),
+        };
         match call(node, &request).map_err(|it| it.into_failure(node))? {
-            NodeReply::Text { text } => {
-                serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
-            }
-            other => Err(Failure::new(Exit::Protocol, format!("{node}: unexpected reply {other:?}"))),
+            NodeReply::Text { text } => serde_json::from_str(&text)
+                .map_err(Exit::Protocol.context(format!("{node}: invalid reply"))),
+            other => Err(Failure::new(
+                Exit::Protocol,
+                format!("{node}: unexpected reply {other:?}"),
+            )),
         }
     }
 }
@@ -102,7 +113,11 @@ pub struct Accepted {
 impl Accepted {
     /// Checks whether these fingerprints of `path` are all the same or all accepted.
     pub fn allows(&self, path: &str, fingerprints: &BTreeSet<u64>) -> bool {
-        fingerprints.len() == 1 || self.files.get(path).is_some_and(|known| known.is_superset(fingerprints))
+        fingerprints.len() == 1
+            || self
+                .files
+                .get(path)
+                .is_some_and(|known| known.is_superset(fingerprints))
     }
 }
 
@@ -120,7 +135,13 @@ pub struct Entry {
 impl Entry {
     /// Describes a path whose owner and mode are not compared.
     pub fn unread(content: Content) -> Entry {
-        Entry { content, user: String::new(), group: String::new(), mode: 0, has_acl: false }
+        Entry {
+            content,
+            user: String::new(),
+            group: String::new(),
+            mode: 0,
+            has_acl: false,
+        }
     }
 }
 

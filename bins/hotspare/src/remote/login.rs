@@ -15,8 +15,13 @@ use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 /// Keepalives detect a node that loses power during a request. The last option overrides the user's ssh configuration.
-const SSH_OPTIONS: [&str; 5] =
-    ["ConnectTimeout=10", "ServerAliveInterval=5", "ControlMaster=auto", "ControlPersist=300", "RemoteCommand=none"];
+const SSH_OPTIONS: [&str; 5] = [
+    "ConnectTimeout=10",
+    "ServerAliveInterval=5",
+    "ControlMaster=auto",
+    "ControlPersist=300",
+    "RemoteCommand=none",
+];
 const SSH_FAILED: i32 = 255;
 /// With `-k`, sudo always consumes the first line of input, so the password never reaches hotspare.
 const SUDO_WITH_PASSWORD: [&str; 3] = ["-S", "-k", "--prompt="];
@@ -78,18 +83,38 @@ fn registry() -> MutexGuard<'static, Registry> {
 pub fn register(config: &Config) {
     for node in &config.nodes {
         let link = node.links.first().map(ToString::to_string);
-        let all = node.ssh.iter().cloned().chain([node.name.clone()]).chain(link).collect();
+        let all = node
+            .ssh
+            .iter()
+            .cloned()
+            .chain([node.name.clone()])
+            .chain(link)
+            .collect();
         let mut registry = registry();
-        registry.destinations.entry(node.name.clone()).or_insert(all);
-        registry.configured.entry(node.name.clone()).or_default().insert(identity::format_public_key(&node.key));
+        registry
+            .destinations
+            .entry(node.name.clone())
+            .or_insert(all);
+        registry
+            .configured
+            .entry(node.name.clone())
+            .or_default()
+            .insert(identity::format_public_key(&node.key));
         registry.cluster_names.insert(config.cluster.clone());
-        registry.candidates.extend(config.groups_of(&node.name).map(|_| node.name.clone()));
+        registry
+            .candidates
+            .extend(config.groups_of(&node.name).map(|_| node.name.clone()));
     }
 }
 
 fn register_own_cluster() {
     static ONCE: Once = Once::new();
-    ONCE.call_once(|| node::config().iter().chain(&active::last_applied()).for_each(register));
+    ONCE.call_once(|| {
+        node::config()
+            .iter()
+            .chain(&active::last_applied())
+            .for_each(register)
+    });
 }
 
 /// Returns the identity that node `name` must have, and the cluster that requests to it mean.
@@ -100,7 +125,12 @@ pub fn recipient(name: &str) -> Recipient {
     if !is_local(name) {
         let configured = registry.configured.get(name);
         recipient.name = Some(name.into());
-        recipient.keys = registry.identified.get(name).or(configured).cloned().unwrap_or_default();
+        recipient.keys = registry
+            .identified
+            .get(name)
+            .or(configured)
+            .cloned()
+            .unwrap_or_default();
     }
 
     if let Some(chosen) = registry.chosen.get(name) {
@@ -126,19 +156,29 @@ pub fn add_key(name: &str, key: &str) {
     let mut registry = registry();
     match registry.identified.get_mut(name) {
         Some(keys) => keys.insert(key.into()),
-        None => registry.configured.entry(name.into()).or_default().insert(key.into()),
+        None => registry
+            .configured
+            .entry(name.into())
+            .or_default()
+            .insert(key.into()),
     };
 }
 
 /// Checks whether `host` is the host name of a node other than `name`.
 pub fn is_other_node(host: &str, name: &str) -> bool {
-    !is_host_name_of(host, name) && registry().configured.keys().any(|other| is_host_name_of(host, other))
+    !is_host_name_of(host, name)
+        && registry()
+            .configured
+            .keys()
+            .any(|other| is_host_name_of(host, other))
 }
 
 /// Makes the machine that was found at `destination`, with this key, the node `name`.
 pub fn adopt(destination: &str, name: &str, key: Option<String>) {
     let mut registry = registry();
-    registry.identified.insert(name.into(), key.into_iter().collect());
+    registry
+        .identified
+        .insert(name.into(), key.into_iter().collect());
     if let Some(login) = registry.established.get(destination).cloned() {
         registry.established.insert(name.into(), login);
     }
@@ -155,7 +195,9 @@ pub fn ssh_settings(name: &str) -> Option<String> {
 pub fn is_local(name: &str) -> bool {
     let name = name.rsplit('@').next().unwrap_or(name);
     identity::host_name().is_ok_and(|host| is_host_name_of(&host, name))
-        || name.parse::<std::net::IpAddr>().is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
+        || name
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
 }
 
 /// Closes the ssh connections of this process.
@@ -164,19 +206,27 @@ pub fn close_all() {
     for login in logins.values() {
         login.control(&["-O", "exit"]);
     }
-    registry().sockets.values().for_each(|directory| drop(std::fs::remove_dir_all(directory)));
+    registry()
+        .sockets
+        .values()
+        .for_each(|directory| drop(std::fs::remove_dir_all(directory)));
 }
 
 /// Returns a working login to node `name`. The first call connects, and asks for a sudo password if one is needed.
 /// A new login must pass `verify`.
-pub fn establish(name: &str, verify: impl FnOnce(&Login) -> Result<(), RemoteError>) -> Result<Login, RemoteError> {
+pub fn establish(
+    name: &str,
+    verify: impl FnOnce(&Login) -> Result<(), RemoteError>,
+) -> Result<Login, RemoteError> {
     if let Some(login) = registry().established.get(name) {
         return Ok(login.clone());
     }
     let (mut login, mut result) = connect(name)?;
     if needs_password(&result) {
         let known = registry().password.clone();
-        let typed = std::iter::repeat_with(|| ask_password(name)).map_while(|password| password).take(2);
+        let typed = std::iter::repeat_with(|| ask_password(name))
+            .map_while(|password| password)
+            .take(2);
         for password in known.into_iter().chain(typed) {
             login.password = Some(password);
             result = login.test()?;
@@ -197,19 +247,29 @@ pub fn establish(name: &str, verify: impl FnOnce(&Login) -> Result<(), RemoteErr
 
 /// Tries the destinations and local users in turn, and returns the last attempt.
 fn connect(name: &str) -> Result<(Login, Output), RemoteError> {
-    let mut login = Login { destination: None, invoker: None, password: None, greets: false };
+    let mut login = Login {
+        destination: None,
+        invoker: None,
+        password: None,
+        greets: false,
+    };
     if is_local(name) {
         return login.test().map(|result| (login, result));
     }
     register_own_cluster();
-    let destinations = registry().destinations.get(name).cloned().unwrap_or_else(|| vec![name.into()]);
+    let destinations = registry()
+        .destinations
+        .get(name)
+        .cloned()
+        .unwrap_or_else(|| vec![name.into()]);
     let mut last = None;
     for destination in destinations {
         let mut resolved = None;
         for invoker in Invoker::candidates() {
             (login.destination, login.invoker) = (Some(destination.clone()), invoker);
             let result = login.test()?;
-            let failed_with = |text| result.status.code() == Some(SSH_FAILED) && stderr(&result).contains(text);
+            let failed_with =
+                |text| result.status.code() == Some(SSH_FAILED) && stderr(&result).contains(text);
             if failed_with("Could not resolve") {
                 last = Some((login.clone(), result));
             } else if failed_with("Permission denied") || failed_with("Host key verification") {
@@ -231,33 +291,64 @@ fn is_ready(result: &Output) -> bool {
 }
 
 fn needs_password(result: &Output) -> bool {
-    stderr(result).lines().any(|line| line.starts_with("sudo") && line.contains("is required"))
+    stderr(result)
+        .lines()
+        .any(|line| line.starts_with("sudo") && line.contains("is required"))
 }
 
 fn stderr(result: &Output) -> String {
-    String::from_utf8_lossy(&result.stderr).replace(GREETING, "").trim().to_owned()
+    String::from_utf8_lossy(&result.stderr)
+        .replace(GREETING, "")
+        .trim()
+        .to_owned()
 }
 
 fn login_timeout() -> Duration {
-    if std::fs::File::open("/dev/tty").is_ok() { INTERACTIVE_TIMEOUT } else { TIMEOUT }
+    if std::fs::File::open("/dev/tty").is_ok() {
+        INTERACTIVE_TIMEOUT
+    } else {
+        TIMEOUT
+    }
 }
 
 impl Login {
     /// Starts `hotspare node` and writes `request` to it.
     pub fn spawn(&self, request: &str, reply: Duration) -> Result<Exchange, RemoteError> {
-        let padding = " ".repeat(if self.password.is_some() { PASSWORD_PADDING } else { 0 });
-        let greeting = if self.greets { login_timeout() } else { Duration::MAX };
-        self.start(&format!("{padding}{request}\n"), Timeouts { greeting, keepalive: TIMEOUT, reply })
+        let padding = " ".repeat(if self.password.is_some() {
+            PASSWORD_PADDING
+        } else {
+            0
+        });
+        let greeting = if self.greets {
+            login_timeout()
+        } else {
+            Duration::MAX
+        };
+        self.start(
+            &format!("{padding}{request}\n"),
+            Timeouts {
+                greeting,
+                keepalive: TIMEOUT,
+                reply,
+            },
+        )
     }
 
     fn start(&self, input: &str, timeouts: Timeouts) -> Result<Exchange, RemoteError> {
-        let sudo = if self.password.is_some() { &SUDO_WITH_PASSWORD[..] } else { &["-n"] };
-        let program = std::env::current_exe().map_err(|error| RemoteError::refused(error.to_string()))?;
+        let sudo = if self.password.is_some() {
+            &SUDO_WITH_PASSWORD[..]
+        } else {
+            &["-n"]
+        };
+        let program =
+            std::env::current_exe().map_err(|error| RemoteError::refused(error.to_string()))?;
         let mut command;
         if let Some(destination) = &self.destination {
             // This form means the same in every login shell, including fish and tcsh.
             let sudo = sudo.join(" ");
-            let script = format!("[ $(id -u) = 0 ] && exec hotspare node; LC_ALL=C exec sudo {sudo} hotspare node");
+            let script = format!(
+                "[ $(id -u) = 0 ] && exec hotspare node; LC_ALL=C exec sudo {sudo} hotspare node"
+            );
             command = self.ssh();
             command.args(["-T", "--", destination, &format!("sh -c '{script}'")]);
         } else if nix::unistd::geteuid().is_root() {
@@ -265,33 +356,69 @@ impl Login {
             command.arg("node");
         } else {
             command = Command::new("sudo");
-            command.env("LC_ALL", "C").args(sudo).arg(program).arg("node");
+            command
+                .env("LC_ALL", "C")
+                .args(sudo)
+                .arg(program)
+                .arg("node");
         }
-        let password = self.password.as_ref().map(|password| format!("{password}\n")).unwrap_or_default();
-        Exchange::start(&mut command, password + input, timeouts).map_err(|error| match self.destination {
-            Some(_) => RemoteError::new(Exit::Unavailable, format!("cannot run ssh: {error}")),
-            None => RemoteError::new(Exit::NoPerm, format!("only root can run this command (sudo: {error})")),
+        let password = self
+            .password
+            .as_ref()
+            .map(|password| format!("{password}\n"))
+            .unwrap_or_default();
+        Exchange::start(&mut command, password + input, timeouts).map_err(|error| {
+            match self.destination {
+                Some(_) => RemoteError::new(Exit::Unavailable, format!("cannot run ssh: {error}")),
+                None => RemoteError::new(
+                    Exit::NoPerm,
+                    format!("only root can run this command (sudo: {error})"),
+                ),
+            }
         })
     }
 
     fn test(&self) -> Result<Output, RemoteError> {
         let greeting = login_timeout();
-        self.start("", Timeouts { greeting, keepalive: TIMEOUT, reply: greeting + TIMEOUT })?.finish()
+        self.start(
+            "",
+            Timeouts {
+                greeting,
+                keepalive: TIMEOUT,
+                reply: greeting + TIMEOUT,
+            },
+        )?
+        .finish()
     }
 
     /// Runs ssh with options that start no remote command.
     fn control(&self, options: &[&str]) -> Option<Output> {
         let destination = self.destination.as_ref()?;
-        let timeouts = Timeouts { greeting: TIMEOUT, keepalive: TIMEOUT, reply: TIMEOUT };
-        Exchange::start(self.ssh().args(options).args(["--", destination]), String::new(), timeouts).ok()?.finish().ok()
+        let timeouts = Timeouts {
+            greeting: TIMEOUT,
+            keepalive: TIMEOUT,
+            reply: TIMEOUT,
+        };
+        Exchange::start(
+            self.ssh().args(options).args(["--", destination]),
+            String::new(),
+            timeouts,
+        )
+        .ok()?
+        .finish()
+        .ok()
     }
 
     fn ssh(&self) -> Command {
         let mut command = Command::new("ssh");
         command.args(SSH_OPTIONS.into_iter().flat_map(|option| ["-o", option]));
-        let socket = self.socket_directory().map_or("none".into(), |directory| format!("{}/%C", directory.display()));
+        let socket = self.socket_directory().map_or("none".into(), |directory| {
+            format!("{}/%C", directory.display())
+        });
         command.args(["-S", &socket]);
-        self.invoker.iter().for_each(|invoker| invoker.impersonate(&mut command));
+        self.invoker
+            .iter()
+            .for_each(|invoker| invoker.impersonate(&mut command));
         command
     }
 
@@ -310,25 +437,45 @@ impl Login {
 
     /// Describes a process that exited without a reply.
     pub fn explain(&self, result: &Output) -> RemoteError {
-        let code = result.status.code().filter(|code| *code != SSH_FAILED || self.destination.is_some());
+        let code = result
+            .status
+            .code()
+            .filter(|code| *code != SSH_FAILED || self.destination.is_some());
         describe_failure(code, &stderr(result))
     }
 }
 
 fn describe_failure(status: Option<i32>, stderr: &str) -> RemoteError {
     let last = stderr.lines().last().unwrap_or("no error message").trim();
-    let forget_key = stderr.lines().map(str::trim).find(|line| line.starts_with("ssh-keygen -f"));
+    let forget_key = stderr
+        .lines()
+        .map(str::trim)
+        .find(|line| line.starts_with("ssh-keygen -f"));
     let (exit, reason) = match status {
         Some(SSH_FAILED) if stderr.contains("IDENTIFICATION HAS CHANGED") => {
             let command = forget_key.unwrap_or("ssh-keygen -R with its host name");
-            (Exit::Unavailable, format!("its ssh host key has changed; if the machine was replaced, run: {command}"))
+            (
+                Exit::Unavailable,
+                format!(
+                    "its ssh host key has changed; if the machine was replaced, run: {command}"
+                ),
+            )
         }
         Some(SSH_FAILED) => (Exit::Unavailable, format!("ssh failed: {last}")),
-        Some(64) => (Exit::Usage, "a different version of hotspare is installed; upgrade it".into()),
-        _ if last.contains("hotspare") && last.contains("not found") => (Exit::No, "hotspare is not installed".into()),
+        Some(64) => (
+            Exit::Usage,
+            "a different version of hotspare is installed; upgrade it".into(),
+        ),
+        _ if last.contains("hotspare") && last.contains("not found") => {
+            (Exit::No, "hotspare is not installed".into())
+        }
         _ if stderr.contains("sudo") => {
-            let help = "log in as root, or as a user with sudo; without a terminal, set SUDO_ASKPASS";
-            (Exit::NoPerm, format!("root privileges are required ({last}): {help}"))
+            let help =
+                "log in as root, or as a user with sudo; without a terminal, set SUDO_ASKPASS";
+            (
+                Exit::NoPerm,
+                format!("root privileges are required ({last}): {help}"),
+            )
         }
         _ => (Exit::No, last.to_owned()),
     };

@@ -29,8 +29,15 @@ pub struct Probe {
 
 impl Probe {
     fn destinations(&self) -> Vec<SocketAddr> {
-        let link = self.host.parse().map_or_else(|_| Link::Name(self.host.clone()), Link::Address);
-        resolver::lookup(&link).into_iter().flatten().map(|ip| SocketAddr::new(ip, self.port)).collect()
+        let link = self
+            .host
+            .parse()
+            .map_or_else(|_| Link::Name(self.host.clone()), Link::Address);
+        resolver::lookup(&link)
+            .into_iter()
+            .flatten()
+            .map(|ip| SocketAddr::new(ip, self.port))
+            .collect()
     }
 }
 
@@ -43,26 +50,46 @@ pub struct ProbeListener {
 impl ProbeListener {
     /// Starts listening. A TCP port that is in use already has a listener.
     pub fn start(token: u64, tcp_ports: &[u16]) -> io::Result<ProbeListener> {
-        let raw = |family| socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::Udp);
+        let raw = |family| {
+            socket(
+                family,
+                SockType::Raw,
+                SockFlag::SOCK_CLOEXEC,
+                SockProtocol::Udp,
+            )
+        };
         let (sender, arrived) = channel();
-        for descriptor in [raw(AddressFamily::Inet)?].into_iter().chain(raw(AddressFamily::Inet6).ok()) {
+        for descriptor in [raw(AddressFamily::Inet)?]
+            .into_iter()
+            .chain(raw(AddressFamily::Inet6).ok())
+        {
             let (socket, sender) = (UdpSocket::from(descriptor), sender.clone());
             std::thread::spawn(move || {
                 let mut packet = [0; 256];
                 while let Ok(length) = socket.recv(&mut packet) {
-                    let id = packet[..length].strip_suffix(&token.to_be_bytes()).and_then(|rest| rest.last_chunk());
+                    let id = packet[..length]
+                        .strip_suffix(&token.to_be_bytes())
+                        .and_then(|rest| rest.last_chunk());
                     let _ = id.map(|id| sender.send(u32::from_be_bytes(*id)));
                 }
             });
         }
         let any: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
-        let addresses = tcp_ports.iter().flat_map(|port| any.map(|ip| SocketAddr::new(ip, *port)));
-        Ok(ProbeListener { arrived, _listeners: addresses.filter_map(|it| TcpListener::bind(it).ok()).collect() })
+        let addresses = tcp_ports
+            .iter()
+            .flat_map(|port| any.map(|ip| SocketAddr::new(ip, *port)));
+        Ok(ProbeListener {
+            arrived,
+            _listeners: addresses
+                .filter_map(|it| TcpListener::bind(it).ok())
+                .collect(),
+        })
     }
 
     /// Returns the ids of the UDP probes, once none has arrived for a moment.
     pub fn finish(self) -> Vec<u32> {
-        let ids: BTreeSet<u32> = std::iter::from_fn(|| self.arrived.recv_timeout(REPEAT_INTERVAL).ok()).collect();
+        let ids: BTreeSet<u32> =
+            std::iter::from_fn(|| self.arrived.recv_timeout(REPEAT_INTERVAL).ok()).collect();
         ids.into_iter().collect()
     }
 }
@@ -71,14 +98,25 @@ impl ProbeListener {
 pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
     std::thread::scope(|scope| {
         let connect = |probe: &Probe| {
-            let connects = |to: &SocketAddr| TcpStream::connect_timeout(to, CONNECT_TIMEOUT).is_ok();
-            probe.destinations().iter().any(connects).then_some(probe.id)
+            let connects =
+                |to: &SocketAddr| TcpStream::connect_timeout(to, CONNECT_TIMEOUT).is_ok();
+            probe
+                .destinations()
+                .iter()
+                .any(connects)
+                .then_some(probe.id)
         };
-        let tcp: Vec<_> = probes.iter().filter(|it| it.tcp).map(|it| scope.spawn(move || connect(it))).collect();
+        let tcp: Vec<_> = probes
+            .iter()
+            .filter(|it| it.tcp)
+            .map(|it| scope.spawn(move || connect(it)))
+            .collect();
         let v4 = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
         let v6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
         let udp = probes.iter().filter(|probe| !probe.tcp);
-        let udp: Vec<_> = udp.flat_map(|probe| probe.destinations().into_iter().map(|to| (probe.id, to))).collect();
+        let udp: Vec<_> = udp
+            .flat_map(|probe| probe.destinations().into_iter().map(|to| (probe.id, to)))
+            .collect();
         for _ in 0..REPEATS {
             for (id, to) in &udp {
                 let payload = [&id.to_be_bytes()[..], &token.to_be_bytes()].concat();
@@ -87,6 +125,8 @@ pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
             }
             std::thread::sleep(REPEAT_INTERVAL);
         }
-        tcp.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
+        tcp.into_iter()
+            .filter_map(|thread| thread.join().ok().flatten())
+            .collect()
     })
 }

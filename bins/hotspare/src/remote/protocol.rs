@@ -154,17 +154,32 @@ impl NodeRequest {
     /// Checks whether the node prints lines while it works, up to [`super::volume::PROGRESS_END`].
     pub fn reports_progress(&self) -> bool {
         use SessionAction::{Resume, Step};
-        matches!(self, Self::Volume { .. } | Self::Session { act: Step { .. } | Resume { .. }, .. })
+        matches!(
+            self,
+            Self::Volume { .. }
+                | Self::Session {
+                    act: Step { .. } | Resume { .. },
+                    ..
+                }
+        )
     }
 
     /// Returns how long the caller waits for a node that is alive. Holding a request open is not waiting.
     pub fn timeout(&self) -> Duration {
         match self {
             // These copy or flush data, or wait for services.
-            Self::Volume { .. } | Self::Switchover { .. } | Self::Drill { .. } | Self::Leave { .. } => Duration::MAX,
-            Self::Session { act: SessionAction::Step { request, .. }, .. } => request.timeout(),
+            Self::Volume { .. }
+            | Self::Switchover { .. }
+            | Self::Drill { .. }
+            | Self::Leave { .. } => Duration::MAX,
+            Self::Session {
+                act: SessionAction::Step { request, .. },
+                ..
+            } => request.timeout(),
             Self::Host { .. } | Self::Session { .. } => Duration::MAX,
-            Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => Duration::from_secs(60),
+            Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => {
+                Duration::from_secs(60)
+            }
             _ => Duration::from_secs(600),
         }
     }
@@ -231,7 +246,11 @@ mod tests {
         use hotspare_arbiter::witness::node::{Request, facts};
         let text = String::new;
         for request in [
-            NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: 1 },
+            NodeRequest::Facts {
+                units: Vec::new(),
+                addresses: Vec::new(),
+                port: 1,
+            },
             NodeRequest::Check { text: text() },
             NodeRequest::Predict { text: text() },
             NodeRequest::Key,
@@ -239,31 +258,62 @@ mod tests {
             NodeRequest::PrimaryGroups,
             NodeRequest::Lock,
             NodeRequest::ConfigState,
-            NodeRequest::Install { text: text(), open: true },
+            NodeRequest::Install {
+                text: text(),
+                open: true,
+            },
             NodeRequest::Apply,
             NodeRequest::Start,
-            NodeRequest::Record { number: 1, text: text() },
+            NodeRequest::Record {
+                number: 1,
+                text: text(),
+            },
             NodeRequest::VoterStatus,
             NodeRequest::Leave { keep: Vec::new() },
-            NodeRequest::Session { id: 1, act: SessionAction::Hold },
-            HostAction::Withdraw { database: None, units: Vec::new(), text: None }.into(),
+            NodeRequest::Session {
+                id: 1,
+                act: SessionAction::Hold,
+            },
+            HostAction::Withdraw {
+                database: None,
+                units: Vec::new(),
+                text: None,
+            }
+            .into(),
         ] {
             let understood: Request = serde_json::from_value(serde_json::json!(request)).unwrap();
-            assert!(!format!("{understood:?}").contains("Unsupported"), "{request:?}");
+            assert!(
+                !format!("{understood:?}").contains("Unsupported"),
+                "{request:?}"
+            );
         }
         let reply = serde_json::from_value(
-            facts(hotspare_config::PATH.as_ref()).unwrap_or_else(|failure| panic!("{}", failure.message)),
+            facts(hotspare_config::PATH.as_ref())
+                .unwrap_or_else(|failure| panic!("{}", failure.message)),
         )
         .unwrap();
-        assert!(matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang")));
+        assert!(
+            matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
+        );
     }
 
     #[test]
     fn releases_with_and_without_a_recipient_understand_each_other() {
-        for request in [NodeRequest::Apply, NodeRequest::Listen { token: u64::MAX, tcp_ports: vec![1] }] {
-            let old: Envelope = serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
+        for request in [
+            NodeRequest::Apply,
+            NodeRequest::Listen {
+                token: u64::MAX,
+                tcp_ports: vec![1],
+            },
+        ] {
+            let old: Envelope =
+                serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
             assert!(old.request == request && old.recipient.is_none());
-            let new = serde_json::to_string(&Envelope { recipient: Some(Recipient::default()), ..old }).unwrap();
+            let new = serde_json::to_string(&Envelope {
+                recipient: Some(Recipient::default()),
+                ..old
+            })
+            .unwrap();
             assert_eq!(serde_json::from_str::<NodeRequest>(&new).unwrap(), request);
         }
     }

@@ -25,7 +25,10 @@ pub struct Recipient {
 
 impl Recipient {
     pub fn selector(&self) -> ClusterSelector<'_> {
-        ClusterSelector { names: &self.cluster_names, keys: &self.cluster }
+        ClusterSelector {
+            names: &self.cluster_names,
+            keys: &self.cluster,
+        }
     }
 }
 
@@ -37,7 +40,11 @@ pub struct Machine {
 }
 
 fn cluster_keys(config: &Config) -> BTreeSet<String> {
-    config.nodes.iter().map(|node| format_public_key(&node.key)).collect()
+    config
+        .nodes
+        .iter()
+        .map(|node| format_public_key(&node.key))
+        .collect()
 }
 
 pub fn is_host_name_of(host: &str, node: &str) -> bool {
@@ -54,18 +61,27 @@ impl Machine {
     pub fn local() -> Result<Machine, Failure> {
         let config = node::config();
         // The daemons may get their key from another path, as a credential.
-        let configured = || Some(format_public_key(&identity::this_node(config.as_ref()?, None).ok()?.key));
+        let configured = || {
+            Some(format_public_key(
+                &identity::this_node(config.as_ref()?, None).ok()?.key,
+            ))
+        };
         let active = key::public(identity::KEY).ok().or_else(configured);
         Ok(Machine {
             host: identity::host_name()?,
-            keys: active.into_iter().chain(key::public(key::SPARE).ok()).collect(),
+            keys: active
+                .into_iter()
+                .chain(key::public(key::SPARE).ok())
+                .collect(),
             cluster: config.as_ref().map(cluster_keys).unwrap_or_default(),
         })
     }
 
     /// Fails if `request` is meant for another machine.
     pub fn accept(&self, recipient: &Recipient, request: &NodeRequest) -> Result<(), Failure> {
-        let Some(name) = &recipient.name else { return Ok(()) };
+        let Some(name) = &recipient.name else {
+            return Ok(());
+        };
         if !self.keys.is_disjoint(&recipient.keys) {
             return Ok(());
         }
@@ -75,9 +91,13 @@ impl Machine {
         let is_blank = self.keys.is_empty() && self.cluster.is_empty();
         let needs_no_key = match request {
             // A caller that has missed a change of this key must be able to catch up.
-            NodeRequest::Lock | NodeRequest::ConfigState => is_blank || !self.cluster.is_disjoint(&recipient.cluster),
+            NodeRequest::Lock | NodeRequest::ConfigState => {
+                is_blank || !self.cluster.is_disjoint(&recipient.cluster)
+            }
             // A reinstalled node can be removed without replacing it first.
-            NodeRequest::PrimaryGroups | NodeRequest::VoterStatus | NodeRequest::Leave { .. } => is_blank,
+            NodeRequest::PrimaryGroups | NodeRequest::VoterStatus | NodeRequest::Leave { .. } => {
+                is_blank
+            }
             _ => false,
         };
         if needs_no_key || recipient.keys.is_empty() {
@@ -98,7 +118,11 @@ mod tests {
     #[test]
     fn only_the_expected_machine_accepts_a_request() {
         let set = |keys: &str| keys.chars().map(String::from).collect();
-        let requests = [NodeRequest::Apply, NodeRequest::Leave { keep: Vec::new() }, NodeRequest::ConfigState];
+        let requests = [
+            NodeRequest::Apply,
+            NodeRequest::Leave { keep: Vec::new() },
+            NodeRequest::ConfigState,
+        ];
         for (case, expected, host, keys, cluster, accepted) in [
             ("the node", "b", "beta", "b", "ab", [true; 3]),
             ("another host name", "b", "localhost", "b", "ab", [true; 3]),
@@ -106,8 +130,22 @@ mod tests {
             ("setup", "", "beta.example.org", "", "", [true; 3]),
             ("setup on another machine", "", "alpha", "", "", [false; 3]),
             ("another node", "b", "alpha", "a", "ab", [false; 3]),
-            ("a namesake in another cluster", "b", "beta", "y", "xy", [false; 3]),
-            ("its predecessor or successor", "b", "beta", "n", "an", [false, false, true]),
+            (
+                "a namesake in another cluster",
+                "b",
+                "beta",
+                "y",
+                "xy",
+                [false; 3],
+            ),
+            (
+                "its predecessor or successor",
+                "b",
+                "beta",
+                "n",
+                "an",
+                [false, false, true],
+            ),
             ("reinstalled", "b", "beta", "", "", [false, true, true]),
         ] {
             let recipient = Recipient {
@@ -116,8 +154,18 @@ mod tests {
                 cluster: set("ab"),
                 ..Recipient::default()
             };
-            let machine = Machine { host: host.into(), keys: set(keys), cluster: set(cluster) };
-            assert_eq!(requests.each_ref().map(|it| machine.accept(&recipient, it).is_ok()), accepted, "{case}");
+            let machine = Machine {
+                host: host.into(),
+                keys: set(keys),
+                cluster: set(cluster),
+            };
+            assert_eq!(
+                requests
+                    .each_ref()
+                    .map(|it| machine.accept(&recipient, it).is_ok()),
+                accepted,
+                "{case}"
+            );
         }
     }
 }

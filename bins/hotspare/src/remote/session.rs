@@ -13,7 +13,10 @@ pub enum SessionAction {
     /// Opens the session and excludes others. It ends when standard input is closed or its keepalives stop.
     Hold,
     /// Stores `recovery`, and then runs `request`.
-    Step { request: Box<NodeRequest>, recovery: Box<Recovery> },
+    Step {
+        request: Box<NodeRequest>,
+        recovery: Box<Recovery>,
+    },
     /// Runs the stored recovery now. Without `force`, one that has to wait for a primary is left to the watcher.
     Resume { force: bool },
     /// Runs the stored recovery when the session has ended. The node starts this itself, in a transient unit.
@@ -35,7 +38,11 @@ pub enum HostAction {
     /// Fails unless these units keep running. Read-only.
     CheckUnits { units: Vec<String> },
     /// Undoes `setup`: leaves the cluster, makes `database` standalone, starts `units`, and restores the file `text`.
-    Withdraw { database: Option<String>, units: Vec<String>, text: Option<String> },
+    Withdraw {
+        database: Option<String>,
+        units: Vec<String>,
+        text: Option<String>,
+    },
 }
 
 impl From<HostAction> for NodeRequest {
@@ -84,7 +91,11 @@ impl StandbyWait {
 
 impl Recovery {
     pub fn is_empty(&self) -> bool {
-        self.undo.is_empty() && self.commit.as_ref().is_none_or(|commit| commit.finish.is_empty())
+        self.undo.is_empty()
+            && self
+                .commit
+                .as_ref()
+                .is_none_or(|commit| commit.finish.is_empty())
     }
 
     /// Finishes a committed change, and undoes any other. `is_installed` compares a text with the configuration file.
@@ -95,7 +106,11 @@ impl Recovery {
         execute: impl Fn(&NodeRequest) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut result = Ok(());
-        if let Some(commit) = self.commit.as_ref().filter(|commit| is_installed(&commit.text)) {
+        if let Some(commit) = self
+            .commit
+            .as_ref()
+            .filter(|commit| is_installed(&commit.text))
+        {
             // The request may have been interrupted after it wrote the file. If it fails, it restores the old one.
             result = execute(&commit.request);
             if is_installed(&commit.text) {
@@ -103,7 +118,11 @@ impl Recovery {
                 return commit.finish.iter().map(execute).fold(Ok(()), Result::and);
             }
         }
-        self.undo.iter().rev().map(execute).fold(result, Result::and)
+        self.undo
+            .iter()
+            .rev()
+            .map(execute)
+            .fold(result, Result::and)
     }
 }
 
@@ -119,8 +138,14 @@ mod tests {
             (false, Some(false), [true, false]),
             (false, Some(true), [false, false]),
         ] {
-            let wait = StandbyWait { group: "default".into(), has_data };
-            assert_eq!([Duration::ZERO, STANDBY_DELAY].map(|waited| wait.must_wait(is_new_term, waited)), waits);
+            let wait = StandbyWait {
+                group: "default".into(),
+                has_data,
+            };
+            assert_eq!(
+                [Duration::ZERO, STANDBY_DELAY].map(|waited| wait.must_wait(is_new_term, waited)),
+                waits
+            );
         }
     }
 }

@@ -13,7 +13,8 @@ use std::sync::mpsc::{Sender, channel};
 /// Runs a request on node `name` and returns its reply.
 pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
     let reply = spawn(name, request)?.finish()?;
-    if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply) {
+    if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply)
+    {
         login::add_key(name, text);
     }
     Ok(reply)
@@ -22,17 +23,30 @@ pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError>
 /// Runs a [`NodeRequest::Facts`] at an ssh destination. Returns the node's name, under which later requests reach it.
 pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
     let login = login::establish(destination, |_| Ok(()))?;
-    let NodeReply::Facts(facts) = send(login, destination, Recipient::default(), request)?.finish()? else {
-        return Err(RemoteError::refused("a different version of hotspare is installed".into()));
+    let NodeReply::Facts(facts) =
+        send(login, destination, Recipient::default(), request)?.finish()?
+    else {
+        return Err(RemoteError::refused(
+            "a different version of hotspare is installed".into(),
+        ));
     };
     let short = facts.host.split('.').next().unwrap_or_default();
-    let name = if facts.host == destination { destination } else { short }.to_owned();
+    let name = if facts.host == destination {
+        destination
+    } else {
+        short
+    }
+    .to_owned();
     login::adopt(destination, &name, facts.key.clone());
     Ok((name, *facts))
 }
 
 /// Returns the facts of an identified machine as a witness of this cluster, which leave out its other clusters.
-pub fn witness_facts(name: &str, facts: Facts, request: &NodeRequest) -> Result<Facts, RemoteError> {
+pub fn witness_facts(
+    name: &str,
+    facts: Facts,
+    request: &NodeRequest,
+) -> Result<Facts, RemoteError> {
     if facts.clusters.as_ref().is_none_or(Vec::is_empty) {
         return Ok(facts);
     }
@@ -57,10 +71,23 @@ pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteErr
     send(login, name, login::recipient(name), request)
 }
 
-fn send(login: Login, name: &str, recipient: Recipient, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
-    let envelope = Envelope { request: request.clone(), recipient: Some(recipient) };
+fn send(
+    login: Login,
+    name: &str,
+    recipient: Recipient,
+    request: &NodeRequest,
+) -> Result<PendingCall, RemoteError> {
+    let envelope = Envelope {
+        request: request.clone(),
+        recipient: Some(recipient),
+    };
     let line = serde_json::to_string(&envelope).expect("serialization cannot fail");
-    Ok(PendingCall { exchange: login.spawn(&line, request.timeout())?, refusal: None, name: name.into(), login })
+    Ok(PendingCall {
+        exchange: login.spawn(&line, request.timeout())?,
+        refusal: None,
+        name: name.into(),
+        login,
+    })
 }
 
 /// Fails if a machine whose release ignores the recipient of a request is another node of the cluster, or would
@@ -69,14 +96,19 @@ fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> 
     if login.greets && (login::is_candidate(name) || login::is_local(name)) {
         return Ok(());
     }
-    let request = NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: PORT_DEFAULT };
+    let request = NodeRequest::Facts {
+        units: Vec::new(),
+        addresses: Vec::new(),
+        port: PORT_DEFAULT,
+    };
     match send(login.clone(), name, Recipient::default(), &request)?.finish() {
         Ok(NodeReply::Facts(facts)) if !login.greets && login::is_other_node(&facts.host, name) => {
             Err(RemoteError::refused(wrong_machine(name, &facts.host)))
         }
-        Ok(NodeReply::Facts(facts)) if facts.clusters.is_none() && has_other_cluster(&facts, name) => {
-            let reason =
-                "it also votes in another cluster, which its release cannot tell from this one\nUpgrade it first.";
+        Ok(NodeReply::Facts(facts))
+            if facts.clusters.is_none() && has_other_cluster(&facts, name) =>
+        {
+            let reason = "it also votes in another cluster, which its release cannot tell from this one\nUpgrade it first.";
             Err(RemoteError::refused(reason.into()))
         }
         result => result.map(drop),
@@ -85,8 +117,14 @@ fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> 
 
 /// Returns whether the `cluster.kdl` of node `name` is not the file with which it takes part in this cluster.
 fn has_other_cluster(facts: &Facts, name: &str) -> bool {
-    let Some(text) = &facts.text else { return facts.runs && !login::is_candidate(name) };
-    Config::parse(PATH, text).is_ok_and(|config| !login::recipient(name).selector().matches(&config, Some(name)))
+    let Some(text) = &facts.text else {
+        return facts.runs && !login::is_candidate(name);
+    };
+    Config::parse(PATH, text).is_ok_and(|config| {
+        !login::recipient(name)
+            .selector()
+            .matches(&config, Some(name))
+    })
 }
 
 /// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a
@@ -94,7 +132,10 @@ fn has_other_cluster(facts: &Facts, name: &str) -> bool {
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
     let mut call = spawn(name, request)?;
     // Shell startup files may print lines of their own.
-    if std::iter::repeat_with(|| call.line()).take_while(|line| !line.is_empty()).any(|line| line == READY) {
+    if std::iter::repeat_with(|| call.line())
+        .take_while(|line| !line.is_empty())
+        .any(|line| line == READY)
+    {
         return Ok(Some(call));
     }
     match call.finish() {
@@ -106,8 +147,12 @@ pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, Re
 impl PendingCall {
     /// Reads the next line of output. Returns an empty string at the end or after an error, which `finish` reports.
     pub fn line(&mut self) -> String {
-        let line = std::iter::from_fn(|| self.exchange.line()).find(|line| !line.is_empty()).unwrap_or_default();
-        let Ok(NodeReply::Refused { reason }) = serde_json::from_str(&line) else { return line };
+        let line = std::iter::from_fn(|| self.exchange.line())
+            .find(|line| !line.is_empty())
+            .unwrap_or_default();
+        let Ok(NodeReply::Refused { reason }) = serde_json::from_str(&line) else {
+            return line;
+        };
         self.refusal = Some(reason);
         String::new()
     }
@@ -126,11 +171,17 @@ impl PendingCall {
             return Err(RemoteError::refused(reason));
         }
         let stdout = String::from_utf8_lossy(&done.stdout);
-        let last = stdout.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
+        let last = stdout
+            .lines()
+            .rev()
+            .find(|line| !line.trim().is_empty())
+            .unwrap_or_default();
         match serde_json::from_str(last) {
             Ok(NodeReply::Refused { reason }) => Err(RemoteError::refused(reason)),
             Ok(reply) => {
-                let more = stdout.lines().filter(|line| *line != last && !line.trim().is_empty());
+                let more = stdout
+                    .lines()
+                    .filter(|line| *line != last && !line.trim().is_empty());
                 more.for_each(|line| eprintln!("hotspare: {}: {line}", self.name));
                 Ok(reply)
             }

@@ -12,7 +12,10 @@ pub const PROGRESS_END: &str = "end";
 
 /// Reports progress to the command, and returns whether it is still listening.
 pub fn report_progress(percent: u64) -> bool {
-    matches!(hotspare_daemon::try_print(format!("{PROGRESS}{percent}\n")), Ok(true))
+    matches!(
+        hotspare_daemon::try_print(format!("{PROGRESS}{percent}\n")),
+        Ok(true)
+    )
 }
 
 /// One step on one node. The request also carries the volume's name and a configuration, which may be a draft.
@@ -193,7 +196,9 @@ pub struct VolumeState {
 
 impl VolumeState {
     pub fn is_primary(&self) -> bool {
-        self.group.as_ref().is_some_and(|group| group.role == Role::Primary)
+        self.group
+            .as_ref()
+            .is_some_and(|group| group.role == Role::Primary)
     }
 
     /// Returns the in-sync set as this node knows it.

@@ -21,26 +21,46 @@ pub struct Absence {
 /// Returns whether the machine at `address` refuses a TCP connection or answers a ping.
 pub fn is_up(address: SocketAddr) -> bool {
     let timeout = PROBE_TIMEOUT.as_secs_f32().to_string();
-    TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-        || output("ping", &["-nqc1", "-W", &timeout, &address.ip().to_string()]).is_some()
+    TcpStream::connect_timeout(&address, PROBE_TIMEOUT)
+        .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        || output(
+            "ping",
+            &["-nqc1", "-W", &timeout, &address.ip().to_string()],
+        )
+        .is_some()
 }
 
 /// Explains why the daemon at `port` of node `name` does not answer, if its machine is known to be up.
 pub fn explain(snapshot: &Snapshot, name: &str, port: Port) -> Option<Absence> {
     let is_voter = matches!(port, Port::Arbiter);
-    let applies = |reason: &Reason| reason.cause == Cause::ConfigDiffers || (is_voter && reason.restricts());
-    if let Some((_, reason)) = snapshot.voter_problems().find(|(node, reason)| *node == name && applies(reason)) {
+    let applies =
+        |reason: &Reason| reason.cause == Cause::ConfigDiffers || (is_voter && reason.restricts());
+    if let Some((_, reason)) = snapshot
+        .voter_problems()
+        .find(|(node, reason)| *node == name && applies(reason))
+    {
         return Some(from_report(name, reason));
     }
 
-    let daemon = if is_voter { "hotspare-arbiter" } else { "hotspare-leased" };
+    let daemon = if is_voter {
+        "hotspare-arbiter"
+    } else {
+        "hotspare-leased"
+    };
     if name == snapshot.me {
         let reason = match is_voter {
-            true => missing_arbiter(snapshot).unwrap_or_else(|| format!("{daemon} on {name} does not vote")),
+            true => missing_arbiter(snapshot)
+                .unwrap_or_else(|| format!("{daemon} on {name} does not vote")),
             false => missing_lease_client(snapshot)?,
         };
-        let fix = reason.rsplit(": ").next().filter(|fix| fix.starts_with("systemctl "));
-        let action = format!("on {name}, run `{}`", fix.unwrap_or(&format!("systemctl status {daemon}")));
+        let fix = reason
+            .rsplit(": ")
+            .next()
+            .filter(|fix| fix.starts_with("systemctl "));
+        let action = format!(
+            "on {name}, run `{}`",
+            fix.unwrap_or(&format!("systemctl status {daemon}"))
+        );
         return Some(Absence { reason, action });
     }
 
@@ -56,11 +76,18 @@ pub fn explain(snapshot: &Snapshot, name: &str, port: Port) -> Option<Absence> {
 fn from_report(name: &str, reason: &Reason) -> Absence {
     let action = match reason.cause {
         Cause::Backoff => format!("wait until {name} has joined"),
-        Cause::NoQuorum => format!("wait until {name} has joined, for which it must reach those voters"),
+        Cause::NoQuorum => {
+            format!("wait until {name} has joined, for which it must reach those voters")
+        }
         Cause::ConfigDiffers => {
-            format!("if {name} was reinstalled, run `hotspare replace-node {name}`; otherwise, `hotspare config sync`")
+            format!(
+                "if {name} was reinstalled, run `hotspare replace-node {name}`; otherwise, `hotspare config sync`"
+            )
         }
         _ => format!("on {name}, run `hotspare status`"),
     };
-    Absence { reason: format!("{name} does not vote: {}", reason.text), action }
+    Absence {
+        reason: format!("{name} does not vote: {}", reason.text),
+        action,
+    }
 }

@@ -60,7 +60,9 @@ struct Record {
 }
 
 fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    String::deserialize(from)?
+        .parse()
+        .map_err(serde::de::Error::custom)
 }
 
 /// An event, timed in milliseconds since the start of the outage.
@@ -101,26 +103,41 @@ pub struct Timeline {
 pub fn journal(units: &[String]) -> Result<String, Failure> {
     let mut command = Command::new("journalctl");
     command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
-    command.arg(format!("--output-fields={FIELDS}")).args(journal::all_matches());
+    command
+        .arg(format!("--output-fields={FIELDS}"))
+        .args(journal::all_matches());
     for unit in units {
-        command.args(["+", "_PID=1"]).args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
+        command
+            .args(["+", "_PID=1"])
+            .args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
         command.arg(format!("UNIT={unit}"));
     }
-    let done = command.output().map_err(Exit::Unavailable.context("cannot run journalctl"))?;
+    let done = command
+        .output()
+        .map_err(Exit::Unavailable.context("cannot run journalctl"))?;
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
 pub fn local_history(group: &str) -> Result<Vec<FailoverRecord>, Failure> {
-    let all = moves::read(Path::new(FILE)).map_err(Exit::IoErr.context(format!("cannot read {FILE}")))?;
+    let all =
+        moves::read(Path::new(FILE)).map_err(Exit::IoErr.context(format!("cannot read {FILE}")))?;
     Ok(all.into_iter().filter(|one| one.group == group).collect())
 }
 
 /// Returns the active configuration and the named group.
 pub fn find(group: &str) -> Result<(Config, Group), Failure> {
-    let config = node::config().ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
+    let config = node::config()
+        .ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
     let Some(of) = config.group(group).cloned() else {
-        let known: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
-        let why = format!("unknown group \"{group}\" (configured groups: {})", known.join(", "));
+        let known: Vec<_> = config
+            .groups
+            .iter()
+            .map(|group| group.name.as_str())
+            .collect();
+        let why = format!(
+            "unknown group \"{group}\" (configured groups: {})",
+            known.join(", ")
+        );
         return Err(Failure::new(Exit::Usage, why));
     };
     Ok((config, of))
@@ -128,19 +145,34 @@ pub fn find(group: &str) -> Result<(Config, Group), Failure> {
 
 /// Formats milliseconds since the Unix epoch in the local time zone.
 pub fn date(ms: u64) -> String {
-    let at = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()).unwrap_or_default()
+    let at = i64::try_from(ms)
+        .ok()
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    at.map(|at| {
+        at.to_zoned(jiff::tz::TimeZone::system())
+            .strftime("%Y-%m-%d %H:%M:%S")
+            .to_string()
+    })
+    .unwrap_or_default()
 }
 
 /// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
 pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timeline> {
     let (mut records, mut away) = (Vec::new(), Vec::new());
     for node in &config.nodes {
-        match remote::call(&node.name, &NodeRequest::Journal { units: relevant_units(of) }) {
+        match remote::call(
+            &node.name,
+            &NodeRequest::Journal {
+                units: relevant_units(of),
+            },
+        ) {
             Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
             Ok(_) => away.push(node.name.clone()),
             Err(error) => {
-                eprintln!("hotspare: cannot read the journal of {}: {}", node.name, error.reason);
+                eprintln!(
+                    "hotspare: cannot read the journal of {}: {}",
+                    node.name, error.reason
+                );
                 away.push(node.name.clone());
             }
         }
@@ -151,25 +183,48 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timelin
 }
 
 fn read(text: &str, node: &str) -> Vec<Record> {
-    let records = text.lines().filter_map(|line| serde_json::from_str::<Record>(line).ok());
-    records.map(|record| Record { node: node.to_owned(), ..record }).collect()
+    let records = text
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Record>(line).ok());
+    records
+        .map(|record| Record {
+            node: node.to_owned(),
+            ..record
+        })
+        .collect()
 }
 
 /// Builds a timeline from records that are sorted by time.
-fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) -> Option<Timeline> {
+fn build(
+    config: &Config,
+    group: &Group,
+    epoch: Option<u64>,
+    records: &[Record],
+) -> Option<Timeline> {
     let own = || records.iter().filter(|record| record.group == group.name);
     let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
-    let wanted = |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
-    let granted = own().filter(|record| record.id == id::ACQUIRED).rfind(wanted)?;
+    let wanted =
+        |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
+    let granted = own()
+        .filter(|record| record.id == id::ACQUIRED)
+        .rfind(wanted)?;
     let epoch = number(granted);
     let names = |record: &&Record| {
         let of_ours = group.candidates.contains(&record.holder) && number(record) != epoch;
-        of_ours && record.at <= granted.at && [id::ACQUIRED, id::ARBITER_REGISTER].contains(&record.id.as_str())
+        of_ours
+            && record.at <= granted.at
+            && [id::ACQUIRED, id::ARBITER_REGISTER].contains(&record.id.as_str())
     };
-    let from = own().rfind(names).map(|record| record.holder.clone()).unwrap_or_default();
-    let up = own().find(|record| record.id == id::ROLE_UP && number(record) == epoch && record.at >= granted.at);
-    let next =
-        own().find(|record| record.id == id::ACQUIRED && record.at > granted.at).map_or(u64::MAX, |next| next.at);
+    let from = own()
+        .rfind(names)
+        .map(|record| record.holder.clone())
+        .unwrap_or_default();
+    let up = own().find(|record| {
+        record.id == id::ROLE_UP && number(record) == epoch && record.at >= granted.at
+    });
+    let next = own()
+        .find(|record| record.id == id::ACQUIRED && record.at > granted.at)
+        .map_or(u64::MAX, |next| next.at);
     let answered = own().find(|record| {
         record.id == id::ADDRESS_FIRST_RESPONSE
             && record.node == granted.node
@@ -182,10 +237,12 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
             && !record.peer.is_empty()
             && record.at >= granted.at
     });
-    let last_served = restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
+    let last_served =
+        restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
     let (logged_at, logged) = outage_start(group, records, granted, &from);
     // A stop that the old primary logged is exact, unless clients had lost the service before it.
-    let observed = last_served.filter(|at| logged.is_none() || at + OBSERVATION_SLACK_US < logged_at);
+    let observed =
+        last_served.filter(|at| logged.is_none() || at + OBSERVATION_SLACK_US < logged_at);
     let began = observed.unwrap_or(logged_at).min(granted.at);
     let first = match (logged, observed) {
         (Some(record), None) => describe(record, &group.name),
@@ -194,10 +251,20 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
         (None, _) => LAST_SEEN.into(),
     };
     let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
-    let ms =
-        |at: u64| i64::try_from(at).unwrap_or(i64::MAX).saturating_sub(i64::try_from(began).unwrap_or(i64::MAX)) / 1000;
-    let mut timeline_events = vec![TimelineEvent { ms: 0, node: from.clone(), what: first }];
-    let entries = records.iter().filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
+    let ms = |at: u64| {
+        i64::try_from(at)
+            .unwrap_or(i64::MAX)
+            .saturating_sub(i64::try_from(began).unwrap_or(i64::MAX))
+            / 1000
+    };
+    let mut timeline_events = vec![TimelineEvent {
+        ms: 0,
+        node: from.clone(),
+        what: first,
+    }];
+    let entries = records
+        .iter()
+        .filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
     let entries = entries.chain(answered.filter(|record| record.at > end));
     timeline_events.extend(entries.map(|record| TimelineEvent {
         ms: ms(record.at),
@@ -224,12 +291,29 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
 }
 
 /// Returns the record with which the old primary stopped and its time, or else only when it was last seen.
-fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from: &str) -> (u64, Option<&'a Record>) {
+fn outage_start<'a>(
+    group: &Group,
+    records: &'a [Record],
+    granted: &Record,
+    from: &str,
+) -> (u64, Option<&'a Record>) {
     let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
-    let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
-    let ends = [id::SWITCHOVER_STARTED, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
+    let before = || {
+        records
+            .iter()
+            .filter(near)
+            .filter(|record| record.at <= granted.at && record.node == from)
+    };
+    let ends = [
+        id::SWITCHOVER_STARTED,
+        id::LOST,
+        id::GATE_BEGIN_STOP,
+        id::RELEASED,
+    ];
     // A gate that began to stop and then got its renewal has gone on serving.
-    let is_up = |record: &&Record| record.group == group.name && [id::ROLE_UP, id::GATE_RESUMED].contains(&&*record.id);
+    let is_up = |record: &&Record| {
+        record.group == group.name && [id::ROLE_UP, id::GATE_RESUMED].contains(&&*record.id)
+    };
     let last_up = before().rfind(is_up).map_or(0, |up| up.at);
     let end = before().find(|record| {
         record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
@@ -239,40 +323,77 @@ fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from
         return (end.at, Some(end));
     }
     let silent = |record: &Record| {
-        record.at.checked_sub(record.silent_us.parse().ok().or_else(|| legacy::silence_us(&record.reason))?)
+        record.at.checked_sub(
+            record
+                .silent_us
+                .parse()
+                .ok()
+                .or_else(|| legacy::silence_us(&record.reason))?,
+        )
     };
     let late = [id::PEER_LATE, id::PEER_DEAD];
-    let last_seen = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
-    let last_seen =
-        last_seen.filter_map(silent).filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at).max();
+    let last_seen = records
+        .iter()
+        .filter(|record| record.peer == from && late.contains(&record.id.as_str()));
+    let last_seen = last_seen
+        .filter_map(silent)
+        .filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at)
+        .max();
     let wrote = before().map(|record| record.at).max();
     // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
-    let suspects =
-        |record: &&Record| record.id == id::HOLDER_NOT_RENEWING && record.group == group.name && record.peer == from;
-    let suspected = records.iter().filter(near).filter(suspects).rfind(|record| record.at <= granted.at);
-    let unrenewed = u64::try_from((group.timetable.lease - group.timetable.expiry_margin()).as_micros()).ok();
+    let suspects = |record: &&Record| {
+        record.id == id::HOLDER_NOT_RENEWING && record.group == group.name && record.peer == from
+    };
+    let suspected = records
+        .iter()
+        .filter(near)
+        .filter(suspects)
+        .rfind(|record| record.at <= granted.at);
+    let unrenewed =
+        u64::try_from((group.timetable.lease - group.timetable.expiry_margin()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
-    (last_seen.max(wrote).max(renewed).unwrap_or(granted.at), None)
+    (
+        last_seen.max(wrote).max(renewed).unwrap_or(granted.at),
+        None,
+    )
 }
 
 /// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
 fn relevant_units(group: &Group) -> Vec<String> {
-    group.units.iter().cloned().chain((0..group.probes.len()).map(|n| group.probe_unit(n))).collect()
+    group
+        .units
+        .iter()
+        .cloned()
+        .chain((0..group.probes.len()).map(|n| group.probe_unit(n)))
+        .collect()
 }
 
 /// Returns whether the record belongs in the timeline.
 fn is_relevant(record: &Record, group: &Group) -> bool {
-    let noise =
-        [id::ARBITER_REGISTER, id::BID_STARTED, id::BID_LOST, id::REFRESHED, id::VOTER_BACK, id::ARBITER_JOINED];
-    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str()) && relevant_units(group).contains(&record.unit);
+    let noise = [
+        id::ARBITER_REGISTER,
+        id::BID_STARTED,
+        id::BID_LOST,
+        id::REFRESHED,
+        id::VOTER_BACK,
+        id::ARBITER_JOINED,
+    ];
+    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str())
+        && relevant_units(group).contains(&record.unit);
     // systemd logs a start that an unmet condition skipped with the same message ID as a real one.
-    unit && !record.text.contains("skipped") || record.group == group.name && !noise.contains(&record.id.as_str())
+    unit && !record.text.contains("skipped")
+        || record.group == group.name && !noise.contains(&record.id.as_str())
 }
 
 fn describe(record: &Record, group: &str) -> String {
-    let message = record.text.strip_prefix(&format!("{group}: ")).unwrap_or(&record.text);
+    let message = record
+        .text
+        .strip_prefix(&format!("{group}: "))
+        .unwrap_or(&record.text);
     match record.id.as_str() {
-        STARTED if record.unit.starts_with("cluster-probe-") => format!("probe succeeded ({})", record.unit),
+        STARTED if record.unit.starts_with("cluster-probe-") => {
+            format!("probe succeeded ({})", record.unit)
+        }
         STARTED => format!("{} has started", record.unit),
         STOPPED => format!("{} has stopped", record.unit),
         FAILED => format!("{} has failed", record.unit),
@@ -283,7 +404,12 @@ fn describe(record: &Record, group: &str) -> String {
 impl Timeline {
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.title());
-        let width = self.timeline_events.iter().map(|moment| moment.node.len()).max().unwrap_or_default();
+        let width = self
+            .timeline_events
+            .iter()
+            .map(|moment| moment.node.len())
+            .max()
+            .unwrap_or_default();
         for TimelineEvent { ms, node, what } in &self.timeline_events {
             text += &format!("{ms:>7} ms  {node:<width$}  {what}\n");
         }
@@ -291,8 +417,18 @@ impl Timeline {
     }
 
     pub fn title(&self) -> String {
-        let from = if self.from.is_empty() { "(none)" } else { &self.from };
-        format!("{}: {from} -> {}, {} (epoch {})", self.group, self.to, date(self.began_ms), self.epoch)
+        let from = if self.from.is_empty() {
+            "(none)"
+        } else {
+            &self.from
+        };
+        format!(
+            "{}: {from} -> {}, {} (epoch {})",
+            self.group,
+            self.to,
+            date(self.began_ms),
+            self.epoch
+        )
     }
 
     /// Returns the time from the lease grant until the group was fully up.
@@ -302,13 +438,26 @@ impl Timeline {
 
     /// Summarises the outage and its phases.
     pub fn summary(&self) -> String {
-        let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
+        let span = |ms: u64| {
+            if ms < 1000 {
+                format!("{ms} ms")
+            } else {
+                assessment::span(ms)
+            }
+        };
         // The node may have kept serving for a moment after it was last seen.
-        let most = if self.estimated || self.observed { "about " } else { "" };
+        let most = if self.estimated || self.observed {
+            "about "
+        } else {
+            ""
+        };
         let granted = span(self.granted_ms);
         // A later first response only means that no client was waiting.
-        let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
-        let answered = answered.map(|ms| format!("; first response to a client after {}", span(ms)));
+        let answered = self
+            .answered_ms
+            .filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
+        let answered =
+            answered.map(|ms| format!("; first response to a client after {}", span(ms)));
         let answered = answered.unwrap_or_default();
         match self.out_ms {
             Some(out) => {
@@ -319,7 +468,10 @@ impl Timeline {
                     self.to
                 )
             }
-            None => format!("{} acquired the lease after {granted}, but the group did not finish starting", self.to),
+            None => format!(
+                "{} acquired the lease after {granted}, but the group did not finish starting",
+                self.to
+            ),
         }
     }
 }
@@ -337,7 +489,11 @@ mod tests {
     }
 
     fn timeline_of(records: &[Record], epoch: Option<u64>) -> Timeline {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
         build(&config, &config.groups[0], epoch, records).unwrap()
     }
 
@@ -348,20 +504,39 @@ mod tests {
     #[test]
     fn a_stop_that_a_renewal_cancelled_does_not_start_the_outage() {
         let mut records = records();
-        let up = records.iter().position(|record| record.id == id::ROLE_UP).unwrap();
+        let up = records
+            .iter()
+            .position(|record| record.id == id::ROLE_UP)
+            .unwrap();
         for (id, later) in [(id::GATE_RESUMED, 2000), (id::GATE_BEGIN_STOP, 1000)] {
-            records.insert(up + 1, Record { id: id.into(), at: records[up].at + later, ..records[up].clone() });
+            records.insert(
+                up + 1,
+                Record {
+                    id: id.into(),
+                    at: records[up].at + later,
+                    ..records[up].clone()
+                },
+            );
         }
-        assert_eq!(timeline_of(&records, Some(2)).out_ms, timeline(Some(2)).out_ms);
+        assert_eq!(
+            timeline_of(&records, Some(2)).out_ms,
+            timeline(Some(2)).out_ms
+        );
     }
 
     #[test]
     fn a_power_cut_starts_when_the_node_was_last_seen() {
         let timeline = timeline(Some(2));
-        assert_eq!((timeline.from.as_str(), timeline.to.as_str()), ("alpha", "beta"));
+        assert_eq!(
+            (timeline.from.as_str(), timeline.to.as_str()),
+            ("alpha", "beta")
+        );
         assert_eq!((timeline.granted_ms, timeline.out_ms), (1439, Some(1567)));
-        let entries: Vec<_> =
-            timeline.timeline_events.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
+        let entries: Vec<_> = timeline
+            .timeline_events
+            .iter()
+            .map(|it| format!("{} {} {}", it.ms, it.node, it.what))
+            .collect();
         assert_eq!(
             entries,
             [
@@ -383,13 +558,20 @@ mod tests {
     fn html_escapes_names() {
         let page = |word: &str| {
             let mut timeline = timeline(Some(2));
-            (timeline.group, timeline.to, timeline.away) = (word.into(), format!("to {word}"), vec![word.into()]);
+            (timeline.group, timeline.to, timeline.away) =
+                (word.into(), format!("to {word}"), vec![word.into()]);
             timeline.timeline_events[0].what = word.into();
             page::render(&timeline)
         };
-        let marks = |page: String| page.chars().filter(|letter| "<>\"".contains(*letter)).collect::<String>();
+        let marks = |page: String| {
+            page.chars()
+                .filter(|letter| "<>\"".contains(*letter))
+                .collect::<String>()
+        };
         let plain = marks(page("w"));
-        crate::escaping_tests::samples::awkward(1, |words| assert_eq!(marks(page(&words[0])), plain, "{words:?}"));
+        crate::escaping_tests::samples::awkward(1, |words| {
+            assert_eq!(marks(page(&words[0])), plain, "{words:?}")
+        });
         assert_eq!(marks(page("<script>alert(1)</script> & \"more\"")), plain);
     }
 }

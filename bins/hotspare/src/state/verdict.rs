@@ -89,7 +89,10 @@ impl Finding {
     }
 
     pub fn on(self, node: &str) -> Finding {
-        Finding { node: Some(node.into()), ..self }
+        Finding {
+            node: Some(node.into()),
+            ..self
+        }
     }
 
     pub fn because(mut self, reasons: impl IntoIterator<Item = String>) -> Finding {
@@ -135,11 +138,15 @@ impl Assessment<'_> {
 
     /// Returns the findings that keep the group from being OK.
     pub fn faults(&self) -> impl Iterator<Item = &Finding> {
-        self.findings.iter().filter(|finding| finding.grade > Grade::Protected)
+        self.findings
+            .iter()
+            .filter(|finding| finding.grade > Grade::Protected)
     }
 
     pub fn grade(&self) -> Grade {
-        self.faults().next().map_or(Grade::Protected, |worst| worst.grade)
+        self.faults()
+            .next()
+            .map_or(Grade::Protected, |worst| worst.grade)
     }
 
     /// Returns whether the group has faults, and other nodes may see none of them.
@@ -148,7 +155,10 @@ impl Assessment<'_> {
             && self.faults().all(|fault| {
                 matches!(
                     fault.cause,
-                    Problem::DaemonMissing | Problem::DuplicateNode | Problem::ConfigUnknown | Problem::LocalData
+                    Problem::DaemonMissing
+                        | Problem::DuplicateNode
+                        | Problem::ConfigUnknown
+                        | Problem::LocalData
                 )
             })
     }
@@ -173,14 +183,21 @@ impl Assessment<'_> {
                     self.successors.join(" or ")
                 )
             }
-            None => format!("{}, and {} can take over", self.state.runs_on(), self.successors.join(" or ")),
+            None => format!(
+                "{}, and {} can take over",
+                self.state.runs_on(),
+                self.successors.join(" or ")
+            ),
         }
     }
 
     /// Returns the reasons of all faults, so that one does not hide another.
     pub fn reasons(&self) -> Vec<&str> {
         let lines = self.faults().enumerate().flat_map(|(n, finding)| {
-            finding.reasons.iter().chain((n > 0 && finding.reasons.is_empty()).then_some(&finding.text))
+            finding
+                .reasons
+                .iter()
+                .chain((n > 0 && finding.reasons.is_empty()).then_some(&finding.text))
         });
         unique(lines.map(String::as_str))
     }
@@ -192,9 +209,20 @@ impl Assessment<'_> {
 
     /// Returns the assessment as plain text.
     pub fn text(&self) -> String {
-        let reasons = self.reasons().into_iter().map(|reason| format!("\nreason: {reason}"));
-        let actions = self.actions().iter().map(|action| format!("\naction: {action}"));
-        format!("{} {}{}", self.word(), self.headline(), reasons.chain(actions).collect::<String>())
+        let reasons = self
+            .reasons()
+            .into_iter()
+            .map(|reason| format!("\nreason: {reason}"));
+        let actions = self
+            .actions()
+            .iter()
+            .map(|action| format!("\naction: {action}"));
+        format!(
+            "{} {}{}",
+            self.word(),
+            self.headline(),
+            reasons.chain(actions).collect::<String>()
+        )
     }
 }
 
@@ -209,17 +237,26 @@ pub struct Verdict<'a> {
 impl Verdict<'_> {
     pub fn grade(&self) -> Grade {
         let general = self.general.iter().map(|finding| finding.grade);
-        self.groups.iter().map(Assessment::grade).chain(general).max().unwrap_or(Grade::Protected)
+        self.groups
+            .iter()
+            .map(Assessment::grade)
+            .chain(general)
+            .max()
+            .unwrap_or(Grade::Protected)
     }
 
     /// Returns the faults that no group lists, because this node knows no group with a service.
     pub fn ungrouped_faults(&self) -> impl Iterator<Item = &Finding> {
-        self.general.iter().filter(|finding| finding.grade > Grade::Protected && self.groups.is_empty())
+        self.general
+            .iter()
+            .filter(|finding| finding.grade > Grade::Protected && self.groups.is_empty())
     }
 
     /// Returns the finding that this node cannot assess any of the cluster's services.
     pub fn unknown(&self) -> Option<&Finding> {
-        self.general.iter().find(|finding| finding.cause == Problem::StateUnknown)
+        self.general
+            .iter()
+            .find(|finding| finding.cause == Problem::StateUnknown)
     }
 
     pub fn group(&self, name: &str) -> Option<&Assessment<'_>> {
@@ -228,8 +265,14 @@ impl Verdict<'_> {
 
     /// Returns the notes about problems that prevent neither the service nor the next failover.
     pub fn warnings(&self) -> Vec<String> {
-        let all = self.general.iter().chain(self.groups.iter().flat_map(|group| &group.findings));
-        unique(all.filter(|finding| finding.cause == Problem::Warning).map(Finding::note))
+        let all = self
+            .general
+            .iter()
+            .chain(self.groups.iter().flat_map(|group| &group.findings));
+        unique(
+            all.filter(|finding| finding.cause == Problem::Warning)
+                .map(Finding::note),
+        )
     }
 
     /// Returns the general findings and the warnings of all groups.

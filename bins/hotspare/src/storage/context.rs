@@ -23,7 +23,10 @@ pub fn is_migrating(volume: &str) -> bool {
     let is_abandoned = || {
         let config = node::config()?;
         let (_, configured) = config.volume(volume)?;
-        Some(is_for_other_directories(&fs::read(&path).ok()?, &data_directories(configured)))
+        Some(is_for_other_directories(
+            &fs::read(&path).ok()?,
+            &data_directories(configured),
+        ))
     };
     Path::new(&path).exists() && is_abandoned() != Some(true)
 }
@@ -56,7 +59,11 @@ pub struct DataDirectory<'a> {
 impl DataDirectory<'_> {
     /// Returns the name under which a fact about this directory is remembered.
     pub fn key(&self, fact: &str) -> String {
-        if self.index == 0 { fact.into() } else { format!("{fact}-{}", self.index) }
+        if self.index == 0 {
+            fact.into()
+        } else {
+            format!("{fact}-{}", self.index)
+        }
     }
 }
 
@@ -79,11 +86,24 @@ pub struct MigrationMarker {
 }
 
 impl LocalVolume {
-    pub fn new(text: &str, name: &str, planned: Option<DiskIdentity>) -> Result<LocalVolume, Failure> {
+    pub fn new(
+        text: &str,
+        name: &str,
+        planned: Option<DiskIdentity>,
+    ) -> Result<LocalVolume, Failure> {
         let config = parse(text)?;
         let node = identity::this_node(&config, None)?.name.clone();
-        let (group, volume) = config.volume(name).ok_or_else(|| refusal(format!("there is no volume \"{name}\"")))?;
-        Ok(LocalVolume { group: group.clone(), volume: volume.clone(), planned, config, node, text: text.into() })
+        let (group, volume) = config
+            .volume(name)
+            .ok_or_else(|| refusal(format!("there is no volume \"{name}\"")))?;
+        Ok(LocalVolume {
+            group: group.clone(),
+            volume: volume.clone(),
+            planned,
+            config,
+            node,
+            text: text.into(),
+        })
     }
 
     pub fn node_id(&self) -> NodeId {
@@ -96,22 +116,33 @@ impl LocalVolume {
     }
 
     pub fn backing(&self) -> Result<&str, Failure> {
-        Ok(self.place()?.path.to_str().expect("the configuration is UTF-8"))
+        Ok(self
+            .place()?
+            .path
+            .to_str()
+            .expect("the configuration is UTF-8"))
     }
 
     pub fn mount_points(&self) -> Vec<&str> {
-        hotspare_generator::mounts::all(&self.group).map(|mount| mount.mount_point.as_str()).collect()
+        hotspare_generator::mounts::all(&self.group)
+            .map(|mount| mount.mount_point.as_str())
+            .collect()
     }
 
     /// Returns the mount point of the group that `path` is below, following symbolic links.
     pub fn mount_containing(&self, path: &str) -> Option<&str> {
         let real = resolve(Path::new(path))?;
-        self.mount_points().into_iter().find(|mount| real.starts_with(mount))
+        self.mount_points()
+            .into_iter()
+            .find(|mount| real.starts_with(mount))
     }
 
     /// Returns the name of the volume with this id, unless it is this volume.
     pub fn other_volume(&self, id: u64) -> Option<&str> {
-        let found = self.config.volumes().find(|(_, volume)| volume.id == id && id != self.volume.id);
+        let found = self
+            .config
+            .volumes()
+            .find(|(_, volume)| volume.id == id && id != self.volume.id);
         found.map(|(_, volume)| volume.name.as_str())
     }
 
@@ -121,14 +152,23 @@ impl LocalVolume {
             .mount
             .as_ref()
             .filter(|_| !self.volume.stack.has_devices())
-            .ok_or_else(|| refusal(format!("volume {} is not a plain file system", self.volume.name)))
+            .ok_or_else(|| {
+                refusal(format!(
+                    "volume {} is not a plain file system",
+                    self.volume.name
+                ))
+            })
     }
 
     pub fn directories(&self) -> Result<Vec<DataDirectory<'_>>, Failure> {
         let root = &self.mount()?.mount_point;
         let paths = data_directories(&self.volume).into_iter().enumerate();
         Ok(paths
-            .map(|(index, path)| DataDirectory { path, on_volume: if path == root { "" } else { path }, index })
+            .map(|(index, path)| DataDirectory {
+                path,
+                on_volume: if path == root { "" } else { path },
+                index,
+            })
             .collect())
     }
 
@@ -139,7 +179,16 @@ impl LocalVolume {
 
     /// Returns the backing in this node's own configuration.
     pub fn active_backing(&self) -> Option<String> {
-        Some(node::config()?.volume(&self.volume.name)?.1.backings.get(&self.node)?.path.display().to_string())
+        Some(
+            node::config()?
+                .volume(&self.volume.name)?
+                .1
+                .backings
+                .get(&self.node)?
+                .path
+                .display()
+                .to_string(),
+        )
     }
 
     pub fn runtime_path(&self, extension: &str) -> String {
@@ -160,18 +209,34 @@ impl LocalVolume {
     /// Excludes other steps on this volume, such as one left over from an interrupted command.
     pub fn lock(&self) -> Result<File, Failure> {
         let path = self.runtime_path("lock");
-        let file =
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(RUNTIME_DIR).and_then(|()| File::create(&path));
+        let file = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(RUNTIME_DIR)
+            .and_then(|()| File::create(&path));
         let file = file.map_err(Exit::CantCreate.context(format!("cannot create {path}")))?;
-        file.try_lock().map_err(|_| refusal(format!("another command is working on volume {}", self.volume.name)))?;
+        file.try_lock().map_err(|_| {
+            refusal(format!(
+                "another command is working on volume {}",
+                self.volume.name
+            ))
+        })?;
         Ok(file)
     }
 
     /// Runs `hotspare-replicate create` with the request's configuration.
     pub fn create_replica(&self, flags: &[&str]) -> Result<(), Failure> {
         let draft = self.runtime_path("kdl");
-        fs::write(&draft, &self.text).map_err(Exit::CantCreate.context(format!("cannot write {draft}")))?;
-        let arguments = ["--config", &draft, "--node", &self.node, "create", &self.volume.name];
+        fs::write(&draft, &self.text)
+            .map_err(Exit::CantCreate.context(format!("cannot write {draft}")))?;
+        let arguments = [
+            "--config",
+            &draft,
+            "--node",
+            &self.node,
+            "create",
+            &self.volume.name,
+        ];
         process::run("hotspare-replicate", &[&arguments, flags].concat()).map(drop)
     }
 
@@ -194,8 +259,10 @@ impl LocalVolume {
 
     /// Returns the marker of an unfinished migration of the same directory.
     pub fn marker(&self) -> Option<MigrationMarker> {
-        let marker: MigrationMarker = serde_json::from_slice(&fs::read(self.marker_path("migration")).ok()?).ok()?;
-        (self.mount().is_ok() && marker.directory.lines().eq(data_directories(&self.volume))).then_some(marker)
+        let marker: MigrationMarker =
+            serde_json::from_slice(&fs::read(self.marker_path("migration")).ok()?).ok()?;
+        (self.mount().is_ok() && marker.directory.lines().eq(data_directories(&self.volume)))
+            .then_some(marker)
     }
 
     pub fn mark_migration(
@@ -215,7 +282,10 @@ impl LocalVolume {
             digest: digests.first().copied(),
             further_digests: digests.iter().skip(1).copied().collect(),
         };
-        self.store("migration", Some(&serde_json::to_string(&marker).expect("serialization cannot fail")))
+        self.store(
+            "migration",
+            Some(&serde_json::to_string(&marker).expect("serialization cannot fail")),
+        )
     }
 
     pub fn clear_migration(&self) -> Result<(), Failure> {
@@ -249,7 +319,15 @@ mod tests {
     fn a_marker_of_release_0_3_0_opens_and_vouches_for_no_disk() {
         let text = r#"{"role":"source","directory":"/srv/data","backing":"/dev/sdb"}"#;
         let marker: MigrationMarker = serde_json::from_str(text).unwrap();
-        assert!(marker.role == MigrationRole::Source && marker.uuids.is_empty() && marker.digest.is_none());
-        assert!(serde_json::to_string(&marker).unwrap().starts_with(text.trim_end_matches('}')));
+        assert!(
+            marker.role == MigrationRole::Source
+                && marker.uuids.is_empty()
+                && marker.digest.is_none()
+        );
+        assert!(
+            serde_json::to_string(&marker)
+                .unwrap()
+                .starts_with(text.trim_end_matches('}'))
+        );
     }
 }

@@ -30,7 +30,10 @@ fn staging_path(dir: &DataDirectory) -> Result<String, Failure> {
 }
 
 pub fn check(local: &LocalVolume) -> Result<(), Failure> {
-    local.directories()?.iter().try_for_each(|dir| check_directory(local, dir))
+    local
+        .directories()?
+        .iter()
+        .try_for_each(|dir| check_directory(local, dir))
 }
 
 fn check_directory(local: &LocalVolume, dir: &DataDirectory) -> Result<(), Failure> {
@@ -41,16 +44,24 @@ fn check_directory(local: &LocalVolume, dir: &DataDirectory) -> Result<(), Failu
     match &mounts_under(path)?[..] {
         [] => Ok(()), // The group is down. The last pass checks the space.
         [only] if only == path => ensure_room(path, &staging_path(dir)?),
-        [.., inner] => Err(refusal(format!("cannot copy {path}: {inner} is a mount point\nUnmount it first."))),
+        [.., inner] => Err(refusal(format!(
+            "cannot copy {path}: {inner} is a mount point\nUnmount it first."
+        ))),
     }
 }
 
 fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
     let usage = |dir| {
         let mut bytes = 0;
-        tree::walk(dir, |_, file| bytes += file.blocks() * 512 / file.nlink().max(1)).map(|()| bytes)
+        tree::walk(dir, |_, file| {
+            bytes += file.blocks() * 512 / file.nlink().max(1)
+        })
+        .map(|()| bytes)
     };
-    disk::ensure_free_space(to, usage(from)?.saturating_sub(usage(to).unwrap_or_default()))
+    disk::ensure_free_space(
+        to,
+        usage(from)?.saturating_sub(usage(to).unwrap_or_default()),
+    )
 }
 
 /// Copies each directory to a sibling of its mount point. The last pass moves that copy into the mount point's place.
@@ -61,30 +72,57 @@ pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
             let to = staging_path(dir)?;
             ensure_room(from, &to)?;
             let scratch = &local.runtime_path(&dir.key("export"));
-            Ok((DirectoryCopy { from, to: &to, scratch, backup: None }.run(pass)?, to))
+            Ok((
+                DirectoryCopy {
+                    from,
+                    to: &to,
+                    scratch,
+                    backup: None,
+                }
+                .run(pass)?,
+                to,
+            ))
         });
     }
     copy_each(&local.directories()?, |dir| {
         let from = dir.path;
-        process::run("mountpoint", &["--quiet", from]).map_err(|_| refusal(format!("{from} is no longer mounted")))?;
+        process::run("mountpoint", &["--quiet", from])
+            .map_err(|_| refusal(format!("{from} is no longer mounted")))?;
         check_directory(local, dir)?;
-        DirectoryCopy { from, to: &staging_path(dir)?, scratch: &local.runtime_path(&dir.key("export")), backup: None }
-            .run(pass)
+        DirectoryCopy {
+            from,
+            to: &staging_path(dir)?,
+            scratch: &local.runtime_path(&dir.key("export")),
+            backup: None,
+        }
+        .run(pass)
     })
 }
 
 /// Moves the original directories back, with any changes from the volume. The files that these replace are kept.
 pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
     let copy = |dir: &DataDirectory, from: &str| {
-        let to = local.recall::<String>(&dir.key("original")).map_or_else(|| staging_path(dir), Ok)?;
+        let to = local
+            .recall::<String>(&dir.key("original"))
+            .map_or_else(|| staging_path(dir), Ok)?;
         ensure_plain(&to)?;
         ensure_room(from, &to)?;
         let backup = disk::unused_path(&format!("{to}.replaced"));
         let scratch = &local.runtime_path(&dir.key("export"));
-        let result =
-            DirectoryCopy { from, to: &to, scratch, backup: Some(&backup) }.run(CopyPass { since: None, last: true });
+        let result = DirectoryCopy {
+            from,
+            to: &to,
+            scratch,
+            backup: Some(&backup),
+        }
+        .run(CopyPass {
+            since: None,
+            last: true,
+        });
         if Path::new(&backup).exists() {
-            say!("the original versions of the files that changed on the volume are kept in {backup}");
+            say!(
+                "the original versions of the files that changed on the volume are kept in {backup}"
+            );
         }
         Ok((result?, to))
     };
@@ -97,13 +135,23 @@ fn copy_backing(
     local: &LocalVolume,
     copy: impl Fn(&DataDirectory, &str) -> Result<(u64, String), Failure>,
 ) -> Result<u64, Failure> {
-    if !probe::verify(local)?.replica.is_some_and(|replica| replica.consistent) {
-        return Err(refusal(format!("{} holds no consistent replica of {}", local.backing()?, local.volume.name)));
+    if !probe::verify(local)?
+        .replica
+        .is_some_and(|replica| replica.consistent)
+    {
+        return Err(refusal(format!(
+            "{} holds no consistent replica of {}",
+            local.backing()?,
+            local.volume.name
+        )));
     }
     let directories = local.directories()?;
     let mut copies = Vec::new();
     // Without a loop device, even a read-only mount can write.
-    let options = format!("{},ro,loop", local.mount()?.options.as_deref().unwrap_or("defaults"));
+    let options = format!(
+        "{},ro,loop",
+        local.mount()?.options.as_deref().unwrap_or("defaults")
+    );
     let started = disk::with_mounted(local, &options, |root| {
         copy_each(&directories, |dir| {
             let (started, to) = copy(dir, &format!("{root}{}", dir.on_volume))?;
@@ -113,8 +161,11 @@ fn copy_backing(
     })?;
     clear_mount_points(local)?;
     for (dir, to) in directories.iter().zip(&copies) {
-        let exported =
-            ExportedDirectory { id: probe::device_id(to)?, previous_name: to.into(), digest: tree::digest(to)? };
+        let exported = ExportedDirectory {
+            id: probe::device_id(to)?,
+            previous_name: to.into(),
+            digest: tree::digest(to)?,
+        };
         local.remember(&dir.key(EXPORTED), &exported)?;
         rename(to, dir.path)?;
     }
@@ -133,7 +184,11 @@ pub fn clear_mount_points(local: &LocalVolume) -> Result<(), Failure> {
 
 pub fn ensure_unchanged(local: &LocalVolume) -> Result<(), Failure> {
     for dir in local.directories()? {
-        if local.recall::<ExportedDirectory>(&dir.key(EXPORTED)).map(|it| it.digest) != Some(tree::digest(dir.path)?) {
+        if local
+            .recall::<ExportedDirectory>(&dir.key(EXPORTED))
+            .map(|it| it.digest)
+            != Some(tree::digest(dir.path)?)
+        {
             return Err(refusal(format!(
                 "the service has written to {}, so the volume no longer has all data",
                 dir.path
@@ -147,8 +202,9 @@ pub fn cancel(local: &LocalVolume) -> Result<(), Failure> {
     for dir in local.directories()? {
         let exported = local.recall::<ExportedDirectory>(&dir.key(EXPORTED));
         // Without the volume in the configuration, the service uses the directory.
-        let exported =
-            exported.filter(|it| local.is_configured() && probe::device_id(dir.path).is_ok_and(|id| id == it.id));
+        let exported = exported.filter(|it| {
+            local.is_configured() && probe::device_id(dir.path).is_ok_and(|id| id == it.id)
+        });
         let Some(exported) = exported else { continue };
         service::settle_mount_points();
         hotspare_gate::mount_point::release(Path::new(dir.path))?;

@@ -37,19 +37,29 @@ impl DirectoryCopy<'_> {
     /// the inode's change time, and compares each file unless it has compared the same two inodes since they changed.
     pub fn run(&self, pass: CopyPass) -> Result<u64, Failure> {
         // Inode timestamps come from a coarse clock.
-        let started = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().saturating_sub(1);
+        let started = UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_secs()
+            .saturating_sub(1);
         process::run("sync", &["--file-system", self.from])?;
         let record = format!("{}.verified", self.scratch);
         let known = fs::read(&record).ok().filter(|_| pass.since.is_some());
-        let mut verified: HashSet<u64> = known.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let mut verified: HashSet<u64> = known
+            .and_then(|it| serde_json::from_slice(&it).ok())
+            .unwrap_or_default();
         self.rsync(&["--delete"], pass)?;
         let different = self.compare(&mut verified, started)?;
         if pass.last && !different.is_empty() {
             let list = format!("{}.list", self.scratch);
-            let names: Vec<&[u8]> = different.iter().map(|path| path.as_os_str().as_bytes()).collect();
+            let names: Vec<&[u8]> = different
+                .iter()
+                .map(|path| path.as_os_str().as_bytes())
+                .collect();
             // The prefix keeps rsync from reading a name as a comment.
             let names = [&b"./"[..], &names.join(&b"\0./"[..])].concat();
-            fs::write(&list, names).map_err(Exit::CantCreate.context(format!("cannot write {list}")))?;
+            fs::write(&list, names)
+                .map_err(Exit::CantCreate.context(format!("cannot write {list}")))?;
             self.rsync(&["--ignore-times", "--from0", "--files-from", &list], pass)?;
             self.rsync(&["--delete"], pass)?; // Restores the times of directories.
             if let Some(path) = self.compare(&mut verified, started)?.first() {
@@ -61,7 +71,8 @@ impl DirectoryCopy<'_> {
             }
         }
         let bytes = serde_json::to_vec(&verified).expect("serialization cannot fail");
-        fs::write(&record, bytes).map_err(Exit::CantCreate.context(format!("cannot write {record}")))?;
+        fs::write(&record, bytes)
+            .map_err(Exit::CantCreate.context(format!("cannot write {record}")))?;
         Ok(started)
     }
 
@@ -75,8 +86,11 @@ impl DirectoryCopy<'_> {
         let mut linked = HashMap::new();
         tree::walk(self.to, |path, copy| {
             let original = fs::symlink_metadata(Path::new(self.from).join(path));
-            let Some(original) = original.ok().filter(|_| copy.is_file()) else { return };
-            let is_split = copy.nlink() > 1 && *linked.entry(copy.ino()).or_insert(original.ino()) != original.ino();
+            let Some(original) = original.ok().filter(|_| copy.is_file()) else {
+                return;
+            };
+            let is_split = copy.nlink() > 1
+                && *linked.entry(copy.ino()).or_insert(original.ino()) != original.ino();
             if is_split || version(&original) != version(copy) {
                 let _ = fs::remove_file(Path::new(self.to).join(path));
             }
@@ -111,33 +125,60 @@ impl DirectoryCopy<'_> {
         self.remove_outdated()?;
         let DirectoryCopy { from, to, .. } = self;
         let mut rsync = Command::new("rsync");
-        rsync.args(OPTIONS).args(["--no-inc-recursive", "--info=progress2"]).args(flags);
-        rsync.args(self.backup.into_iter().flat_map(|directory| ["--backup", "--backup-dir", directory]));
+        rsync
+            .args(OPTIONS)
+            .args(["--no-inc-recursive", "--info=progress2"])
+            .args(flags);
+        rsync.args(
+            self.backup
+                .into_iter()
+                .flat_map(|directory| ["--backup", "--backup-dir", directory]),
+        );
         rsync.arg(format!("{from}/")).arg(format!("{to}/"));
-        let child = rsync.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let child = rsync
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
         let mut child = child.map_err(Exit::Unavailable.context("cannot run rsync"))?;
         let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let reporter = std::thread::spawn(move || {
             for update in stdout.split(b'\r').map_while(Result::ok) {
                 let update = String::from_utf8_lossy(&update);
-                let percent = update.split_whitespace().find_map(|word| word.strip_suffix('%')?.parse().ok());
+                let percent = update
+                    .split_whitespace()
+                    .find_map(|word| word.strip_suffix('%')?.parse().ok());
                 if !percent.is_none_or(report_progress) {
                     break; // The command was interrupted. Closing the pipe stops rsync.
                 }
             }
         });
-        let result = child.wait_with_output().map_err(Exit::OsErr.context("cannot wait for rsync"))?;
+        let result = child
+            .wait_with_output()
+            .map_err(Exit::OsErr.context("cannot wait for rsync"))?;
         let _ = reporter.join();
-        if result.status.success() || result.status.code().is_some_and(|it| !pass.last && SOURCE_CHANGED.contains(&it))
+        if result.status.success()
+            || result
+                .status
+                .code()
+                .is_some_and(|it| !pass.last && SOURCE_CHANGED.contains(&it))
         {
             return Ok(());
         }
-        Err(refusal(format!("cannot copy {from} to {to}: {}", String::from_utf8_lossy(&result.stderr).trim())))
+        Err(refusal(format!(
+            "cannot copy {from} to {to}: {}",
+            String::from_utf8_lossy(&result.stderr).trim()
+        )))
     }
 }
 
 fn has_same_content(original: &Path, copy: &Path) -> io::Result<bool> {
-    let open = |path| File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK).open(path);
+    let open = |path| {
+        File::options()
+            .read(true)
+            .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK)
+            .open(path)
+    };
     let files = [open(original)?, open(copy)?];
     posix_fadvise(&files[1], 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?; // Read the copy from the disk.
     let mut chunks = [Vec::new(), Vec::new()];
@@ -163,8 +204,17 @@ mod tests {
         let script = "mkdir from; echo 1 > from/a; ln from/a from/b; cp -a from to; cp -p from/b c; mv c from/b";
         process::run("sh", &["-ec", &format!("cd {root}; {script}")]).unwrap();
         let [from, to, scratch] = ["from", "to", "scratch"].map(|name| format!("{root}/{name}"));
-        let copy = DirectoryCopy { from: &from, to: &to, scratch: &scratch, backup: None };
-        copy.run(CopyPass { since: None, last: true }).unwrap();
+        let copy = DirectoryCopy {
+            from: &from,
+            to: &to,
+            scratch: &scratch,
+            backup: None,
+        };
+        copy.run(CopyPass {
+            since: None,
+            last: true,
+        })
+        .unwrap();
         assert_eq!(fs::metadata(format!("{to}/a")).unwrap().nlink(), 1);
     }
 
@@ -177,16 +227,36 @@ mod tests {
         ] {
             let root = tempfile::tempdir_in("/dev/shm").unwrap();
             let root = root.path().display();
-            let shell = |script: &str| process::run("sh", &["-ec", &format!("cd {root}; {script}")]).unwrap();
-            shell("mkdir -p from/#a from/b; echo 1 > from/#a/f; echo 2 > from/b/f; touch -d @1 from/*/f");
-            let [from, to, scratch] = ["from", "to", "scratch"].map(|name| format!("{root}/{name}"));
-            let copy = DirectoryCopy { from: &from, to: &to, scratch: &scratch, backup: None };
-            let since = Some(copy.run(CopyPass { since: None, last: false }).unwrap());
+            let shell = |script: &str| {
+                process::run("sh", &["-ec", &format!("cd {root}; {script}")]).unwrap()
+            };
+            shell(
+                "mkdir -p from/#a from/b; echo 1 > from/#a/f; echo 2 > from/b/f; touch -d @1 from/*/f",
+            );
+            let [from, to, scratch] =
+                ["from", "to", "scratch"].map(|name| format!("{root}/{name}"));
+            let copy = DirectoryCopy {
+                from: &from,
+                to: &to,
+                scratch: &scratch,
+                backup: None,
+            };
+            let since = Some(
+                copy.run(CopyPass {
+                    since: None,
+                    last: false,
+                })
+                .unwrap(),
+            );
             // Record both files as verified, as if they were older than the pass.
             let mut verified = HashSet::new();
             copy.compare(&mut verified, u64::MAX >> 1).unwrap();
             assert_eq!(verified.len(), 2);
-            fs::write(format!("{scratch}.verified"), serde_json::to_vec(&verified).unwrap()).unwrap();
+            fs::write(
+                format!("{scratch}.verified"),
+                serde_json::to_vec(&verified).unwrap(),
+            )
+            .unwrap();
             shell(change);
             copy.run(CopyPass { since, last: true }).unwrap();
             assert_eq!(shell("cat to/*/f"), shell("cat from/*/f"), "{change}");

@@ -21,17 +21,27 @@ pub const DEPTH_MAX: u8 = 6;
 
 /// Collects the accounts and configuration files of the group's units.
 pub fn inspect(group: &Group, directories: &[&str]) -> DataFacts {
-    let mut facts = DataFacts { running: running_with_dependents(&group.units), ..DataFacts::default() };
+    let mut facts = DataFacts {
+        running: running_with_dependents(&group.units),
+        ..DataFacts::default()
+    };
     for unit in &group.units {
         let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
-        facts
-            .accounts
-            .extend(account("User").map(Account::User).into_iter().chain(account("Group").map(Account::Group)));
+        facts.accounts.extend(
+            account("User")
+                .map(Account::User)
+                .into_iter()
+                .chain(account("Group").map(Account::Group)),
+        );
     }
     for path in declared_files(&LoadedUnits::default(), &group.units, directories) {
         digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
     }
-    facts.files.retain(|path, _| !directories.iter().any(|dir| Path::new(path).starts_with(dir)));
+    facts.files.retain(|path, _| {
+        !directories
+            .iter()
+            .any(|dir| Path::new(path).starts_with(dir))
+    });
     facts
 }
 
@@ -45,26 +55,46 @@ pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&st
                 .filter(|path| !path.starts_with("/run/"))
                 .map(outside_store),
         );
-        let words = ["EnvironmentFiles", "ExecStart"].into_iter().flat_map(|key| unit.get(key).split([' ', '=', '\n']));
-        paths.extend(words.filter(|path| path.starts_with("/etc/")).map(str::to_owned));
+        let words = ["EnvironmentFiles", "ExecStart"]
+            .into_iter()
+            .flat_map(|key| unit.get(key).split([' ', '=', '\n']));
+        paths.extend(
+            words
+                .filter(|path| path.starts_with("/etc/"))
+                .map(str::to_owned),
+        );
     }
-    let names = units.iter().filter_map(|unit| unit.split(['.', '@']).next());
-    for name in names.chain(directories.iter().filter_map(|dir| dir.rsplit('/').next())).filter(|name| !name.is_empty())
+    let names = units
+        .iter()
+        .filter_map(|unit| unit.split(['.', '@']).next());
+    for name in names
+        .chain(directories.iter().filter_map(|dir| dir.rsplit('/').next()))
+        .filter(|name| !name.is_empty())
     {
-        paths.extend([format!("/etc/{name}"), format!("/etc/{name}.conf"), format!("/etc/default/{name}")]);
+        paths.extend([
+            format!("/etc/{name}"),
+            format!("/etc/{name}.conf"),
+            format!("/etc/default/{name}"),
+        ]);
     }
     paths
 }
 
 /// On NixOS, systemd reports a drop-in below the store path of the whole unit directory, which differs between hosts.
 fn outside_store(path: String) -> String {
-    let name = path.strip_prefix("/nix/store/").and_then(|rest| rest.split_once("-system-units/"));
-    name.map(|(_, name)| format!("/etc/systemd/system/{name}")).unwrap_or(path)
+    let name = path
+        .strip_prefix("/nix/store/")
+        .and_then(|rest| rest.split_once("-system-units/"));
+    name.map(|(_, name)| format!("/etc/systemd/system/{name}"))
+        .unwrap_or(path)
 }
 
 fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
     if path.is_file() {
-        digests.extend(std::fs::read(path).map(|bytes| (path.display().to_string(), hotspare_core::id::fnv1a(&bytes))));
+        digests.extend(
+            std::fs::read(path)
+                .map(|bytes| (path.display().to_string(), hotspare_core::id::fnv1a(&bytes))),
+        );
     } else if depth > 0 {
         std::fs::read_dir(path)
             .into_iter()
@@ -77,14 +107,31 @@ fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
 
 /// Lists the first two levels of directories below `dir`.
 pub fn subdirectories(dir: &str) -> Result<Vec<String>, Failure> {
-    let arguments = [dir, "-ignore_readdir_race", "-mindepth", "1", "-maxdepth", "2", "-type", "d"];
-    Ok(process::run("find", &arguments)?.lines().map(str::to_owned).collect())
+    let arguments = [
+        dir,
+        "-ignore_readdir_race",
+        "-mindepth",
+        "1",
+        "-maxdepth",
+        "2",
+        "-type",
+        "d",
+    ];
+    Ok(process::run("find", &arguments)?
+        .lines()
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Checks whether the last component of `path` has the short form of `host` as a word, as in `rabbit@alpha`.
 pub fn is_named_after(path: &str, host: &str) -> bool {
-    let words =
-        |text: Option<&str>| format!(" {} ", text.unwrap_or_default().replace(|it: char| !it.is_alphanumeric(), " "));
+    let words = |text: Option<&str>| {
+        format!(
+            " {} ",
+            text.unwrap_or_default()
+                .replace(|it: char| !it.is_alphanumeric(), " ")
+        )
+    };
     words(path.rsplit('/').next()).contains(&words(host.split('.').next()))
 }
 
@@ -94,14 +141,23 @@ pub fn resolve_id(account: &Account) -> Option<u32> {
         Account::User(name) => ("passwd", name),
         Account::Group(name) => ("group", name),
     };
-    name.parse().ok().or_else(|| process::output("getent", &[database, "--", name])?.split(':').nth(2)?.parse().ok())
+    name.parse().ok().or_else(|| {
+        process::output("getent", &[database, "--", name])?
+            .split(':')
+            .nth(2)?
+            .parse()
+            .ok()
+    })
 }
 
 fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
     if units.is_empty() {
         return Ok(());
     }
-    let arguments: Vec<&str> = [verb, "--"].into_iter().chain(units.iter().map(String::as_str)).collect();
+    let arguments: Vec<&str> = [verb, "--"]
+        .into_iter()
+        .chain(units.iter().map(String::as_str))
+        .collect();
     process::run("systemctl", &arguments).map(drop)
 }
 
@@ -122,14 +178,18 @@ pub fn check_units(units: &[String]) -> Result<(), Failure> {
     std::thread::sleep(STABLE_TIME);
     let has_failed = |unit: &&String| {
         // A oneshot or a service that starts on demand may have exited normally.
-        let may_exit = property(unit, "Type") == "oneshot" || !property(unit, "TriggeredBy").is_empty();
+        let may_exit =
+            property(unit, "Type") == "oneshot" || !property(unit, "TriggeredBy").is_empty();
         let state = property(unit, "SubState");
         matches!(state.as_str(), "failed" | "auto-restart")
             || (state == "dead" && !may_exit)
             || !matches!(property(unit, "NRestarts").as_str(), "" | "0")
     };
     match units.iter().find(has_failed) {
-        Some(unit) => Err(refusal(format!("{unit} has not started again\nSee: journalctl -u {}", shell_quote(unit)))),
+        Some(unit) => Err(refusal(format!(
+            "{unit} has not started again\nSee: journalctl -u {}",
+            shell_quote(unit)
+        ))),
         None => Ok(()),
     }
 }
@@ -138,17 +198,31 @@ pub fn check_units(units: &[String]) -> Result<(), Failure> {
 fn own_group(name: &str) -> Option<Group> {
     let config = active::running_config().or_else(node::config)?;
     let me = &identity::this_node(&config, None).ok()?.name;
-    config.groups_of(me).find(|group| group.name == name).cloned()
+    config
+        .groups_of(me)
+        .find(|group| group.name == name)
+        .cloned()
 }
 
 pub fn stop_group(name: &str) -> Result<(), Failure> {
-    let Some(group) = own_group(name) else { return Ok(()) };
-    systemctl("stop", &[group.unit_name("cluster-primary", "target"), group.unit_name("cluster-standby", "target")])?;
+    let Some(group) = own_group(name) else {
+        return Ok(());
+    };
+    systemctl(
+        "stop",
+        &[
+            group.unit_name("cluster-primary", "target"),
+            group.unit_name("cluster-standby", "target"),
+        ],
+    )?;
     // The gate stops last, once it has proved that nothing of the group is left.
     let started = Instant::now();
     while is_running(&group.unit_name("cluster-lease", "service")) {
         if started.elapsed() > STOP_TIMEOUT {
-            return Err(refusal(format!("group {} did not stop\nSee: systemctl list-jobs", group.name)));
+            return Err(refusal(format!(
+                "group {} did not stop\nSee: systemctl list-jobs",
+                group.name
+            )));
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -158,13 +232,28 @@ pub fn stop_group(name: &str) -> Result<(), Failure> {
 /// Fails if a stopped group would start with other volumes than the configuration has. The generator keeps the previous
 /// units if it cannot load the file in time.
 pub fn ensure_units_match() -> Result<(), Failure> {
-    let Some((config, me)) = node::config_and_name() else { return Ok(()) };
-    for group in config.groups_of(&me).filter(|group| !is_running(&group.unit_name("cluster-lease", "service"))) {
-        let loaded = property(&group.unit_name("cluster-primary", "target"), "Wants,Requires");
-        let loaded = loaded.split_whitespace().filter(|unit| unit.starts_with("hotspare-volume@"));
-        if loaded.map(str::to_owned).collect::<BTreeSet<_>>() != group.volumes.iter().map(Volume::unit).collect() {
+    let Some((config, me)) = node::config_and_name() else {
+        return Ok(());
+    };
+    for group in config
+        .groups_of(&me)
+        .filter(|group| !is_running(&group.unit_name("cluster-lease", "service")))
+    {
+        let loaded = property(
+            &group.unit_name("cluster-primary", "target"),
+            "Wants,Requires",
+        );
+        let loaded = loaded
+            .split_whitespace()
+            .filter(|unit| unit.starts_with("hotspare-volume@"));
+        if loaded.map(str::to_owned).collect::<BTreeSet<_>>()
+            != group.volumes.iter().map(Volume::unit).collect()
+        {
             let help = "For the cause, run: hotspare events";
-            return Err(refusal(format!("systemd has not loaded the new units of group {}\n{help}", group.name)));
+            return Err(refusal(format!(
+                "systemd has not loaded the new units of group {}\n{help}",
+                group.name
+            )));
         }
     }
     Ok(())
@@ -185,7 +274,9 @@ pub fn settle_mount_points() {
 pub fn start_group(name: &str) -> Result<(), Failure> {
     let _ = std::fs::remove_file(hotspare_local::data_change::marker(name));
     settle_mount_points();
-    let Some(group) = &own_group(name) else { return Ok(()) };
+    let Some(group) = &own_group(name) else {
+        return Ok(());
+    };
     let replicas = start_replicas(group);
     // Starting the standby target would demote a primary.
     if !is_running(&group.unit_name("cluster-lease", "service")) {
@@ -198,14 +289,28 @@ pub fn start_group(name: &str) -> Result<(), Failure> {
 /// limit on failovers must not delay it. The command checks the outcome, which includes a replica that fails to start.
 pub fn start_primary(name: &str) -> Result<(), Failure> {
     start_group(name).unwrap_or_else(|failure| say!("{}", failure.message));
-    let Some((_, me)) = node::config_and_name() else { return Ok(()) };
+    let Some((_, me)) = node::config_and_name() else {
+        return Ok(());
+    };
     let started = Instant::now();
     while let Some(group) = control::group_status(name).filter(|group| group.holder.is_none())
         && started.elapsed() < PROMOTE_TIMEOUT
     {
-        let mut reasons = group.candidates.iter().filter(|it| it.name == me).flat_map(|it| it.reasons.iter().flatten());
-        if reasons.any(|reason| matches!(reason.cause, Cause::Backoff | Cause::Paused | Cause::TooManyFailovers)) {
-            let _ = control::call(&ControlRequest::Switchover { group: name.into(), to: Some(me.clone()) });
+        let mut reasons = group
+            .candidates
+            .iter()
+            .filter(|it| it.name == me)
+            .flat_map(|it| it.reasons.iter().flatten());
+        if reasons.any(|reason| {
+            matches!(
+                reason.cause,
+                Cause::Backoff | Cause::Paused | Cause::TooManyFailovers
+            )
+        }) {
+            let _ = control::call(&ControlRequest::Switchover {
+                group: name.into(),
+                to: Some(me.clone()),
+            });
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -213,18 +318,32 @@ pub fn start_primary(name: &str) -> Result<(), Failure> {
 }
 
 pub fn start_replicas(group: &Group) -> Result<(), Failure> {
-    control_replicas("start", &group.volumes.iter().map(|volume| volume.name.clone()).collect::<Vec<_>>())
+    control_replicas(
+        "start",
+        &group
+            .volumes
+            .iter()
+            .map(|volume| volume.name.clone())
+            .collect::<Vec<_>>(),
+    )
 }
 
 pub fn control_replicas(verb: &str, volumes: &[String]) -> Result<(), Failure> {
-    systemctl(verb, &volumes.iter().map(|name| format!("hotspare-replicate@{name}.service")).collect::<Vec<_>>())
+    systemctl(
+        verb,
+        &volumes
+            .iter()
+            .map(|name| format!("hotspare-replicate@{name}.service"))
+            .collect::<Vec<_>>(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn a_nixos_drop_in_is_named_by_its_path_in_etc() {
-        let path = super::outside_store("/nix/store/abc-system-units/a.service.d/overrides.conf".into());
+        let path =
+            super::outside_store("/nix/store/abc-system-units/a.service.d/overrides.conf".into());
         assert_eq!(path, "/etc/systemd/system/a.service.d/overrides.conf");
     }
 }

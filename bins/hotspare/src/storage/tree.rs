@@ -9,10 +9,27 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 /// Links into these directories lead to configuration, logs and temporary files, which every node has itself.
-const NOT_DATA: [&str; 9] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var/cache", "/var/log", "/var/tmp"];
+const NOT_DATA: [&str; 9] = [
+    "/dev",
+    "/etc",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/var/cache",
+    "/var/log",
+    "/var/tmp",
+];
 const JOURNALS: [&str; 6] = ["binlog", "commitlog", "journal", "redo", "wal", "xlog"];
 /// These hold installed software, unless the target belongs to a service.
-const SYSTEM: [&str; 6] = ["/nix/store", "/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin", "/usr/share"];
+const SYSTEM: [&str; 6] = [
+    "/nix/store",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/libexec",
+    "/usr/sbin",
+    "/usr/share",
+];
 
 /// Calls `visit` with the relative path of `root` and of everything below it. Files that vanish meanwhile are skipped.
 pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), Failure> {
@@ -21,14 +38,22 @@ pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), F
         let path = Path::new(root).join(&relative);
         let result = fs::symlink_metadata(&path).and_then(|metadata| {
             visit(&relative, &metadata);
-            for entry in metadata.is_dir().then(|| fs::read_dir(&path)).transpose()?.into_iter().flatten() {
+            for entry in metadata
+                .is_dir()
+                .then(|| fs::read_dir(&path))
+                .transpose()?
+                .into_iter()
+                .flatten()
+            {
                 pending.push(relative.join(entry?.file_name()));
             }
             Ok(())
         });
         match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound && relative != Path::new("") => {}
-            result => result.map_err(Exit::IoErr.context(format!("cannot read {}", path.display())))?,
+            result => {
+                result.map_err(Exit::IoErr.context(format!("cannot read {}", path.display())))?
+            }
         }
     }
     Ok(())
@@ -43,7 +68,15 @@ pub fn hash(value: impl Hash) -> u64 {
 /// Returns a number that changes with any write below `root`, but not when `root` is renamed or write-protected.
 pub fn digest(root: &str) -> Result<u64, Failure> {
     let mut digest = 0;
-    walk(root, |path, file| digest ^= hash((path, file.ino(), file.len(), file.mtime(), file.mtime_nsec())))?;
+    walk(root, |path, file| {
+        digest ^= hash((
+            path,
+            file.ino(),
+            file.len(),
+            file.mtime(),
+            file.mtime_nsec(),
+        ))
+    })?;
     Ok(digest)
 }
 
@@ -54,27 +87,48 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
     walk(root, |relative, file| {
         let path = Path::new(root).join(relative);
         if file.is_symlink() {
-            let target = link_target(&path, |path| replicated.iter().chain([&root]).any(|dir| path.starts_with(dir)));
-            let mut allowed = NOT_DATA.iter().copied().chain([root]).chain(replicated.iter().copied());
+            let target = link_target(&path, |path| {
+                replicated
+                    .iter()
+                    .chain([&root])
+                    .any(|dir| path.starts_with(dir))
+            });
+            let mut allowed = NOT_DATA
+                .iter()
+                .copied()
+                .chain([root])
+                .chain(replicated.iter().copied());
             let is_system = SYSTEM.iter().any(|directory| target.starts_with(directory))
                 && fs::metadata(&target).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
-            let is_device =
-                fs::metadata(&target).map_or(target.starts_with("/dev"), |it| it.file_type().is_block_device());
+            let is_device = fs::metadata(&target).map_or(target.starts_with("/dev"), |it| {
+                it.file_type().is_block_device()
+            });
             let is_disk = is_device || target.starts_with("/run/media");
             // A database cannot recover without its write-ahead log, wherever that is.
             let name = relative.file_name().unwrap_or_default().to_string_lossy();
-            let is_journal =
-                target.starts_with("/var/log") && name.split(['_', '-', '.']).any(|it| JOURNALS.contains(&it));
-            if is_disk || is_journal || (!is_system && !allowed.any(|directory| target.starts_with(directory))) {
-                found.push(format!("{} is a link to {}", path.display(), target.display()));
+            let is_journal = target.starts_with("/var/log")
+                && name.split(['_', '-', '.']).any(|it| JOURNALS.contains(&it));
+            if is_disk
+                || is_journal
+                || (!is_system && !allowed.any(|directory| target.starts_with(directory)))
+            {
+                found.push(format!(
+                    "{} is a link to {}",
+                    path.display(),
+                    target.display()
+                ));
             }
         } else if file.is_file() && file.nlink() > 1 {
-            let (count, _) = unseen_names.entry((file.dev(), file.ino())).or_insert((file.nlink(), path));
+            let (count, _) = unseen_names
+                .entry((file.dev(), file.ino()))
+                .or_insert((file.nlink(), path));
             *count = count.saturating_sub(1);
         }
     })?;
     let shared = unseen_names.into_values().filter(|(count, _)| *count > 0);
-    found.extend(shared.map(|(_, path)| format!("{} has a hard link outside {root}", path.display())));
+    found.extend(
+        shared.map(|(_, path)| format!("{} has a hard link outside {root}", path.display())),
+    );
     found.sort();
     Ok(found)
 }
@@ -127,13 +181,19 @@ mod tests {
     fn a_write_ahead_log_among_the_logs_is_data() {
         let root = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("/var/log/db", root.path().join("pg_wal")).unwrap();
-        assert_eq!(outside_links(root.path().to_str().unwrap(), &[]).unwrap().len(), 1);
+        assert_eq!(
+            outside_links(root.path().to_str().unwrap(), &[])
+                .unwrap()
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn a_link_that_returns_through_another_depends_on_that_one() {
         let root = tempfile::tempdir().unwrap();
-        let [data, outer, inner] = ["data", "outer", "data/inner"].map(|name| root.path().join(name));
+        let [data, outer, inner] =
+            ["data", "outer", "data/inner"].map(|name| root.path().join(name));
         fs::create_dir(&data).unwrap();
         std::os::unix::fs::symlink(&data, &outer).unwrap();
         std::os::unix::fs::symlink(&outer, &inner).unwrap();

@@ -5,11 +5,21 @@ const LINES_MAX: usize = 1 << 22;
 
 /// Returns the removed and added lines, in order.
 pub fn difference(before: &str, after: &str) -> String {
-    let (mut old, mut new): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    let (mut old, mut new): (Vec<&str>, Vec<&str>) =
+        (before.lines().collect(), after.lines().collect());
     // Strip the common prefix and suffix, which are usually most of the text.
-    let head = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let head = old
+        .iter()
+        .zip(&new)
+        .take_while(|(old, new)| old == new)
+        .count();
     (old, new) = (old.split_off(head), new.split_off(head));
-    let tail = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    let tail = old
+        .iter()
+        .rev()
+        .zip(new.iter().rev())
+        .take_while(|(old, new)| old == new)
+        .count();
     old.truncate(old.len() - tail);
     new.truncate(new.len() - tail);
     if old.len().saturating_mul(new.len()) > LINES_MAX {
@@ -17,9 +27,16 @@ pub fn difference(before: &str, after: &str) -> String {
     }
     // The length of the longest common subsequence of each pair of suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
-    for (i, j) in (0..old.len()).rev().flat_map(|i| (0..new.len()).rev().map(move |j| (i, j))) {
+    for (i, j) in (0..old.len())
+        .rev()
+        .flat_map(|i| (0..new.len()).rev().map(move |j| (i, j)))
+    {
         let longest = common[i + 1][j].max(common[i][j + 1]);
-        common[i][j] = if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { longest };
+        common[i][j] = if old[i] == new[j] {
+            common[i + 1][j + 1] + 1
+        } else {
+            longest
+        };
     }
     let (mut i, mut j, mut text) = (0, 0, String::new());
     while i < old.len() || j < new.len() {
@@ -42,8 +59,14 @@ mod tests {
 
     #[test]
     fn only_lines_that_change_are_shown() {
-        let (before, after) = ("a\nb\n  candidates 1\nc\nd\n", "a\nb\n  candidates 1 2\nc\ne\n");
-        assert_eq!(difference(before, after), "-   candidates 1\n+   candidates 1 2\n- d\n+ e\n");
+        let (before, after) = (
+            "a\nb\n  candidates 1\nc\nd\n",
+            "a\nb\n  candidates 1 2\nc\ne\n",
+        );
+        assert_eq!(
+            difference(before, after),
+            "-   candidates 1\n+   candidates 1 2\n- d\n+ e\n"
+        );
         assert_eq!(difference("a\nb\nc\n", "a\nc\nb\nc\n"), "+ c\n");
         assert_eq!(difference(after, after), "");
     }

@@ -13,7 +13,11 @@ pub struct ProgressBar {
 
 impl ProgressBar {
     pub fn new(label: impl Into<String>) -> ProgressBar {
-        ProgressBar { label: label.into(), terminal: std::io::stderr().is_terminal(), shown: None }
+        ProgressBar {
+            label: label.into(),
+            terminal: std::io::stderr().is_terminal(),
+            shown: None,
+        }
     }
 
     pub fn set(&mut self, percent: u64) {
@@ -23,9 +27,25 @@ impl ProgressBar {
             return;
         }
         self.shown = step;
-        let bar: String = (0..WIDTH).map(|cell| if cell < percent * WIDTH / 100 { '#' } else { '-' }).collect();
-        let (start, end) = if self.terminal { ("\r", "") } else { ("", "\n") };
-        let _ = write!(std::io::stderr(), "{start}[{bar}] {percent:>3}%  {}{end}", self.label);
+        let bar: String = (0..WIDTH)
+            .map(|cell| {
+                if cell < percent * WIDTH / 100 {
+                    '#'
+                } else {
+                    '-'
+                }
+            })
+            .collect();
+        let (start, end) = if self.terminal {
+            ("\r", "")
+        } else {
+            ("", "\n")
+        };
+        let _ = write!(
+            std::io::stderr(),
+            "{start}[{bar}] {percent:>3}%  {}{end}",
+            self.label
+        );
     }
 }
 

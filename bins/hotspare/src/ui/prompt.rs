@@ -15,13 +15,17 @@ pub fn is_interactive() -> bool {
 /// Writes to the terminal that provides the input. That descriptor may be read-only.
 fn show_on_terminal(text: &str) {
     let write = |mut terminal: File| terminal.write_all(escape_controls(text, true).as_bytes());
-    let _ = (io::stdin().as_fd().try_clone_to_owned().and_then(|input| write(input.into())))
-        .or_else(|_| File::options().write(true).open("/dev/tty").and_then(write));
+    let _ = (io::stdin()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(|input| write(input.into())))
+    .or_else(|_| File::options().write(true).open("/dev/tty").and_then(write));
 }
 
 /// Repeats a printed plan on the terminal if the output goes to a file. A pipe, as to tee, normally shows it.
 pub fn reveal(plan: &str) {
-    let is_piped = std::fs::metadata("/dev/stdout").is_ok_and(|output| output.file_type().is_fifo());
+    let is_piped =
+        std::fs::metadata("/dev/stdout").is_ok_and(|output| output.file_type().is_fifo());
     if is_interactive() && !io::stdout().is_terminal() && !is_piped {
         show_on_terminal(plan);
     }
@@ -42,7 +46,9 @@ pub fn ask(question: &str) -> Result<String, Failure> {
     // Through a pipe, this copy is certain to appear after the plan.
     eprint!("{question} ");
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(Exit::IoErr.context("cannot read the answer"))?;
+    io::stdin()
+        .read_line(&mut answer)
+        .map_err(Exit::IoErr.context("cannot read the answer"))?;
     Ok(answer.trim().to_owned())
 }
 
@@ -77,17 +83,38 @@ mod tests {
     #[test]
     fn redirected_output_does_not_skip_the_question() {
         if std::env::var_os("PROMPT_TEST").is_some() {
-            assert!(Confirmation { dry_run: false, yes: false }.approve("the plan\n").is_err());
+            assert!(
+                Confirmation {
+                    dry_run: false,
+                    yes: false
+                }
+                .approve("the plan\n")
+                .is_err()
+            );
             return show_on_terminal("declined\n");
         }
-        for redirection in ["", "2>&1 | cat", "2>/dev/null", ">/dev/null 2>&1", "</dev/tty >/dev/null 2>&1"] {
+        for redirection in [
+            "",
+            "2>&1 | cat",
+            "2>/dev/null",
+            ">/dev/null 2>&1",
+            "</dev/tty >/dev/null 2>&1",
+        ] {
             let command = format!("\"$PROMPT_TEST\" redirected_output_does_not_skip {redirection}");
             let mut script = assert_cmd::Command::new("script");
-            script.env("PROMPT_TEST", std::env::current_exe().unwrap()).env("SHELL", "/bin/sh");
-            let output = script.args(["-qc", &command, "/dev/null"]).write_stdin("n\n").output().unwrap();
+            script
+                .env("PROMPT_TEST", std::env::current_exe().unwrap())
+                .env("SHELL", "/bin/sh");
+            let output = script
+                .args(["-qc", &command, "/dev/null"])
+                .write_stdin("n\n")
+                .output()
+                .unwrap();
             let screen = String::from_utf8_lossy(&output.stdout);
             assert!(
-                ["the plan", "Continue? [y/N]", "declined"].iter().all(|it| screen.contains(it)),
+                ["the plan", "Continue? [y/N]", "declined"]
+                    .iter()
+                    .all(|it| screen.contains(it)),
                 "{command}: {screen}"
             );
         }

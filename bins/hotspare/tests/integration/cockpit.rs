@@ -9,7 +9,11 @@ use std::process::Command;
 fn installed(to: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut command = Command::new("sh");
-    command.arg("packaging/install.sh").current_dir(root).env("COMPONENTS", "cockpit").env("DESTDIR", to);
+    command
+        .arg("packaging/install.sh")
+        .current_dir(root)
+        .env("COMPONENTS", "cockpit")
+        .env("DESTDIR", to);
     assert!(command.env("PREFIX", "/usr").status().unwrap().success());
     to.join("usr/share/cockpit/hotspare")
 }
@@ -20,14 +24,26 @@ fn page_has_all_assets_and_no_inline_code() {
     let page = installed(directory.path());
     let read = |name: &str| fs::read_to_string(page.join(name)).unwrap();
     let manifest: serde_json::Value = serde_json::from_str(&read("manifest.json")).unwrap();
-    assert!(manifest["menu"]["index"]["label"].is_string(), "index.html is in the menu");
+    assert!(
+        manifest["menu"]["index"]["label"].is_string(),
+        "index.html is in the menu"
+    );
     let html = read("index.html");
-    for wanted in ["src=\"", "href=\""].iter().flat_map(|start| html.split(start).skip(1)) {
+    for wanted in ["src=\"", "href=\""]
+        .iter()
+        .flat_map(|start| html.split(start).skip(1))
+    {
         let file = wanted.split('"').next().unwrap();
-        assert!(file.starts_with("../base1/") || page.join(file).exists(), "{file}");
+        assert!(
+            file.starts_with("../base1/") || page.join(file).exists(),
+            "{file}"
+        );
     }
     let mut buttons = html.lines().filter(|line| line.contains("<button"));
-    assert!(buttons.all(|line| !line.contains(" hidden")), "a button that starts hidden never appears");
+    assert!(
+        buttons.all(|line| !line.contains(" hidden")),
+        "a button that starts hidden never appears"
+    );
     for inline in ["<style", " style=", "<script>", " onclick=", " onload="] {
         assert!(!html.contains(inline), "Cockpit refuses {inline}");
     }
@@ -35,9 +51,17 @@ fn page_has_all_assets_and_no_inline_code() {
 
 #[test]
 fn script_parses_and_never_injects_markup() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../integrations/cockpit/hotspare.js");
+    let script =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../integrations/cockpit/hotspare.js");
     let text = fs::read_to_string(&script).unwrap();
-    for way in ["innerHTML =", "outerHTML =", "insertAdjacentHTML", "document.write", "eval(", "DOMParser"] {
+    for way in [
+        "innerHTML =",
+        "outerHTML =",
+        "insertAdjacentHTML",
+        "document.write",
+        "eval(",
+        "DOMParser",
+    ] {
         assert!(!text.contains(way), "{way}");
     }
     match Command::new("node").arg("--check").arg(&script).status() {
@@ -49,7 +73,8 @@ fn script_parses_and_never_injects_markup() {
 #[test]
 fn page_removes_a_status_that_is_no_longer_updated() {
     let mut node = Command::new("node");
-    node.current_dir(env!("CARGO_MANIFEST_DIR")).args(["tests/cockpit.js", "../../integrations/cockpit/hotspare.js"]);
+    node.current_dir(env!("CARGO_MANIFEST_DIR"))
+        .args(["tests/cockpit.js", "../../integrations/cockpit/hotspare.js"]);
     match node.status() {
         Ok(ended) => assert!(ended.success()),
         Err(_) => eprintln!("Node.js is not installed; skipping the test"),

@@ -9,16 +9,27 @@ pub fn program(config: &Path, arguments: &[&str]) -> Command {
     let state = config.with_file_name("state");
     std::fs::create_dir_all(&state).unwrap();
     command.env("STATE_DIRECTORY", state);
-    command.arg("--config").arg(config).args(["--node", "alpha"]).args(arguments);
+    command
+        .arg("--config")
+        .arg(config)
+        .args(["--node", "alpha"])
+        .args(arguments);
     command
 }
 
 /// Writes a configuration whose volume is on `backing`.
 pub fn config(dir: &Path, backing: &Path) -> std::path::PathBuf {
-    let text =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/05-volume/cluster.kdl"));
+    let text = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/golden/05-volume/cluster.kdl"
+    ));
     let path = dir.join("cluster.kdl");
-    std::fs::write(&path, text.unwrap().replace("/dev/vg0/data", &backing.display().to_string())).unwrap();
+    std::fs::write(
+        &path,
+        text.unwrap()
+            .replace("/dev/vg0/data", &backing.display().to_string()),
+    )
+    .unwrap();
     path
 }
 

@@ -16,12 +16,16 @@ const DISKS: &str = include_str!("../signatures/disks.txt");
 fn disk(dir: &Path, kind: &str) -> PathBuf {
     let (path, file) = (dir.join(kind), File::create(dir.join(kind)).unwrap());
     file.set_len(SIZE).unwrap();
-    let lines = DISKS.lines().skip_while(|line| *line != format!("disk {kind}")).skip(1);
+    let lines = DISKS
+        .lines()
+        .skip_while(|line| *line != format!("disk {kind}"))
+        .skip(1);
     for line in lines.take_while(|line| !line.starts_with("disk ")) {
         let (at, hex) = line.split_once(' ').unwrap();
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-        file.write_all_at(&bytes, u64::from_str_radix(at, 16).unwrap()).unwrap();
+        file.write_all_at(&bytes, u64::from_str_radix(at, 16).unwrap())
+            .unwrap();
     }
     path
 }
@@ -38,21 +42,47 @@ fn foreign_data_is_reported_and_preserved() {
         let backing = disk(dir.path(), kind);
         let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
         let text = expect_exit(&mut program(&config, &["create", "data"]), 73);
-        assert!(text.contains(&format!("--destroy {kind}")) && text.contains("--first"), "{text}");
+        assert!(
+            text.contains(&format!("--destroy {kind}")) && text.contains("--first"),
+            "{text}"
+        );
         // The content fills the disk or has an unknown size.
         let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 65);
-        assert!(text.contains(kind) && text.contains("metadata=\"...\""), "{text}");
-        let text = expect_exit(&mut program(&config, &["create", "data", "--destroy", "zfs_member"]), 65);
-        assert!(text.contains("this is the right disk") && text.contains(kind), "{text}");
-        assert!(fs::read(&backing).unwrap() == before, "{kind}: nothing was written");
+        assert!(
+            text.contains(kind) && text.contains("metadata=\"...\""),
+            "{text}"
+        );
+        let text = expect_exit(
+            &mut program(&config, &["create", "data", "--destroy", "zfs_member"]),
+            65,
+        );
+        assert!(
+            text.contains("this is the right disk") && text.contains(kind),
+            "{text}"
+        );
+        assert!(
+            fs::read(&backing).unwrap() == before,
+            "{kind}: nothing was written"
+        );
         // With external metadata, the whole disk is data.
         let place = format!("\"{}\"", backing.display());
-        let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
-        let text = fs::read_to_string(&config).unwrap().replace(&place, &external);
+        let external = format!(
+            "{place} metadata=\"{}\"",
+            dir.path().join("metadata").display()
+        );
+        let text = fs::read_to_string(&config)
+            .unwrap()
+            .replace(&place, &external);
         fs::write(&config, text).unwrap();
         let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
-        assert!(text.contains(kind) && text.contains("is kept as the data of \"data\""), "{text}");
-        assert!(fs::read(&backing).unwrap() == before, "{kind}: the data is unchanged");
+        assert!(
+            text.contains(kind) && text.contains("is kept as the data of \"data\""),
+            "{text}"
+        );
+        assert!(
+            fs::read(&backing).unwrap() == before,
+            "{kind}: the data is unchanged"
+        );
     }
 }
 
@@ -62,21 +92,56 @@ fn destroy_erases_only_the_named_signatures() {
         let dir = tempfile::tempdir().unwrap();
         let backing = disk(dir.path(), kind);
         let config = config(dir.path(), &backing);
-        let text = expect_exit(&mut program(&config, &["create", "data", "--destroy", kind]), 0);
-        assert!(text.contains("is destroyed") && text.contains("empty, until"), "{text}");
-        let left = std::process::Command::new("wipefs").arg(&backing).output().unwrap();
-        assert!(left.status.success() && left.stdout.is_empty(), "{kind}: {left:?}");
+        let text = expect_exit(
+            &mut program(&config, &["create", "data", "--destroy", kind]),
+            0,
+        );
+        assert!(
+            text.contains("is destroyed") && text.contains("empty, until"),
+            "{text}"
+        );
+        let left = std::process::Command::new("wipefs")
+            .arg(&backing)
+            .output()
+            .unwrap();
+        assert!(
+            left.status.success() && left.stdout.is_empty(),
+            "{kind}: {left:?}"
+        );
     }
     let dir = tempfile::tempdir().unwrap();
     let backing = disk(dir.path(), "btrfs");
     let config = config(dir.path(), &backing);
     let before = fs::read(&backing).unwrap();
-    let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 73);
+    let text = expect_exit(
+        &mut program(&config, &["create", "data", "--first", "--format", "ext4"]),
+        73,
+    );
     assert!(text.contains("--destroy btrfs"), "{text}");
     assert!(fs::read(&backing).unwrap() == before);
-    expect_exit(&mut program(&config, &["create", "data", "--first", "--format", "ext4", "--destroy", "btrfs"]), 0);
-    let found = std::process::Command::new("wipefs").args(["--noheadings", "--output", "TYPE"]).arg(&backing).output();
-    assert_eq!(String::from_utf8_lossy(&found.unwrap().stdout).trim(), "ext4");
+    expect_exit(
+        &mut program(
+            &config,
+            &[
+                "create",
+                "data",
+                "--first",
+                "--format",
+                "ext4",
+                "--destroy",
+                "btrfs",
+            ],
+        ),
+        0,
+    );
+    let found = std::process::Command::new("wipefs")
+        .args(["--noheadings", "--output", "TYPE"])
+        .arg(&backing)
+        .output();
+    assert_eq!(
+        String::from_utf8_lossy(&found.unwrap().stdout).trim(),
+        "ext4"
+    );
 }
 
 #[test]
@@ -86,14 +151,22 @@ fn file_system_that_leaves_room_for_metadata_is_kept() {
         let backing = disk(dir.path(), kind);
         let config = config(dir.path(), &backing);
         let before = fs::read(&backing).unwrap();
-        File::options().write(true).open(&backing).unwrap().set_len(SIZE + (4 << 20)).unwrap();
+        File::options()
+            .write(true)
+            .open(&backing)
+            .unwrap()
+            .set_len(SIZE + (4 << 20))
+            .unwrap();
         let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
         assert!(text.contains(&format!("{kind} file system")), "{text}");
         assert!(fs::read(&backing).unwrap().starts_with(&before), "{kind}");
         // The volume was never used, so the data exists only here.
         let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")), "{text}");
-        expect_exit(&mut program(&config, &["create", "data", "--again", "--first"]), 0);
+        expect_exit(
+            &mut program(&config, &["create", "data", "--again", "--first"]),
+            0,
+        );
         assert!(fs::read(&backing).unwrap().starts_with(&before), "{kind}");
     }
 }
@@ -105,9 +178,16 @@ fn used_replica(dir: &Path) -> (PathBuf, PathBuf, u64) {
     let config = config(dir, &backing);
     expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     let bytes = fs::read(&backing).unwrap();
-    let at = bytes.windows(8).position(|word| word == b"hotspvol").unwrap();
+    let at = bytes
+        .windows(8)
+        .position(|word| word == b"hotspvol")
+        .unwrap();
     let (sequence, content) = layout::read_superblocks(&bytes[at..]).unwrap();
-    let content = Superblock { generation: 7, min_epoch: Epoch(5), ..content };
+    let content = Superblock {
+        generation: 7,
+        min_epoch: Epoch(5),
+        ..content
+    };
     let file = File::options().write(true).open(&backing).unwrap();
     for sequence in [sequence + 1, sequence + 2] {
         let (place, sheet) = layout::superblock(sequence, &content);
@@ -122,18 +202,40 @@ fn last_up_to_date_replica_is_protected() {
     let (config, backing, at) = used_replica(dir.path());
     let before = fs::read(&backing).unwrap();
     let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
-    assert!(text.contains("--destroy last-copy") && text.contains("the only up-to-date replica"), "{text}");
-    expect_exit(&mut program(&config, &["create", "data", "--again", "--first", "--format", "ext4"]), 73);
+    assert!(
+        text.contains("--destroy last-copy") && text.contains("the only up-to-date replica"),
+        "{text}"
+    );
+    expect_exit(
+        &mut program(
+            &config,
+            &["create", "data", "--again", "--first", "--format", "ext4"],
+        ),
+        73,
+    );
     assert!(fs::read(&backing).unwrap() == before);
     // A clean bitmap shows that the peer has every write.
-    let config = hotspare_config::load(&config).map(|parsed| (config, parsed.volume("data").unwrap().1.id)).unwrap();
+    let config = hotspare_config::load(&config)
+        .map(|parsed| (config, parsed.volume("data").unwrap().1.id))
+        .unwrap();
     let (config, id) = config;
     let page = layout::page(id, 0, 0, std::iter::repeat_n(0, layout::PAGE_WORDS));
-    File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * METADATA_BLOCK as u64).unwrap();
+    File::options()
+        .write(true)
+        .open(&backing)
+        .unwrap()
+        .write_all_at(&page, at + 2 * METADATA_BLOCK as u64)
+        .unwrap();
     let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 0);
     assert!(text.contains("will be overwritten"), "{text}");
     let (config, ..) = used_replica(dir.path());
-    expect_exit(&mut program(&config, &["create", "data", "--again", "--destroy", "last-copy"]), 0);
+    expect_exit(
+        &mut program(
+            &config,
+            &["create", "data", "--again", "--destroy", "last-copy"],
+        ),
+        0,
+    );
 }
 
 #[test]
@@ -144,17 +246,29 @@ fn replica_with_damaged_metadata_is_protected() {
         let file = File::options().write(true).open(&backing).unwrap();
         file.write_all_at(&vec![0x5a; METADATA_BLOCK], at).unwrap();
         if both {
-            file.write_all_at(&vec![0x5a; METADATA_BLOCK - 2048], at + METADATA_BLOCK as u64).unwrap(); // all but its second half
-            file.write_all_at(&[0x5a; 100], at + METADATA_BLOCK as u64 + 2048 + 8).unwrap();
+            file.write_all_at(
+                &vec![0x5a; METADATA_BLOCK - 2048],
+                at + METADATA_BLOCK as u64,
+            )
+            .unwrap(); // all but its second half
+            file.write_all_at(&[0x5a; 100], at + METADATA_BLOCK as u64 + 2048 + 8)
+                .unwrap();
         }
         let before = fs::read(&backing).unwrap();
         let text = expect_exit(&mut program(&config, &["create", "data"]), 73);
-        assert_eq!(text.contains("readable part: epoch 5, consistent"), !both, "{text}");
+        assert_eq!(
+            text.contains("readable part: epoch 5, consistent"),
+            !both,
+            "{text}"
+        );
         expect_exit(&mut program(&config, &["create", "data", "--first"]), 73);
         let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
         assert!(text.contains("the only up-to-date replica"), "{text}");
         assert!(fs::read(&backing).unwrap() == before);
-        let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--again"]), 0);
+        let text = expect_exit(
+            &mut program(&config, &["create", "data", "--first", "--again"]),
+            0,
+        );
         assert!(text.contains("is kept as the data"), "{text}");
         assert!(fs::read(&backing).unwrap()[..at as usize] == before[..at as usize]);
         fs::remove_file(&backing).unwrap();
@@ -167,7 +281,12 @@ fn make_foreign_ext4(backing: &Path) {
     fs::write(files.path().join("thesis"), "the only one").unwrap();
     let mut mkfs = std::process::Command::new("mkfs.ext4");
     assert!(
-        mkfs.args(["-q", "-F", "-E", "nodiscard", "-d"]).arg(files.path()).arg(backing).status().unwrap().success()
+        mkfs.args(["-q", "-F", "-E", "nodiscard", "-d"])
+            .arg(files.path())
+            .arg(backing)
+            .status()
+            .unwrap()
+            .success()
     );
 }
 
@@ -180,8 +299,14 @@ fn format_does_not_overwrite_a_file_system_of_the_same_type() {
             make_foreign_ext4(&backing);
         }
         let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
-        let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--format", kind]), 73);
-        assert!(text.contains(&format!("--destroy {kind}")) && fs::read(&backing).unwrap() == before, "{text}");
+        let text = expect_exit(
+            &mut program(&config, &["create", "data", "--first", "--format", kind]),
+            73,
+        );
+        assert!(
+            text.contains(&format!("--destroy {kind}")) && fs::read(&backing).unwrap() == before,
+            "{text}"
+        );
     }
 }
 
@@ -191,14 +316,31 @@ fn stale_metadata_does_not_permit_overwriting_newer_data() {
     let (config, backing, at) = used_replica(dir.path());
     let metadata = fs::read(&backing).unwrap().split_off(at as usize);
     make_foreign_ext4(&backing);
-    File::options().write(true).open(&backing).unwrap().write_all_at(&metadata, at).unwrap();
+    File::options()
+        .write(true)
+        .open(&backing)
+        .unwrap()
+        .write_all_at(&metadata, at)
+        .unwrap();
     let again = ["create", "data", "--again", "--destroy", "last-copy"];
     assert!(expect_exit(&mut program(&config, &again), 73).contains("--destroy ext4"));
-    expect_exit(&mut program(&config, &["create", "data", "--again", "--first"]), 65);
+    expect_exit(
+        &mut program(&config, &["create", "data", "--again", "--first"]),
+        65,
+    );
     // The same with external metadata and a replaced disk.
-    let (place, file) = (format!("\"{}\"", backing.display()), dir.path().join("metadata"));
+    let (place, file) = (
+        format!("\"{}\"", backing.display()),
+        dir.path().join("metadata"),
+    );
     let external = format!("{place} metadata=\"{}\"", file.display());
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
+    fs::write(
+        &config,
+        fs::read_to_string(&config)
+            .unwrap()
+            .replace(&place, &external),
+    )
+    .unwrap();
     expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     File::options()
         .write(true)
@@ -215,15 +357,32 @@ fn preserved_data_keeps_its_sector_size() {
     let dir = tempfile::tempdir().unwrap();
     let (config, backing, at) = used_replica(dir.path());
     let sector_after = |more: &[&str]| {
-        expect_exit(&mut program(&config, &[&["create", "data", "--again"], more].concat()), 0);
-        let (_, content) = layout::read_superblocks(&fs::read(&backing).unwrap()[at as usize..]).unwrap();
+        expect_exit(
+            &mut program(&config, &[&["create", "data", "--again"], more].concat()),
+            0,
+        );
+        let (_, content) =
+            layout::read_superblocks(&fs::read(&backing).unwrap()[at as usize..]).unwrap();
         content.sectors.map(|sectors| sectors.logical())
     };
     assert_eq!(sector_after(&["--first"]), Some(512));
-    assert_eq!(sector_after(&["--first", "--sector-size", "4096"]), Some(4096));
+    assert_eq!(
+        sector_after(&["--first", "--sector-size", "4096"]),
+        Some(4096)
+    );
     assert_eq!(sector_after(&["--first"]), Some(4096));
-    assert_eq!(sector_after(&["--destroy", "last-copy"]), None, "adopted from the primary later");
-    let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--sector-size", "520"]), 64);
+    assert_eq!(
+        sector_after(&["--destroy", "last-copy"]),
+        None,
+        "adopted from the primary later"
+    );
+    let text = expect_exit(
+        &mut program(
+            &config,
+            &["create", "data", "--first", "--sector-size", "520"],
+        ),
+        64,
+    );
     assert!(text.contains("512, 4096"), "{text}");
 }
 
@@ -236,9 +395,21 @@ fn image_of_a_4kn_disk_gets_4096_byte_sectors() {
     bytes[512..1024].fill(0);
     bytes[SIZE as usize - 512..].fill(0);
     fs::write(&backing, bytes).unwrap();
-    let (config, place) = (config(dir.path(), &backing), format!("\"{}\"", backing.display()));
-    let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
+    let (config, place) = (
+        config(dir.path(), &backing),
+        format!("\"{}\"", backing.display()),
+    );
+    let external = format!(
+        "{place} metadata=\"{}\"",
+        dir.path().join("metadata").display()
+    );
+    fs::write(
+        &config,
+        fs::read_to_string(&config)
+            .unwrap()
+            .replace(&place, &external),
+    )
+    .unwrap();
     let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     assert!(text.contains("sectors of 4096 bytes"), "{text}");
 }
@@ -250,9 +421,22 @@ fn label_that_is_not_utf8_is_reported() {
     let backing = disk(dir.path(), "ext4");
     let label = std::ffi::OsStr::from_bytes(b"B\xfccher");
     let mut mkfs = std::process::Command::new("mkfs.ext4");
-    assert!(mkfs.args(["-q", "-F", "-L"]).arg(label).arg(&backing).status().unwrap().success());
-    let text = expect_exit(&mut program(&config(dir.path(), &backing), &["create", "data"]), 73);
-    assert!(text.contains("cher") && text.contains("--destroy ext4"), "{text}");
+    assert!(
+        mkfs.args(["-q", "-F", "-L"])
+            .arg(label)
+            .arg(&backing)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let text = expect_exit(
+        &mut program(&config(dir.path(), &backing), &["create", "data"]),
+        73,
+    );
+    assert!(
+        text.contains("cher") && text.contains("--destroy ext4"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -261,7 +445,20 @@ fn if_blank_writes_only_to_a_blank_disk() {
     let backing = disk(dir.path(), "xfs");
     let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
     let create = |status| {
-        expect_exit(&mut program(&config, &["create", "data", "--if-blank", "--first", "--format", "ext4"]), status)
+        expect_exit(
+            &mut program(
+                &config,
+                &[
+                    "create",
+                    "data",
+                    "--if-blank",
+                    "--first",
+                    "--format",
+                    "ext4",
+                ],
+            ),
+            status,
+        )
     };
     assert!(create(73).contains("not blank") && fs::read(&backing).unwrap() == before);
 

@@ -12,6 +12,9 @@ fn stderr(output: &[u8]) -> String {
 
 #[test]
 fn a_malformed_address_error_shows_an_example() {
-    let wrong = program().args(["default", "--address", "192.0.2.10"]).assert().code(64);
+    let wrong = program()
+        .args(["default", "--address", "192.0.2.10"])
+        .assert()
+        .code(64);
     assert!(stderr(&wrong.get_output().stderr).contains("192.0.2.10/24@eth0"));
 }

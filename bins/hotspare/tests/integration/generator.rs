@@ -8,13 +8,25 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").canonicalize().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../tests/golden")
+        .canonicalize()
+        .unwrap()
 }
 
 fn generate(case: &Path, out: &Path, active: &Path) -> assert_cmd::assert::Assert {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare-generator"));
-    command.arg(out).arg(out).arg(out).args(["--node", "alpha", "--config"]).arg(case.join("cluster.kdl"));
-    command.arg("--active").arg(active).env("SYSTEMD_UNIT_PATH", "/nonexistent").assert()
+    command
+        .arg(out)
+        .arg(out)
+        .arg(out)
+        .args(["--node", "alpha", "--config"])
+        .arg(case.join("cluster.kdl"));
+    command
+        .arg("--active")
+        .arg(active)
+        .env("SYSTEMD_UNIT_PATH", "/nonexistent")
+        .assert()
 }
 
 /// Collects the content or link target of every file below `directory`.
@@ -29,7 +41,10 @@ fn read(directory: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
         } else {
             let text = std::fs::read_to_string(&path).unwrap();
             let source = |line: &str| match line.strip_prefix("SourcePath=") {
-                Some(path) => format!("SourcePath=/etc/hotspare/{}\n", path.rsplit('/').next().unwrap_or_default()),
+                Some(path) => format!(
+                    "SourcePath=/etc/hotspare/{}\n",
+                    path.rsplit('/').next().unwrap_or_default()
+                ),
                 None => format!("{line}\n"),
             };
             found.insert(name, text.lines().map(source).collect());
@@ -74,7 +89,9 @@ fn nixos_examples_match_the_kdl_examples() {
         let mut config = hotspare_config::load(file).unwrap_or_else(|error| panic!("{error}"));
         config.digest = 0; // of the text
         config.settings = 0; // depends on the order of the nodes and groups
-        config.groups.sort_by(|one, other| one.name.cmp(&other.name));
+        config
+            .groups
+            .sort_by(|one, other| one.name.cmp(&other.name));
         config.nodes.sort_by(|one, other| one.name.cmp(&other.name));
         format!("{config:#?}")
     };
@@ -85,16 +102,32 @@ fn nixos_examples_match_the_kdl_examples() {
             continue; // The workloads' units have other names on NixOS.
         }
         let name = example.file_stem().unwrap();
-        let nixos = root.join("tests/nixos/golden").join(name).join("etc/hotspare");
-        assert_eq!(meaning(&example), meaning(&nixos.join("cluster.kdl")), "{}", example.display());
-        let (here, there, none) =
-            (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let nixos = root
+            .join("tests/nixos/golden")
+            .join(name)
+            .join("etc/hotspare");
+        assert_eq!(
+            meaning(&example),
+            meaning(&nixos.join("cluster.kdl")),
+            "{}",
+            example.display()
+        );
+        let (here, there, none) = (
+            tempfile::tempdir().unwrap(),
+            tempfile::tempdir().unwrap(),
+            tempfile::tempdir().unwrap(),
+        );
         let alone = tempfile::tempdir().unwrap();
         std::fs::copy(&example, alone.path().join("cluster.kdl")).unwrap();
         generate(alone.path(), here.path(), none.path()).success();
         generate(&nixos, there.path(), none.path()).success();
         assert!(!units(here.path()).is_empty());
-        assert_eq!(units(here.path()), units(there.path()), "{}", example.display());
+        assert_eq!(
+            units(here.path()),
+            units(there.path()),
+            "{}",
+            example.display()
+        );
         cases += 1;
     }
     assert!(cases >= 5);
@@ -105,13 +138,24 @@ fn nixos_examples_match_the_kdl_examples() {
 fn long_unit_names_get_a_valid_failure_handler() {
     let text = std::fs::read_to_string(golden().join("01-nginx/cluster.kdl")).unwrap();
     for (length, instance) in [(20, "default:nnnnnnnnnnnn.service"), (240, "default")] {
-        let (case, out, none) =
-            (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (case, out, none) = (
+            tempfile::tempdir().unwrap(),
+            tempfile::tempdir().unwrap(),
+            tempfile::tempdir().unwrap(),
+        );
         let unit = format!("{}.service", "n".repeat(length - ".service".len()));
-        std::fs::write(case.path().join("cluster.kdl"), text.replace("nginx.service", &unit)).unwrap();
+        std::fs::write(
+            case.path().join("cluster.kdl"),
+            text.replace("nginx.service", &unit),
+        )
+        .unwrap();
         generate(case.path(), out.path(), none.path()).success();
-        let drop_in = std::fs::read_to_string(out.path().join(format!("{unit}.d/50-hotspare.conf"))).unwrap();
-        assert!(drop_in.contains(&format!("\nOnFailure=hotspare-giveup@{instance}.service\n")), "{drop_in}");
+        let drop_in =
+            std::fs::read_to_string(out.path().join(format!("{unit}.d/50-hotspare.conf"))).unwrap();
+        assert!(
+            drop_in.contains(&format!("\nOnFailure=hotspare-giveup@{instance}.service\n")),
+            "{drop_in}"
+        );
     }
 }
 
@@ -125,11 +169,22 @@ fn systemd_verifies_the_units() {
     let scratch = out.path();
     for entry in std::fs::read_dir(static_units).unwrap() {
         let path = entry.unwrap().path();
-        let text = std::fs::read_to_string(&path).unwrap().replace("@BINDIR@", "/bin");
+        let text = std::fs::read_to_string(&path)
+            .unwrap()
+            .replace("@BINDIR@", "/bin");
         std::fs::write(scratch.join(path.file_name().unwrap()), text).unwrap();
     }
-    std::fs::write(scratch.join("nginx.service"), "[Service]\nExecStart=/bin/true\n").unwrap();
-    let names = ["cluster-primary.target", "cluster-standby.target", "cluster-lease.service", "cluster-take.path"];
+    std::fs::write(
+        scratch.join("nginx.service"),
+        "[Service]\nExecStart=/bin/true\n",
+    )
+    .unwrap();
+    let names = [
+        "cluster-primary.target",
+        "cluster-standby.target",
+        "cluster-lease.service",
+        "cluster-take.path",
+    ];
     let done = std::process::Command::new("systemd-analyze")
         .args(["verify", "--man=no", "--recursive-errors=yes"])
         .args(names.map(|name| scratch.join(name)))
@@ -165,27 +220,39 @@ fn an_invalid_configuration_does_not_fail_the_boot() {
 fn a_missing_configuration_is_not_an_error() {
     let case = tempfile::tempdir().unwrap();
     let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    generate(case.path(), out.path(), none.path()).success().stderr("");
+    generate(case.path(), out.path(), none.path())
+        .success()
+        .stderr("");
     assert!(units(out.path()).is_empty());
 }
 
 #[test]
 fn a_held_group_keeps_the_units_it_was_started_with() {
     let active = tempfile::tempdir().unwrap();
-    std::fs::copy(golden().join("01-nginx/cluster.kdl"), active.path().join("default.kdl")).unwrap();
+    std::fs::copy(
+        golden().join("01-nginx/cluster.kdl"),
+        active.path().join("default.kdl"),
+    )
+    .unwrap();
     let case = tempfile::tempdir().unwrap();
     std::fs::write(case.path().join("cluster.kdl"), "group {\n").unwrap();
     let out = tempfile::tempdir().unwrap();
     generate(case.path(), out.path(), active.path()).success();
-    assert_eq!(units(out.path()), units(&golden().join("01-nginx/expected")));
+    assert_eq!(
+        units(out.path()),
+        units(&golden().join("01-nginx/expected"))
+    );
 }
 
 #[test]
 fn the_gate_finds_the_text_that_each_group_was_generated_from() {
     let started = std::fs::read_to_string(golden().join("02-two-groups/cluster.kdl")).unwrap();
     let edited = format!("{started}// edited\n");
-    let (case, out, active) =
-        (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (case, out, active) = (
+        tempfile::tempdir().unwrap(),
+        tempfile::tempdir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     std::fs::write(active.path().join("db.kdl"), &started).unwrap();
     std::fs::write(case.path().join("cluster.kdl"), &edited).unwrap();
     generate(case.path(), out.path(), active.path()).success();
@@ -193,9 +260,17 @@ fn the_gate_finds_the_text_that_each_group_was_generated_from() {
     for (group, text) in [("db", started), ("web", edited)] {
         let source = hotspare_gate::paths::unit_source(out.path(), group);
         assert_eq!(std::fs::read_to_string(&source).unwrap(), text, "{group}");
-        assert_eq!(std::fs::metadata(&source).unwrap().mode() & 0o777, 0o600, "{group}");
+        assert_eq!(
+            std::fs::metadata(&source).unwrap().mode() & 0o777,
+            0o600,
+            "{group}"
+        );
         let digest = std::fs::read_to_string(source.with_extension("digest")).unwrap();
-        assert_eq!(digest, hotspare_daemon::active_config::digest_of(text.as_bytes()), "{group}");
+        assert_eq!(
+            digest,
+            hotspare_daemon::active_config::digest_of(text.as_bytes()),
+            "{group}"
+        );
     }
 }
 
@@ -207,19 +282,28 @@ fn every_path_unit_watches_its_own_directory() {
         let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         generate(&entry.unwrap().path(), out.path(), none.path()).success();
         let mut all = units(out.path());
-        all.extend(units(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../units/system")));
+        all.extend(units(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../units/system"),
+        ));
         let mut directories: BTreeMap<String, String> = BTreeMap::new();
         for (unit, text) in all.iter().filter(|(unit, _)| unit.ends_with(".path")) {
             let watched = text.lines().find_map(|line| {
                 let (key, place) = line.split_once('=')?;
                 match key {
-                    "PathExists" | "PathChanged" => place.rsplit_once('/').map(|(directory, _)| directory),
+                    "PathExists" | "PathChanged" => {
+                        place.rsplit_once('/').map(|(directory, _)| directory)
+                    }
                     "DirectoryNotEmpty" => Some(place),
                     _ => None,
                 }
             });
-            let watched = watched.unwrap_or_else(|| panic!("what does {unit} watch?")).to_owned();
-            assert!(!["/run", "/run/hotspare", "/run/hotspare-gate"].contains(&watched.as_str()), "{unit}: {watched}");
+            let watched = watched
+                .unwrap_or_else(|| panic!("what does {unit} watch?"))
+                .to_owned();
+            assert!(
+                !["/run", "/run/hotspare", "/run/hotspare-gate"].contains(&watched.as_str()),
+                "{unit}: {watched}"
+            );
             let other = directories.insert(watched.clone(), unit.clone());
             assert_eq!(other, None, "{unit} watches {watched} as well");
         }

@@ -12,8 +12,14 @@ fn utf8(output: &[u8]) -> String {
 
 #[test]
 fn a_missing_daemon_is_reported_with_its_unit() {
-    for command in [vec!["show", "default"], vec!["hold", "jobs", "--", "true"], vec!["watch", "default"]] {
+    for command in [
+        vec!["show", "default"],
+        vec!["hold", "jobs", "--", "true"],
+        vec!["watch", "default"],
+    ] {
         let absent = program().args(command).assert().code(69);
-        assert!(utf8(&absent.get_output().stderr).contains("systemctl start hotspare-leased.service"));
+        assert!(
+            utf8(&absent.get_output().stderr).contains("systemctl start hotspare-leased.service")
+        );
     }
 }

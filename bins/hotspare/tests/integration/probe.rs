@@ -6,10 +6,16 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 fn probe(arguments: &[&str]) -> (i32, String) {
-    let output =
-        Command::cargo_bin("hotspare-probe").unwrap().args(arguments).timeout(Duration::from_secs(20)).output();
+    let output = Command::cargo_bin("hotspare-probe")
+        .unwrap()
+        .args(arguments)
+        .timeout(Duration::from_secs(20))
+        .output();
     let output = output.unwrap();
-    (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stderr).into_owned())
+    (
+        output.status.code().unwrap_or(-1),
+        String::from_utf8_lossy(&output.stderr).into_owned(),
+    )
 }
 
 /// Starts a server that replies to each connection with the next of `answers`, then exits.
@@ -20,7 +26,9 @@ fn server(answers: &'static [&'static str]) -> String {
         for answer in answers {
             let (mut stream, _) = listener.accept().unwrap();
             let _ = stream.read(&mut [0; 1024]);
-            let text = format!("HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\nLocation: /x\r\n\r\n");
+            let text = format!(
+                "HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\nLocation: /x\r\n\r\n"
+            );
             stream.write_all(text.as_bytes()).unwrap();
         }
     });
@@ -29,7 +37,12 @@ fn server(answers: &'static [&'static str]) -> String {
 
 #[test]
 fn http_accepts_status_200_to_399() {
-    for (answer, code) in [("200 OK", 0), ("302 Found", 0), ("404 Not Found", 1), ("503 Busy", 1)] {
+    for (answer, code) in [
+        ("200 OK", 0),
+        ("302 Found", 0),
+        ("404 Not Found", 1),
+        ("503 Busy", 1),
+    ] {
         let url = format!("http://{}/health", server(Box::leak(Box::new([answer]))));
         let (status, text) = probe(&["--once", "http", &url]);
         assert_eq!(status, code, "{answer}: {text}");
@@ -57,11 +70,25 @@ fn exec_requires_status_0_within_the_timeout() {
     let (status, text) = probe(&["--once", "exec", "/bin/sh", "-c", "exit 3"]);
     assert!(status == 1 && text.contains("exit status: 3"), "{text}");
     let began = Instant::now();
-    let (status, text) = probe(&["--once", "--timeout", "200ms", "exec", "/bin/sh", "-c", "sleep 60 & sleep 60"]);
-    assert!(status == 1 && text.contains("timed out after 200 ms"), "{text}");
+    let (status, text) = probe(&[
+        "--once",
+        "--timeout",
+        "200ms",
+        "exec",
+        "/bin/sh",
+        "-c",
+        "sleep 60 & sleep 60",
+    ]);
+    assert!(
+        status == 1 && text.contains("timed out after 200 ms"),
+        "{text}"
+    );
     assert!(began.elapsed() < Duration::from_secs(10));
     let (status, text) = probe(&["--once", "exec", "/no/such/program"]);
-    assert!(status == 1 && text.contains("cannot run the program"), "{text}");
+    assert!(
+        status == 1 && text.contains("cannot run the program"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -69,11 +96,29 @@ fn exits_with_the_reason_after_consecutive_failures() {
     let directory = tempfile::tempdir().unwrap();
     let count = directory.path().join("count");
     // Succeeds twice, fails once, succeeds once, then always fails.
-    let script = format!("echo >> {0}; n=$(wc -l < {0}); test $n -le 2 -o $n -eq 4", count.display());
-    let (status, text) = probe(&["--interval", "10ms", "--rise", "2", "--fall", "3", "exec", "/bin/sh", "-c", &script]);
+    let script = format!(
+        "echo >> {0}; n=$(wc -l < {0}); test $n -le 2 -o $n -eq 4",
+        count.display()
+    );
+    let (status, text) = probe(&[
+        "--interval",
+        "10ms",
+        "--rise",
+        "2",
+        "--fall",
+        "3",
+        "exec",
+        "/bin/sh",
+        "-c",
+        &script,
+    ]);
     assert_eq!(status, 1, "{text}");
     assert!(text.contains("failed 3 times in a row"), "{text}");
-    assert_eq!(std::fs::read_to_string(&count).unwrap().lines().count(), 7, "{text}");
+    assert_eq!(
+        std::fs::read_to_string(&count).unwrap().lines().count(),
+        7,
+        "{text}"
+    );
 }
 
 #[test]

@@ -26,10 +26,15 @@ fn first_replica_keeps_its_data() {
     let backing = dir.path().join("disk");
     let config = config(dir.path(), &backing);
     std::fs::write(&backing, vec![0x5a; 1 << 20]).unwrap();
-    program(&config, &["create", "data", "--first"]).assert().success();
+    program(&config, &["create", "data", "--first"])
+        .assert()
+        .success();
     let bytes = std::fs::read(&backing).unwrap();
     let size = bytes.iter().position(|byte| *byte != 0x5a).unwrap();
-    assert!(size > 900_000 && bytes[size..].starts_with(b"hotspvol"), "metadata begins at {size}");
+    assert!(
+        size > 900_000 && bytes[size..].starts_with(b"hotspvol"),
+        "metadata begins at {size}"
+    );
 }
 
 #[test]
@@ -38,12 +43,29 @@ fn file_system_must_leave_room_for_metadata() {
     let backing = dir.path().join("disk");
     let config = config(dir.path(), &backing);
     File::create(&backing).unwrap().set_len(16 << 20).unwrap();
-    assert!(std::process::Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&backing).status().unwrap().success());
+    assert!(
+        std::process::Command::new("mkfs.ext4")
+            .args(["-q", "-F"])
+            .arg(&backing)
+            .status()
+            .unwrap()
+            .success()
+    );
     let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 65);
     assert!(text.contains("resize2fs"), "{text}");
-    expect_exit(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 0);
-    let checked = std::process::Command::new("fsck.ext4").args(["-f", "-n"]).arg(&backing).status().unwrap();
-    assert!(checked.success(), "the metadata lies beyond the file system");
+    expect_exit(
+        &mut program(&config, &["create", "data", "--first", "--format", "ext4"]),
+        0,
+    );
+    let checked = std::process::Command::new("fsck.ext4")
+        .args(["-f", "-n"])
+        .arg(&backing)
+        .status()
+        .unwrap();
+    assert!(
+        checked.success(),
+        "the metadata lies beyond the file system"
+    );
 }
 
 #[test]
@@ -51,15 +73,27 @@ fn usage_errors_are_explained() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), &dir.path().join("disk"));
     let text = expect_exit(&mut program(&config, &["status", "date"]), 78);
-    assert!(text.contains("no volume \"date\" (configured volumes: data)"), "{text}");
+    assert!(
+        text.contains("no volume \"date\" (configured volumes: data)"),
+        "{text}"
+    );
     let text = expect_exit(&mut program(&config, &["status", "data"]), 69);
-    assert!(text.contains("systemctl start hotspare-replicate@data.service"), "{text}");
+    assert!(
+        text.contains("systemctl start hotspare-replicate@data.service"),
+        "{text}"
+    );
     let text = expect_exit(&mut program(&config, &["serve", "data"]), 75);
     assert!(text.contains("cannot open the lease page"), "{text}");
-    let text = expect_exit(&mut program(&config, &["create", "data", "--format", "ext4"]), 64);
+    let text = expect_exit(
+        &mut program(&config, &["create", "data", "--format", "ext4"]),
+        64,
+    );
     assert!(text.contains("--first"), "{text}");
     let mut witness = Command::new(env!("CARGO_BIN_EXE_hotspare-replicate"));
-    witness.arg("--config").arg(&config).args(["--node", "witness", "create", "data"]);
+    witness
+        .arg("--config")
+        .arg(&config)
+        .args(["--node", "witness", "create", "data"]);
     assert!(expect_exit(&mut witness, 78).contains("is not a candidate of group default"));
     expect_exit(&mut program(&config, &[]), 64);
 }

@@ -25,7 +25,9 @@ impl Daemon {
         if let Err(error) = Trigger::new(self.config.node_name(node), "fence").set() {
             tracing::error!("{error}; the fence action cannot start");
         }
-        self.fencing.requested.insert(node, clock::now().plus(START_TIMEOUT));
+        self.fencing
+            .requested
+            .insert(node, clock::now().plus(START_TIMEOUT));
     }
 
     /// Records the start of a fence action against `name`, and describes the groups it affects.
@@ -41,7 +43,10 @@ impl Daemon {
         }
         self.fencing.requested.remove(&node);
         Trigger::new(name, "fence").clear();
-        let mut action = FenceAction { caller, targets: Vec::new() };
+        let mut action = FenceAction {
+            caller,
+            targets: Vec::new(),
+        };
         let mut names = Vec::new();
         for group in self.groups.keys().copied().collect::<Vec<_>>() {
             self.input(group, Input::FenceBegins { node }, out);
@@ -67,7 +72,11 @@ impl Daemon {
         out: &mut Outgoing,
     ) -> Vec<String> {
         let mut refused = Vec::new();
-        let place = self.fencing.running.iter().position(|action| action.caller == caller);
+        let place = self
+            .fencing
+            .running
+            .iter()
+            .position(|action| action.caller == caller);
         let Some(place) = place else { return refused };
         for (group, target) in self.fencing.running.remove(place).targets {
             let config = &self.groups[&group].config;
@@ -82,14 +91,21 @@ impl Daemon {
             }
             self.input(group, Input::FenceEnded { target, proven }, out);
         }
-        refused.iter().for_each(|message| tracing::warn!("{message}"));
+        refused
+            .iter()
+            .for_each(|message| tracing::warn!("{message}"));
         refused
     }
 
     /// Fails the requests that did not start in time.
     pub(super) fn expire_fence_requests(&mut self, now: Timestamp, out: &mut Outgoing) {
-        let late: Vec<NodeId> =
-            self.fencing.requested.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
+        let late: Vec<NodeId> = self
+            .fencing
+            .requested
+            .iter()
+            .filter(|(_, until)| now.any_past(**until))
+            .map(|(node, _)| *node)
+            .collect();
         for node in late {
             self.fencing.requested.remove(&node);
             let name = self.config.node_name(node).to_owned();
@@ -98,8 +114,18 @@ impl Daemon {
                 "hotspare-fence@{name}.service did not start within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
             );
             for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                if let Some(target) = self.groups[&group].fence_target().filter(|target| target.node == node) {
-                    self.input(group, Input::FenceEnded { target, proven: false }, out);
+                if let Some(target) = self.groups[&group]
+                    .fence_target()
+                    .filter(|target| target.node == node)
+                {
+                    self.input(
+                        group,
+                        Input::FenceEnded {
+                            target,
+                            proven: false,
+                        },
+                        out,
+                    );
                 }
             }
         }
@@ -109,11 +135,18 @@ impl Daemon {
     pub(super) fn fence_lines(&self) -> Vec<FenceStatus> {
         let now = Duration::from_nanos(clock::now().boot).as_secs();
         let mine = |node: &&Node| {
-            node.id != self.me.id && self.groups.values().any(|run| run.config.candidates.contains(&node.name))
+            node.id != self.me.id
+                && self
+                    .groups
+                    .values()
+                    .any(|run| run.config.candidates.contains(&node.name))
         };
         let line = |node: &Node| {
-            let in_progress =
-                self.groups.values().filter_map(GroupDriver::fence_target).any(|target| target.node == node.id);
+            let in_progress = self
+                .groups
+                .values()
+                .filter_map(GroupDriver::fence_target)
+                .any(|target| target.node == node.id);
             let test = crate::evidence::read_fence_test(&node.name);
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
             FenceStatus {
@@ -128,6 +161,11 @@ impl Daemon {
 
     /// Returns the boot-clock time at which the next request times out.
     pub(super) fn fence_deadline(&self) -> u64 {
-        self.fencing.requested.values().map(|until| until.boot).min().unwrap_or(u64::MAX)
+        self.fencing
+            .requested
+            .values()
+            .map(|until| until.boot)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 }

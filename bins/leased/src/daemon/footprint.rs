@@ -13,7 +13,9 @@ const QUEUE_MAX: usize = 16;
 
 impl Daemon {
     pub(super) fn on_footprint_message(&mut self, group: GroupId, from: NodeId, message: Vec<u8>) {
-        let Some(run) = self.groups.get_mut(&group) else { return };
+        let Some(run) = self.groups.get_mut(&group) else {
+            return;
+        };
         let queue = &mut run.eligibility.footprint.received;
         if queue.len() == QUEUE_MAX {
             queue.pop_front();
@@ -36,12 +38,25 @@ impl Daemon {
                 denied: false,
             };
         };
-        let messages = send.into_iter().filter(|message| message.len() <= MESSAGE_MAX).take(QUEUE_MAX);
-        out.candidates.extend(messages.map(|message| Frame { group, body: FrameBody::Footprint(message) }));
+        let messages = send
+            .into_iter()
+            .filter(|message| message.len() <= MESSAGE_MAX)
+            .take(QUEUE_MAX);
+        out.candidates.extend(messages.map(|message| Frame {
+            group,
+            body: FrameBody::Footprint(message),
+        }));
 
-        let faults = faults.into_iter().map(|text| Reason::new(Cause::Footprint, text));
-        let notices = notices.into_iter().map(|text| Reason::new(Cause::Notice, text));
-        run.eligibility.footprint.findings = Some((Instant::now(), faults.chain(notices).collect()));
-        ControlReply::Footprint { received: run.eligibility.footprint.received.drain(..).collect() }
+        let faults = faults
+            .into_iter()
+            .map(|text| Reason::new(Cause::Footprint, text));
+        let notices = notices
+            .into_iter()
+            .map(|text| Reason::new(Cause::Notice, text));
+        run.eligibility.footprint.findings =
+            Some((Instant::now(), faults.chain(notices).collect()));
+        ControlReply::Footprint {
+            received: run.eligibility.footprint.received.drain(..).collect(),
+        }
     }
 }

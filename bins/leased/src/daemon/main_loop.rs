@@ -34,9 +34,16 @@ pub enum Shutdown {
 /// Handles SIGHUP. An invalid configuration is ignored.
 fn on_reload(args: &Args) -> Option<Shutdown> {
     match keeps_key(&args.config, args.node.as_deref()) {
-        Ok(fits) => Some(if fits { Shutdown::Reexec } else { Shutdown::Exit }),
+        Ok(fits) => Some(if fits {
+            Shutdown::Reexec
+        } else {
+            Shutdown::Exit
+        }),
         Err(failure) => {
-            tracing::error!("reload failed, keeping the active configuration: {}", failure.message);
+            tracing::error!(
+                "reload failed, keeping the active configuration: {}",
+                failure.message
+            );
             None
         }
     }
@@ -49,19 +56,30 @@ pub async fn serve(
 ) -> Result<Shutdown, Failure> {
     let port = Port::Lease.number(&node.config);
     let socket = UdpSockets::bind(port, &node.config);
-    let mut socket = socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
+    let mut socket =
+        socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
     let mut disks = node.open_disk_socket()?;
-    let mut calls = control::listen().map_err(Exit::CantCreate.context("cannot create the control socket"))?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut calls =
+        control::listen().map_err(Exit::CantCreate.context("cannot create the control socket"))?;
+    let mut terminate =
+        signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut reload =
+        signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
     let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     let (changes, mut observed) = channel(64);
-    for item in node.watched().into_iter().filter(|item| !item.interfaces.is_empty()) {
+    for item in node
+        .watched()
+        .into_iter()
+        .filter(|item| !item.interfaces.is_empty())
+    {
         tokio::spawn(links::follow(item, changes.clone()));
     }
-    let mut tracker = connections::ConnectionTracker::start(&node.config, &node.me.name, changes.clone());
+    let mut tracker =
+        connections::ConnectionTracker::start(&node.config, &node.me.name, changes.clone());
     let services = node.groups.iter().filter(|(_, run)| !run.config.is_lock());
-    let services: Vec<(GroupId, String)> = services.map(|(id, run)| (*id, run.config.name.clone())).collect();
+    let services: Vec<(GroupId, String)> = services
+        .map(|(id, run)| (*id, run.config.name.clone()))
+        .collect();
     let digest = format!("{:016x}", node.config.digest);
     tokio::spawn(unit_sources::follow(
         services.clone(),
@@ -73,7 +91,11 @@ pub async fn serve(
     tokio::spawn(health::follow(services, changes.clone()));
     link_quality::watch(&node.config, &node.me.name, changes.clone());
     accounts::watch(&node.config, &node.me.name, changes.clone());
-    let scanned = node.groups.iter().map(|(id, run)| (*id, run.supervisor.subscribe())).collect();
+    let scanned = node
+        .groups
+        .iter()
+        .map(|(id, run)| (*id, run.supervisor.subscribe()))
+        .collect();
     crate::services::scanner::start(scanned, changes.clone());
     tokio::spawn(bus::run(node.watched(), changes, requests));
     notify::ready("starting");
@@ -81,16 +103,34 @@ pub async fn serve(
     loop {
         let now = clock::now();
         if let Some((since, shutdown)) = leaving {
-            let busy = node.groups.values().any(|run| run.delays_exit(&node.config));
+            let busy = node
+                .groups
+                .values()
+                .any(|run| run.delays_exit(&node.config));
             if !busy || Duration::from_nanos(now.boot - since) > LINGER {
                 return Ok(shutdown); // the next instance resumes the leases
             }
         }
-        let due = node.groups.values().map(GroupDriver::wake_at).min().unwrap_or(u64::MAX);
-        let checks = node.groups.values().filter_map(|run| run.outages.monitor.wake_at()).min();
+        let due = node
+            .groups
+            .values()
+            .map(GroupDriver::wake_at)
+            .min()
+            .unwrap_or(u64::MAX);
+        let checks = node
+            .groups
+            .values()
+            .filter_map(|run| run.outages.monitor.wake_at())
+            .min();
         let due = checks.map_or(due, |at| due.min(at.max(node.next_sweep)));
-        let due = if node.sweep_pending { due.min(node.next_sweep) } else { due };
-        let due = due.min(node.fence_deadline()).min(node.next_sweep + MAX_SWEEP_INTERVAL_NS);
+        let due = if node.sweep_pending {
+            due.min(node.next_sweep)
+        } else {
+            due
+        };
+        let due = due
+            .min(node.fence_deadline())
+            .min(node.next_sweep + MAX_SWEEP_INTERVAL_NS);
         let mut buffer = [0; 2048];
         let event = tokio::select! {
             received = socket.receive(&mut buffer) => {
@@ -114,7 +154,8 @@ pub async fn serve(
         match event {
             Event::Datagram(length, source) => {
                 node.datagram(&buffer[..length], source, &mut out);
-                node.drain(&socket, &mut buffer, &mut out).map_err(Exit::OsErr.context("the network socket failed"))?;
+                node.drain(&socket, &mut buffer, &mut out)
+                    .map_err(Exit::OsErr.context("the network socket failed"))?;
             }
             Event::Disk(datagram) => node.on_disk_datagram(datagram, &mut out),
             Event::Timer => {}
@@ -123,15 +164,30 @@ pub async fn serve(
             Event::Shutdown(shutdown) => {
                 let (since, first) = leaving.unwrap_or((now.boot, shutdown));
                 // Termination takes precedence over a reload.
-                leaving = Some((since, if matches!(first, Shutdown::Exit) { first } else { shutdown }));
+                leaving = Some((
+                    since,
+                    if matches!(first, Shutdown::Exit) {
+                        first
+                    } else {
+                        shutdown
+                    },
+                ));
                 for run in node.groups.values().filter(|run| run.is_handing_over()) {
                     let (group, most) = (&run.config.name, LINGER.as_secs());
-                    tracing::info!("{group}: delaying shutdown for up to {most} s to finish the handover");
+                    tracing::info!(
+                        "{group}: delaying shutdown for up to {most} s to finish the handover"
+                    );
                 }
             }
         }
         node.tick(&mut out);
-        tracker.set_groups(node.groups.iter().filter(|(_, run)| run.is_stable_primary()).map(|(id, _)| *id).collect());
+        tracker.set_groups(
+            node.groups
+                .iter()
+                .filter(|(_, run)| run.is_stable_primary())
+                .map(|(id, _)| *id)
+                .collect(),
+        );
         node.send_to_disks(&mut out, disks.as_mut());
         node.send(out, &mut socket);
         notify::ping_watchdog();

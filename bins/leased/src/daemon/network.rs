@@ -36,16 +36,26 @@ impl Daemon {
     pub(super) fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
         let now = Duration::from_nanos(clock::now().boot);
         let from_voter = self.voters.owns(datagram);
-        let (endpoint, routes) =
-            if from_voter { (&mut self.voters, &mut self.to_voters) } else { (&mut self.peers, &mut self.to_peers) };
+        let (endpoint, routes) = if from_voter {
+            (&mut self.voters, &mut self.to_voters)
+        } else {
+            (&mut self.peers, &mut self.to_peers)
+        };
         let received = endpoint.receive_from(now, datagram, &|node| routes.classify(node, source));
         for (node, bytes) in received.send {
             out.raw.push((bytes, routes.for_reply(node, source)));
         }
-        let Some((from, bytes)) = received.message else { return };
+        let Some((from, bytes)) = received.message else {
+            return;
+        };
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
-            Err(error) => return tracing::warn!("cannot read a message from {}: {error}", self.config.node_name(from)),
+            Err(error) => {
+                return tracing::warn!(
+                    "cannot read a message from {}: {error}",
+                    self.config.node_name(from)
+                );
+            }
         };
         if frames.iter().all(Frame::uses_cluster_link) {
             routes.learn(now, from, source);
@@ -72,16 +82,31 @@ impl Daemon {
                 continue;
             }
             // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
-            let is_renewal = matches!(body, FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. }));
-            self.sweep_pending |= !(is_renewal && self.groups.get(&group).is_some_and(GroupDriver::is_stable_primary));
+            let is_renewal = matches!(
+                body,
+                FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. })
+            );
+            self.sweep_pending |= !(is_renewal
+                && self
+                    .groups
+                    .get(&group)
+                    .is_some_and(GroupDriver::is_stable_primary));
             let input = match body {
                 FrameBody::FromVoter(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
+                    let Some(run) = self.groups.get_mut(&group) else {
+                        continue;
+                    };
                     let round_trip = self.round_trips.median(from);
-                    let vote = disk_test.map(|disk| disk.with_round_trip(round_trip, run.config.timetable));
+                    let vote = disk_test
+                        .map(|disk| disk.with_round_trip(round_trip, run.config.timetable));
                     run.eligibility.evidence.record_reply(now, from, vote);
                     if let FromVoter::Renewed { lease, .. } = message {
-                        run.eligibility.voter_budgets.record(clock::now(), from, lease, run.config.timetable.lease);
+                        run.eligibility.voter_budgets.record(
+                            clock::now(),
+                            from,
+                            lease,
+                            run.config.timetable.lease,
+                        );
                     }
                     Input::Voter { from, message }
                 }
@@ -91,17 +116,25 @@ impl Daemon {
                     continue;
                 }
                 FrameBody::Candidate(report) if !from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
+                    let Some(run) = self.groups.get_mut(&group) else {
+                        continue;
+                    };
                     run.eligibility.record_peer(from, *report);
                     Input::Tick
                 }
                 FrameBody::Candidate(report) => {
-                    self.voter_problems.record(from, clock::now(), report.reasons);
+                    self.voter_problems
+                        .record(from, clock::now(), report.reasons);
                     continue;
                 }
                 FrameBody::Resources(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else { continue };
-                    out.voters.entry(from).or_default().extend(run.on_resource_message(from, message));
+                    let Some(run) = self.groups.get_mut(&group) else {
+                        continue;
+                    };
+                    out.voters
+                        .entry(from)
+                        .or_default()
+                        .extend(run.on_resource_message(from, message));
                     continue;
                 }
                 FrameBody::Reachability(message) => {
@@ -132,12 +165,20 @@ impl Daemon {
         self.to_peers.refresh();
         for (voter, frames) in &mut out.voters {
             // Datagrams hold an even number of frames, so each pair stays together.
-            *frames = frames.drain(..).flat_map(|frame| [self.groups[&frame.group].covers(), frame]).collect();
+            *frames = frames
+                .drain(..)
+                .flat_map(|frame| [self.groups[&frame.group].covers(), frame])
+                .collect();
             frames.extend(self.round_trips.request(now, *voter));
         }
         let list = Frame::voters(identity::voter_list(&self.config).digest());
         for (frames, endpoint, routes, head) in [
-            (out.voters, &mut self.voters, &self.to_voters, std::slice::from_ref(&list)),
+            (
+                out.voters,
+                &mut self.voters,
+                &self.to_voters,
+                std::slice::from_ref(&list),
+            ),
             (out.peers, &mut self.peers, &self.to_peers, &[]),
         ] {
             for (node, frames) in frames {
@@ -150,21 +191,43 @@ impl Daemon {
         }
         for (node, frame) in out.unbatched {
             for datagram in self.peers.send(now, node, encode(&[frame])) {
-                socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
+                socket.send(
+                    &datagram,
+                    self.to_peers.get(&node).map_or(&[], Vec::as_slice),
+                );
             }
         }
         for frame in out.reports {
             for node in self.config.voter_ids() {
-                if let Some(datagram) = self.voters.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
-                    socket.send(&datagram, self.to_voters.get(&node).map_or(&[], Vec::as_slice));
+                if let Some(datagram) =
+                    self.voters
+                        .send_one_way(now, node, &encode(std::slice::from_ref(&frame)))
+                {
+                    socket.send(
+                        &datagram,
+                        self.to_voters.get(&node).map_or(&[], Vec::as_slice),
+                    );
                 }
             }
         }
         for frame in out.candidates {
-            let candidates = self.groups.get(&frame.group).map_or(&[][..], |run| &run.config.candidates);
-            for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::from_name(name)) {
-                if let Some(datagram) = self.peers.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
-                    socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
+            let candidates = self
+                .groups
+                .get(&frame.group)
+                .map_or(&[][..], |run| &run.config.candidates);
+            for node in candidates
+                .iter()
+                .filter(|name| **name != self.me.name)
+                .map(|name| NodeId::from_name(name))
+            {
+                if let Some(datagram) =
+                    self.peers
+                        .send_one_way(now, node, &encode(std::slice::from_ref(&frame)))
+                {
+                    socket.send(
+                        &datagram,
+                        self.to_peers.get(&node).map_or(&[], Vec::as_slice),
+                    );
                 }
             }
         }

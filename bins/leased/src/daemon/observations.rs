@@ -8,12 +8,21 @@ use hotspare_wire::{Frame, FrameBody};
 use std::time::Instant;
 
 impl Daemon {
-    pub(super) fn on_observation(&mut self, group: GroupId, observed: GroupEvent, out: &mut Outgoing) {
-        let Some(run) = self.groups.get_mut(&group) else { return };
+    pub(super) fn on_observation(
+        &mut self,
+        group: GroupId,
+        observed: GroupEvent,
+        out: &mut Outgoing,
+    ) {
+        let Some(run) = self.groups.get_mut(&group) else {
+            return;
+        };
         let input = match observed {
             GroupEvent::Prerequisites(units) => run.set_prerequisites(units),
             GroupEvent::Failed(what) => {
-                let Some(input) = run.give_up(what) else { return };
+                let Some(input) = run.give_up(what) else {
+                    return;
+                };
                 input
             }
             GroupEvent::NoCarrier(interfaces) => run.set_no_carrier(interfaces),
@@ -36,11 +45,16 @@ impl Daemon {
                 Input::Tick
             }
             GroupEvent::UnitState { unit, active } => return run.outages.note_unit(&unit, active),
-            GroupEvent::Services(services) => return run.supervisor.set_services(services, Instant::now()),
+            GroupEvent::Services(services) => {
+                return run.supervisor.set_services(services, Instant::now());
+            }
             GroupEvent::Stalls(stalls) => return run.supervisor.set_stalls(stalls),
             GroupEvent::Strays(found) => return run.note_strays(found),
             GroupEvent::Connections(observed) => {
-                let frame = |stretch| Frame { group, body: FrameBody::Connections(stretch) };
+                let frame = |stretch| Frame {
+                    group,
+                    body: FrameBody::Connections(stretch),
+                };
                 return out.candidates.extend(observed.into_iter().map(frame));
             }
         };

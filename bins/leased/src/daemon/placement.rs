@@ -15,7 +15,9 @@ impl Daemon {
     /// Recomputes the placement and passes changes to each group.
     pub(super) fn update_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
         // A group that is up stays, so one that exceeds the room must be noticed while it starts.
-        let is_urgent = || !self.placement.rooms.is_empty() && self.groups.values().any(GroupDriver::is_starting);
+        let is_urgent = || {
+            !self.placement.rooms.is_empty() && self.groups.values().any(GroupDriver::is_starting)
+        };
         if self.placement.rules.is_empty() || now.boot < self.placement.next_check && !is_urgent() {
             return;
         }
@@ -40,23 +42,34 @@ impl Daemon {
             self.input(group, Input::Place(place), out);
             let run = self.groups.get_mut(&group).expect("it was seen");
             let full = run.set_full(!fits.contains(&group));
-            full.into_iter().for_each(|input| self.input(group, input, out));
+            full.into_iter()
+                .for_each(|input| self.input(group, input, out));
         }
         (self.placement.seen, self.placement.preempting) = (seen, preempting);
     }
 
     /// Returns the groups that are down for lack of room and may now preempt others on this node.
-    fn preempting(&mut self, seen: &[(GroupId, PlacementRules, ObservedGroup)], now: Timestamp) -> Vec<GroupId> {
+    fn preempting(
+        &mut self,
+        seen: &[(GroupId, PlacementRules, ObservedGroup)],
+        now: Timestamp,
+    ) -> Vec<GroupId> {
         let me = self.me.id;
         let down = |(id, _, seen): &&(GroupId, PlacementRules, ObservedGroup)| {
             seen.primary_node.is_none() && seen.ready == [me] && self.groups[id].is_full()
         };
         let down: Vec<_> = seen.iter().filter(down).collect();
-        self.placement.waits.retain(|id, _| down.iter().any(|(other, ..)| other == id));
+        self.placement
+            .waits
+            .retain(|id, _| down.iter().any(|(other, ..)| other == id));
         let mut due = Vec::new();
         for (id, rules, _) in down {
             let since = *self.placement.waits.entry(*id).or_insert(now);
-            let before = rules.candidates.iter().take_while(|node| **node != me).count();
+            let before = rules
+                .candidates
+                .iter()
+                .take_while(|node| **node != me)
+                .count();
             let turns = PREEMPT_AFTER_LEASES * (1 + u32::try_from(before).expect("few candidates"));
             let wait_limit = self.groups[id].config.timetable.lease * turns;
             due.extend((now.longest_since(since) >= wait_limit).then_some(*id));

@@ -11,14 +11,26 @@ impl Daemon {
     /// Opens the socket for replies, if this node uses a quorum disk.
     pub(super) fn open_disk_socket(&self) -> Result<Option<DiskSocket>, Failure> {
         let disk = self.config.quorum_disks_of(&self.me.name).next();
-        let socket = disk.map(|_| DiskSocket::bind(Path::new(disk_socket::LEASED))).transpose();
+        let socket = disk
+            .map(|_| DiskSocket::bind(Path::new(disk_socket::LEASED)))
+            .transpose();
         socket.map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))
     }
 
     /// Handles the replies of a disk.
     pub(super) fn on_disk_datagram(&mut self, datagram: DiskDatagram, out: &mut Outgoing) {
-        if self.config.quorum_disks_of(&self.me.name).any(|disk| disk.id == datagram.disk) {
-            self.handle_frames(Duration::from_nanos(clock::now().boot), datagram.disk, true, datagram.frames, out);
+        if self
+            .config
+            .quorum_disks_of(&self.me.name)
+            .any(|disk| disk.id == datagram.disk)
+        {
+            self.handle_frames(
+                Duration::from_nanos(clock::now().boot),
+                datagram.disk,
+                true,
+                datagram.frames,
+                out,
+            );
         }
     }
 
@@ -27,12 +39,22 @@ impl Daemon {
         let Some(socket) = socket else { return };
         for disk in self.config.quorum_disks_of(&self.me.name) {
             let requests = out.voters.remove(&disk.id).unwrap_or_default();
-            for request in requests.into_iter().filter(|frame| matches!(frame.body, FrameBody::ToVoter(_))) {
+            for request in requests
+                .into_iter()
+                .filter(|frame| matches!(frame.body, FrameBody::ToVoter(_)))
+            {
                 let mut frames = vec![Frame::voters(identity::voter_list(&self.config).digest())];
                 frames.extend(self.groups[&request.group].covered_members());
                 frames.push(request);
-                frames.extend(self.round_trips.request(Duration::from_nanos(clock::now().boot), disk.id));
-                let datagram = DiskDatagram { disk: disk.id, node: self.me.id, frames };
+                frames.extend(
+                    self.round_trips
+                        .request(Duration::from_nanos(clock::now().boot), disk.id),
+                );
+                let datagram = DiskDatagram {
+                    disk: disk.id,
+                    node: self.me.id,
+                    frames,
+                };
                 socket.send(&disk_socket::voter_path(&disk.name), &datagram);
             }
         }

@@ -10,8 +10,14 @@ use hotspare_local::NodeStatus;
 impl Daemon {
     pub(super) fn status(&self) -> NodeStatus {
         // Groups are listed in configuration order.
-        let drivers = self.config.groups.iter().filter_map(|group| self.groups.get(&group.id));
-        let mut groups: Vec<_> = drivers.map(|run| run.status(&self.config, &self.me)).collect();
+        let drivers = self
+            .config
+            .groups
+            .iter()
+            .filter_map(|group| self.groups.get(&group.id));
+        let mut groups: Vec<_> = drivers
+            .map(|run| run.status(&self.config, &self.me))
+            .collect();
         group::add_forecasts(&self.config, &self.me.name, &mut groups);
         NodeStatus {
             cluster: self.config.cluster.clone(),
@@ -20,7 +26,9 @@ impl Daemon {
             paused: self.groups.values().any(GroupDriver::paused),
             fences: self.fence_lines(),
             versions: identity::versions(&self.config, &self.me, [&self.voters, &self.peers]),
-            voter_problems: self.voter_problems.current(clock::now(), |node| self.config.node_name(node)),
+            voter_problems: self
+                .voter_problems
+                .current(clock::now(), |node| self.config.node_name(node)),
             groups,
         }
     }
@@ -31,7 +39,10 @@ impl Daemon {
         for (id, run) in &self.groups {
             let state = run.bus_state(&self.config, &self.me);
             if self.published.get(id) != Some(&state)
-                && self.bus.try_send(BusRequest::Publish(run.config.name.clone(), state.clone())).is_ok()
+                && self
+                    .bus
+                    .try_send(BusRequest::Publish(run.config.name.clone(), state.clone()))
+                    .is_ok()
             {
                 self.published.insert(*id, state);
                 changed = true;

@@ -15,7 +15,12 @@ const SWEEP_DELAY_PER_GROUP: Duration = Duration::from_millis(1);
 impl Daemon {
     pub(super) fn tick(&mut self, out: &mut Outgoing) {
         let now = clock::now().boot;
-        let due: Vec<GroupId> = self.groups.iter().filter(|(_, run)| run.wake_at() <= now).map(|(id, _)| *id).collect();
+        let due: Vec<GroupId> = self
+            .groups
+            .iter()
+            .filter(|(_, run)| run.wake_at() <= now)
+            .map(|(id, _)| *id)
+            .collect();
         self.sweep_pending |= !due.is_empty();
         for group in due {
             self.input(group, Input::Tick, out);
@@ -25,14 +30,18 @@ impl Daemon {
         if self.sweep_pending && stamp.boot >= self.next_sweep {
             self.sweep_pending = false;
             self.sweep_groups(stamp, out);
-            let many = u32::try_from(self.groups.len()).expect("few").saturating_sub(UNTHROTTLED_GROUPS as u32);
+            let many = u32::try_from(self.groups.len())
+                .expect("few")
+                .saturating_sub(UNTHROTTLED_GROUPS as u32);
             self.next_sweep = clock::now().plus(SWEEP_DELAY_PER_GROUP * many).boot;
         }
     }
 
     /// Runs the periodic checks of every group.
     fn sweep_groups(&mut self, stamp: Timestamp, out: &mut Outgoing) {
-        self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
+        self.groups
+            .values_mut()
+            .for_each(|run| run.notice_gate(stamp));
         self.supervise_services(out);
         self.check_reachability(stamp, out);
         self.request_stray_cleanup(stamp);
@@ -40,12 +49,20 @@ impl Daemon {
         self.update_placement(stamp, out);
         for (group, run) in &mut self.groups {
             if let Some(report) = run.candidate_report(&self.config, &self.me, stamp) {
-                let frame = Frame { group: *group, body: FrameBody::Candidate(Box::new(report)) };
+                let frame = Frame {
+                    group: *group,
+                    body: FrameBody::Candidate(Box::new(report)),
+                };
                 out.reports.push(frame.clone());
                 out.candidates.push(frame);
             }
-            let report = run.report(&self.config, &self.me, stamp, &self.history).map(Box::new);
-            out.reports.extend(report.map(|report| Frame { group: *group, body: FrameBody::Report(report) }));
+            let report = run
+                .report(&self.config, &self.me, stamp, &self.history)
+                .map(Box::new);
+            out.reports.extend(report.map(|report| Frame {
+                group: *group,
+                body: FrameBody::Report(report),
+            }));
         }
         let overdue = self.groups.iter_mut();
         let overdue = overdue.filter_map(|(id, run)| {
@@ -63,14 +80,25 @@ impl Daemon {
     }
 
     /// Handles a peer's query or report about the start of a role.
-    pub(super) fn on_start_message(&mut self, group: GroupId, from: NodeId, word: &StartMessage, out: &mut Outgoing) {
-        let Some(run) = self.groups.get_mut(&group) else { return };
+    pub(super) fn on_start_message(
+        &mut self,
+        group: GroupId,
+        from: NodeId,
+        word: &StartMessage,
+        out: &mut Outgoing,
+    ) {
+        let Some(run) = self.groups.get_mut(&group) else {
+            return;
+        };
         match word {
-            StartMessage::Progress(start) => run.on_start_report(&self.config, from, start, clock::now()),
+            StartMessage::Progress(start) => {
+                run.on_start_report(&self.config, from, start, clock::now())
+            }
             StartMessage::Query => {
-                let reported = run
-                    .start_here(clock::now())
-                    .map(|start| Frame { group, body: FrameBody::Start(StartMessage::Progress(start)) });
+                let reported = run.start_here(clock::now()).map(|start| Frame {
+                    group,
+                    body: FrameBody::Start(StartMessage::Progress(start)),
+                });
                 out.unbatched.extend(reported.map(|frame| (from, frame)));
             }
         }
@@ -80,10 +108,22 @@ impl Daemon {
         for (group, run) in &mut self.groups {
             run.check_reachability(&self.me, now);
             for message in run.outages.monitor.take_messages() {
-                let is_candidate = run.config.candidates.iter().any(|name| NodeId::from_name(name) == message.to);
-                let (endpoint, routes) =
-                    if is_candidate { (&mut self.peers, &self.to_peers) } else { (&mut self.voters, &self.to_voters) };
-                out.raw.extend(message.encrypt(Duration::from_nanos(now.boot), *group, endpoint, routes));
+                let is_candidate = run
+                    .config
+                    .candidates
+                    .iter()
+                    .any(|name| NodeId::from_name(name) == message.to);
+                let (endpoint, routes) = if is_candidate {
+                    (&mut self.peers, &self.to_peers)
+                } else {
+                    (&mut self.voters, &self.to_voters)
+                };
+                out.raw.extend(message.encrypt(
+                    Duration::from_nanos(now.boot),
+                    *group,
+                    endpoint,
+                    routes,
+                ));
             }
         }
     }
@@ -91,25 +131,45 @@ impl Daemon {
     fn poll_starts(&mut self, now: Timestamp, out: &mut Outgoing) {
         for (group, run) in &mut self.groups {
             let ask = run.poll_starts(&self.config, &self.me, now).into_iter();
-            out.unbatched
-                .extend(ask.map(|node| (node, Frame { group: *group, body: FrameBody::Start(StartMessage::Query) })));
+            out.unbatched.extend(ask.map(|node| {
+                (
+                    node,
+                    Frame {
+                        group: *group,
+                        body: FrameBody::Start(StartMessage::Query),
+                    },
+                )
+            }));
         }
     }
 
     fn supervise_services(&mut self, out: &mut Outgoing) {
-        let failed: Vec<_> = self.groups.iter_mut().filter_map(|(id, run)| Some((*id, run.supervise()?))).collect();
+        let failed: Vec<_> = self
+            .groups
+            .iter_mut()
+            .filter_map(|(id, run)| Some((*id, run.supervise()?)))
+            .collect();
         for (group, input) in failed {
             self.input(group, input, out);
         }
     }
 
     fn request_stray_cleanup(&mut self, now: Timestamp) {
-        let groups = self.groups.values_mut().filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
+        let groups = self
+            .groups
+            .values_mut()
+            .filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
         let groups: Vec<String> = groups.collect();
         let recoveries = self
             .groups
             .values()
-            .flat_map(|run| run.supervisor.recoveries().iter().cloned().chain(run.restart_requests()))
+            .flat_map(|run| {
+                run.supervisor
+                    .recoveries()
+                    .iter()
+                    .cloned()
+                    .chain(run.restart_requests())
+            })
             .collect();
         if (self.recoveries.publish(recoveries) || !groups.is_empty())
             && let Err(error) = hotspare_local::strays::name(&groups)

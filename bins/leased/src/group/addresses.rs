@@ -34,13 +34,22 @@ impl AddressProblems {
         if self.no_carrier.is_empty() {
             return "all `uplink` checks fail".into();
         }
-        let no_carrier = self.no_carrier.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let no_carrier = self
+            .no_carrier
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         format!("{no_carrier} is down or has no carrier (check the cable and the switch port)")
     }
 
     /// Returns the missing addresses without duplicates, which occur while a client reconnects.
     fn unclaimed(&self) -> BTreeSet<&str> {
-        self.unclaimed.values().flatten().map(String::as_str).collect()
+        self.unclaimed
+            .values()
+            .flatten()
+            .map(String::as_str)
+            .collect()
     }
 }
 
@@ -51,7 +60,10 @@ impl GroupDriver {
     }
 
     pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, conflicts: Vec<String>) {
-        for line in what.iter().filter(|line| !self.addresses.unclaimed().contains(line.as_str())) {
+        for line in what
+            .iter()
+            .filter(|line| !self.addresses.unclaimed().contains(line.as_str()))
+        {
             tracing::warn!("{}: cannot add an address: {line}", self.config.name);
         }
         self.addresses.unclaimed.insert(caller, what);
@@ -62,7 +74,10 @@ impl GroupDriver {
     /// may do no better and the group would flap.
     pub fn fail_over_for_addresses(&mut self) -> Option<Input> {
         let unclaimed = self.addresses.unclaimed();
-        let (missing, first) = (unclaimed.len(), unclaimed.first().map(|line| format!("an address ({line})")));
+        let (missing, first) = (
+            unclaimed.len(),
+            unclaimed.first().map(|line| format!("an address ({line})")),
+        );
         let status = self.lease.status();
         let another = status.peers.iter().any(|peer| is_peer_ready(&status, peer));
         if status.phase != PhaseName::Held || status.paused || !another {
@@ -75,8 +90,18 @@ impl GroupDriver {
 
     /// Describes address problems for `status`.
     pub(super) fn address_problems(&self) -> Vec<String> {
-        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("cannot add an address: {line}"));
+        let missing = self
+            .addresses
+            .unclaimed()
+            .into_iter()
+            .map(|line| format!("cannot add an address: {line}"));
         let conflicts: BTreeSet<&String> = self.addresses.conflicts.values().flatten().collect();
-        missing.chain(conflicts.into_iter().map(|line| format!("address conflict with another host: {line}"))).collect()
+        missing
+            .chain(
+                conflicts
+                    .into_iter()
+                    .map(|line| format!("address conflict with another host: {line}")),
+            )
+            .collect()
     }
 }

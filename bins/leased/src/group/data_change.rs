@@ -17,16 +17,28 @@ pub struct DataChange {
 
 impl DataChange {
     pub fn read(marker: PathBuf) -> DataChange {
-        let epoch = std::fs::read_to_string(&marker).ok().and_then(|text| text.trim().parse().ok());
-        DataChange { epoch: marker.exists().then_some(epoch.unwrap_or(u64::MAX)), marker, served_since: None }
+        let epoch = std::fs::read_to_string(&marker)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        DataChange {
+            epoch: marker.exists().then_some(epoch.unwrap_or(u64::MAX)),
+            marker,
+            served_since: None,
+        }
     }
 
     /// `serving_epoch` returns the epoch in which another node runs the group, if one does.
-    pub fn reason(&mut self, now: Timestamp, serving_epoch: impl FnOnce() -> Option<u64>) -> Option<Reason> {
+    pub fn reason(
+        &mut self,
+        now: Timestamp,
+        serving_epoch: impl FnOnce() -> Option<u64>,
+    ) -> Option<Reason> {
         let stopped_in = self.epoch?;
         let serving = serving_epoch();
         self.served_since = serving.map(|_| self.served_since.unwrap_or(now));
-        let never_stopped = self.served_since.is_some_and(|since| now.longest_since(since) >= STANDBY_DELAY);
+        let never_stopped = self
+            .served_since
+            .is_some_and(|since| now.longest_since(since) >= STANDBY_DELAY);
         if serving > Some(stopped_in) || never_stopped || !self.marker.exists() {
             let _ = std::fs::remove_file(&self.marker);
             self.epoch = None;
@@ -50,7 +62,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let marker = directory.path().join("marker");
         let now = hotspare_daemon::clock::now();
-        assert!(DataChange::read(marker.clone()).reason(now, || None).is_none());
+        assert!(
+            DataChange::read(marker.clone())
+                .reason(now, || None)
+                .is_none()
+        );
         for (content, serving, waits) in [
             ("7", None, [true, true]),
             ("7", Some(7), [true, false]),
@@ -60,7 +76,10 @@ mod tests {
             std::fs::write(&marker, content).unwrap();
             let mut change = DataChange::read(marker.clone());
             let reasons = [now, now.plus(STANDBY_DELAY)].map(|at| change.reason(at, || serving));
-            assert_eq!(reasons.map(|reason| reason.is_some_and(|it| it.restricts())), waits);
+            assert_eq!(
+                reasons.map(|reason| reason.is_some_and(|it| it.restricts())),
+                waits
+            );
             assert_eq!(marker.exists(), waits[1]);
         }
     }

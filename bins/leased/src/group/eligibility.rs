@@ -10,7 +10,9 @@ use crate::near_miss::LeaseMargins;
 use crate::timers::TimerRuns;
 use crate::voter_budgets::VoterBudgets;
 use hotspare_config::{Config, Node};
-use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe, is_eligible, lease_causes, restriction};
+use hotspare_core::eligibility::{
+    Cause, EligibilityImpact, Reason, describe, is_eligible, lease_causes, restriction,
+};
 use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterStatus};
 use hotspare_core::takeover::{Evidence, FenceEvidence};
 use hotspare_core::{NodeId, Timestamp};
@@ -74,12 +76,18 @@ impl Eligibility {
     }
 
     pub fn check_has_failed(&self, number: usize) -> bool {
-        self.checks.get(&number).is_some_and(|(_, failure)| failure.is_some())
+        self.checks
+            .get(&number)
+            .is_some_and(|(_, failure)| failure.is_some())
     }
 
     pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
         self.timers.merge(&report.timers);
-        if report.reasons.iter().any(|reason| reason.cause == Cause::NotServing) {
+        if report
+            .reasons
+            .iter()
+            .any(|reason| reason.cause == Cause::NotServing)
+        {
             self.peer_hung_at = Some(std::time::Instant::now());
         }
         self.peers.insert(node, (clock::now(), report));
@@ -91,11 +99,15 @@ impl Eligibility {
 
     /// Returns whether a peer has reported the same settings as `config`.
     pub fn has_config(&self, node: NodeId, config: &Config) -> bool {
-        self.peers.get(&node).is_some_and(|(_, report)| report.has_config(config.digest, config.settings))
+        self.peers
+            .get(&node)
+            .is_some_and(|(_, report)| report.has_config(config.digest, config.settings))
     }
 
     pub fn has_reported_since(&self, node: NodeId, time: Timestamp) -> bool {
-        self.peers.get(&node).is_some_and(|(at, _)| at.boot > time.boot)
+        self.peers
+            .get(&node)
+            .is_some_and(|(at, _)| at.boot > time.boot)
     }
 
     pub fn hung_up(&mut self, caller: Caller) {
@@ -105,13 +117,22 @@ impl Eligibility {
 
     /// Returns the latest report of a peer that holds the lease.
     fn primary(&self) -> Option<(NodeId, Timestamp, &CandidateReport)> {
-        let reports = self.peers.iter().map(|(node, (at, report))| (*node, *at, report));
-        reports.filter(|(.., report)| report.primary).max_by_key(|(_, at, _)| at.boot)
+        let reports = self
+            .peers
+            .iter()
+            .map(|(node, (at, report))| (*node, *at, report));
+        reports
+            .filter(|(.., report)| report.primary)
+            .max_by_key(|(_, at, _)| at.boot)
     }
 }
 
 fn is_serving(report: &CandidateReport) -> bool {
-    report.serving && report.reasons.iter().all(|reason| reason.cause != Cause::UnitStopped)
+    report.serving
+        && report
+            .reasons
+            .iter()
+            .all(|reason| reason.cause != Cause::UnitStopped)
 }
 
 fn is_standby(phase: PhaseName) -> bool {
@@ -129,24 +150,44 @@ impl GroupDriver {
     pub fn delays_exit(&self, config: &Config) -> bool {
         let granted_to = self.lease.status().live.map(|live| live.holder);
         let primary = self.eligibility.primary().map(|(node, ..)| node);
-        let needs_vote = config.is_manual_pair() && !self.config.is_lock() && is_unconfirmed(granted_to, primary);
+        let needs_vote = config.is_manual_pair()
+            && !self.config.is_lock()
+            && is_unconfirmed(granted_to, primary);
         needs_vote || self.is_handing_over()
     }
 
     /// Returns all problems of this node, most severe first. A healthy primary or standby has none.
     pub(super) fn reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
         let mut reasons = Vec::new();
-        let mut add = |cause, text: Option<String>| reasons.extend(text.map(|text| Reason::new(cause, text)));
+        let mut add =
+            |cause, text: Option<String>| reasons.extend(text.map(|text| Reason::new(cause, text)));
         let has = |cause| lease_causes(status).any(|it| it == cause);
-        add(Cause::NoQuorum, has(Cause::NoQuorum).then(|| quorum_problem(status)));
+        add(
+            Cause::NoQuorum,
+            has(Cause::NoQuorum).then(|| quorum_problem(status)),
+        );
         add(Cause::Out, self.out.then(|| hotspare_local::OUT.into()));
         if is_standby(status.phase) {
-            add(Cause::Paused, has(Cause::Paused).then(|| "automatic failover is paused".into()));
+            add(
+                Cause::Paused,
+                has(Cause::Paused).then(|| "automatic failover is paused".into()),
+            );
             let stale = "systemd has not yet generated the units for the active configuration";
-            add(Cause::StaleUnits, self.stale.then(|| format!("{stale} (systemctl start hotspare-refresh.service)")));
-            add(Cause::Full, self.full.then(|| "no room: already primary for as many groups as `room` allows".into()));
+            add(
+                Cause::StaleUnits,
+                self.stale
+                    .then(|| format!("{stale} (systemctl start hotspare-refresh.service)")),
+            );
+            add(
+                Cause::Full,
+                self.full
+                    .then(|| "no room: already primary for as many groups as `room` allows".into()),
+            );
             let prepared = self.config.is_lock() || status.expects || self.has_prerequisites();
-            add(Cause::NotStandby, (!prepared).then(|| self.standby_problem()));
+            add(
+                Cause::NotStandby,
+                (!prepared).then(|| self.standby_problem()),
+            );
             add(
                 Cause::Backoff,
                 status
@@ -161,21 +202,51 @@ impl GroupDriver {
             add(Cause::TooManyFailovers, Some(text.into()));
         }
         let uplink = has(Cause::Uplink) && !self.only_unhealthy;
-        add(Cause::Uplink, uplink.then(|| format!("it cannot reach its clients: {}", self.addresses.uplink_problem())));
+        add(
+            Cause::Uplink,
+            uplink.then(|| {
+                format!(
+                    "it cannot reach its clients: {}",
+                    self.addresses.uplink_problem()
+                )
+            }),
+        );
         add(
             Cause::UnitStopped,
-            self.maintenance().or_else(|| self.stopped_units().filter(|_| status.phase == PhaseName::Held)),
+            self.maintenance().or_else(|| {
+                self.stopped_units()
+                    .filter(|_| status.phase == PhaseName::Held)
+            }),
         );
-        let awaited = self.eligibility.start.as_ref().and_then(|start| start.delays_primary.as_deref());
-        add(Cause::StartBlocked, awaited.filter(|_| self.is_starting()).map(super::status::waits_for_job));
+        let awaited = self
+            .eligibility
+            .start
+            .as_ref()
+            .and_then(|start| start.delays_primary.as_deref());
+        add(
+            Cause::StartBlocked,
+            awaited
+                .filter(|_| self.is_starting())
+                .map(super::status::waits_for_job),
+        );
         add(Cause::Ungated, self.ungated());
         add(Cause::Strays, self.strays());
-        reasons.extend(self.address_problems().into_iter().map(|text| Reason::new(Cause::Address, text)));
+        reasons.extend(
+            self.address_problems()
+                .into_iter()
+                .map(|text| Reason::new(Cause::Address, text)),
+        );
         reasons.extend(self.eligibility.observed.iter().cloned());
         if !self.unhealthy.is_empty() {
-            let effect =
-                if self.config.health_moves { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
-            reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
+            let effect = if self.config.health_moves {
+                EligibilityImpact::LastResort
+            } else {
+                EligibilityImpact::Warning
+            };
+            reasons.push(Reason {
+                effect,
+                ..Reason::new(Cause::Unhealthy, &self.unhealthy)
+            });
         } else if let Some(text) = &self.eligibility.start_problem {
             // Only the primary sees the files on the group's storage, which its successor needs too.
             reasons.push(Reason::new(Cause::StartBlocked, text));
@@ -192,7 +263,10 @@ impl GroupDriver {
             // This can last as long as an edit is not applied, which must not prevent a failover.
             let text = "its loaded units do not match the active configuration; undo any edit of its cluster.kdl, or \
                         run `hotspare apply` there";
-            reasons.push(Reason { effect: EligibilityImpact::Warning, ..Reason::new(Cause::StaleUnits, text) });
+            reasons.push(Reason {
+                effect: EligibilityImpact::Warning,
+                ..Reason::new(Cause::StaleUnits, text)
+            });
         }
         reasons.extend(self.eligibility.health_monitor.clone());
         reasons.extend(self.recovery.reason());
@@ -214,12 +288,24 @@ impl GroupDriver {
     }
 
     /// Re-evaluates the observations, and returns an input for the state machine if they changed.
-    pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Timestamp) -> Option<Input> {
+    pub(super) fn evaluate_eligibility(
+        &mut self,
+        config: &Config,
+        now: Timestamp,
+    ) -> Option<Input> {
         let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
-        self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
+        self.eligibility
+            .peers
+            .retain(|_, (at, _)| now.longest_since(*at) < lifetime);
         self.eligibility.margins.expire(now);
-        let primary = self.eligibility.primary().map(|(.., report)| report).filter(|report| is_serving(report));
-        self.lease.note_served(primary.is_some_and(|it| it.reasons.iter().all(|it| it.cause != Cause::NotServing)));
+        let primary = self
+            .eligibility
+            .primary()
+            .map(|(.., report)| report)
+            .filter(|report| is_serving(report));
+        self.lease.note_served(
+            primary.is_some_and(|it| it.reasons.iter().all(|it| it.cause != Cause::NotServing)),
+        );
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
@@ -228,11 +314,23 @@ impl GroupDriver {
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.resource_in_use(config, now));
         // A job that starts before the network waits for its lock, and is not refused.
-        let difference = self.eligibility.machine.difference().filter(|_| !self.config.is_lock());
+        let difference = self
+            .eligibility
+            .machine
+            .difference()
+            .filter(|_| !self.config.is_lock());
         observed.extend(difference.map(|text| Reason::new(Cause::OtherMachine, text)));
         if is_standby(self.lease.phase()) {
-            observed.extend(self.eligibility.incomplete_stops.reasons(self.lease_term.is_some()));
-            let start = self.eligibility.start.as_ref().filter(|start| !start.is_booting);
+            observed.extend(
+                self.eligibility
+                    .incomplete_stops
+                    .reasons(self.lease_term.is_some()),
+            );
+            let start = self
+                .eligibility
+                .start
+                .as_ref()
+                .filter(|start| !start.is_booting);
             observed.extend(start.and_then(|start| start.reason(now)));
         }
         observed.extend(self.differences_from_primary(config, now));
@@ -251,14 +349,20 @@ impl GroupDriver {
 
     /// Records how late a newly published lease term was renewed, and logs a near miss.
     pub(super) fn record_margin(&mut self, term: LeaseTerm) {
-        if let Some(warning) = self.eligibility.margins.record(clock::now(), self.lease_term, term) {
+        if let Some(warning) = self
+            .eligibility
+            .margins
+            .record(clock::now(), self.lease_term, term)
+        {
             tracing::warn!("{}: {}", self.config.name, warning.text);
         }
     }
 
     fn failed_checks(&self) -> Vec<Reason> {
         let evaluate = |index: usize| match self.eligibility.checks.get(&(index + 1)) {
-            Some((_, failure)) => failure.as_ref().map(|text| Reason::new(Cause::CheckFailed, text)),
+            Some((_, failure)) => failure
+                .as_ref()
+                .map(|text| Reason::new(Cause::CheckFailed, text)),
             None => {
                 // Checks restart with this daemon, which must not cause a handover.
                 let effect = if is_standby(self.lease.phase()) {
@@ -267,39 +371,69 @@ impl GroupDriver {
                     EligibilityImpact::Warning
                 };
                 let text = format!("{} has not passed yet", self.config.check_unit(index));
-                Some(Reason { cause: Cause::CheckFailed, effect, text })
+                Some(Reason {
+                    cause: Cause::CheckFailed,
+                    effect,
+                    text,
+                })
             }
         };
         (0..self.config.checks.len()).filter_map(evaluate).collect()
     }
 
     fn unfinished_data_change(&mut self, now: Timestamp) -> Option<Reason> {
-        let serving = self.eligibility.primary().filter(|(.., report)| report.serving).map(|(node, ..)| node);
+        let serving = self
+            .eligibility
+            .primary()
+            .filter(|(.., report)| report.serving)
+            .map(|(node, ..)| node);
         let read = || DataChange::read(hotspare_local::data_change::marker(&self.config.name));
-        self.eligibility.data_change.get_or_insert_with(read).reason(now, || {
-            self.lease.status().live.filter(|live| Some(live.holder) == serving).map(|live| live.epoch.0)
-        })
+        self.eligibility
+            .data_change
+            .get_or_insert_with(read)
+            .reason(now, || {
+                self.lease
+                    .status()
+                    .live
+                    .filter(|live| Some(live.holder) == serving)
+                    .map(|live| live.epoch.0)
+            })
     }
 
     /// A standby unit often replicates data, so a node whose unit has failed may be outdated. But the unit may also
     /// fail because the primary died or stopped, and that must not prevent the failover.
     fn failed_standby_units(&mut self, now: Timestamp) -> Option<Reason> {
         let state = &mut self.eligibility;
-        let failed = self.missing.as_ref().map_or(&[][..], |missing| &missing.failed_standby_units);
+        let failed = self
+            .missing
+            .as_ref()
+            .map_or(&[][..], |missing| &missing.failed_standby_units);
         if failed.is_empty() || !is_standby(self.lease.phase()) {
             (state.standby_failed_since, state.standby_fell_behind) = (None, false);
             return None;
         }
-        let confirmed_at = state.standby_failed_since.get_or_insert(now).plus(STANDBY_FAILURE_GRACE);
-        state.standby_fell_behind |=
-            state.primary().is_some_and(|(_, at, report)| is_serving(report) && at.any_past(confirmed_at));
+        let confirmed_at = state
+            .standby_failed_since
+            .get_or_insert(now)
+            .plus(STANDBY_FAILURE_GRACE);
+        state.standby_fell_behind |= state
+            .primary()
+            .is_some_and(|(_, at, report)| is_serving(report) && at.any_past(confirmed_at));
         let effect = match state.primary() {
             _ if state.standby_fell_behind => EligibilityImpact::Ineligible,
             Some((.., report)) if report.stopping.is_some() => EligibilityImpact::Warning,
             _ => EligibilityImpact::LastResort,
         };
-        let text = format!("standby unit {} has failed (systemctl status {})", failed.join(", "), failed.join(" "));
-        Some(Reason { cause: Cause::StandbyUnitFailed, effect, text })
+        let text = format!(
+            "standby unit {} has failed (systemctl status {})",
+            failed.join(", "),
+            failed.join(" ")
+        );
+        Some(Reason {
+            cause: Cause::StandbyUnitFailed,
+            effect,
+            text,
+        })
     }
 
     /// Only the primary learns the voters' budgets, although they endanger its successor. It therefore stays eligible.
@@ -308,31 +442,61 @@ impl GroupDriver {
             return Vec::new();
         }
         let report = |(voter, is_longer): (NodeId, bool)| {
-            let (length, effect) = if is_longer { ("longer", "delay") } else { ("shorter", "prevent") };
+            let (length, effect) = if is_longer {
+                ("longer", "delay")
+            } else {
+                ("shorter", "prevent")
+            };
             let voter = config.node_name(voter);
-            let text = format!("the voter {voter} runs with a {length} outage-budget, which can {effect} a takeover");
-            Reason { cause: Cause::ConfigDiffers, effect: EligibilityImpact::Warning, text }
+            let text = format!(
+                "the voter {voter} runs with a {length} outage-budget, which can {effect} a takeover"
+            );
+            Reason {
+                cause: Cause::ConfigDiffers,
+                effect: EligibilityImpact::Warning,
+                text,
+            }
         };
-        self.eligibility.voter_budgets.differing(now, ROLLOUT_GRACE).map(report).collect()
+        self.eligibility
+            .voter_budgets
+            .differing(now, ROLLOUT_GRACE)
+            .map(report)
+            .collect()
     }
 
     /// The primary is the reference, so a difference never restricts the primary itself.
     fn differences_from_primary(&mut self, config: &Config, now: Timestamp) -> Vec<Reason> {
         let state = &mut self.eligibility;
         let since = state.config_differs_since.take().unwrap_or(now);
-        let Some((node, _, report)) = state.primary().filter(|_| is_standby(self.lease.phase())) else {
+        let Some((node, _, report)) = state.primary().filter(|_| is_standby(self.lease.phase()))
+        else {
             return Vec::new();
         };
         let primary = config.node_name(node);
-        let volume = self.config.volumes.first().map(|volume| volume.name.as_str());
-        let mut reasons = state.accounts.mismatches(primary, &report.uids, &self.config.name, volume);
+        let volume = self
+            .config
+            .volumes
+            .first()
+            .map(|volume| volume.name.as_str());
+        let mut reasons =
+            state
+                .accounts
+                .mismatches(primary, &report.uids, &self.config.name, volume);
         if !report.has_config(config.digest, config.settings) {
             if now.longest_since(since) >= ROLLOUT_GRACE {
                 // A primary that has to leave, for example for its own update, may hand over to an updated node.
                 let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
-                let effect = if leaving { EligibilityImpact::Warning } else { EligibilityImpact::LastResort };
+                let effect = if leaving {
+                    EligibilityImpact::Warning
+                } else {
+                    EligibilityImpact::LastResort
+                };
                 let text = format!("its configuration differs from that of {primary}");
-                reasons.push(Reason { cause: Cause::ConfigDiffers, effect, text });
+                reasons.push(Reason {
+                    cause: Cause::ConfigDiffers,
+                    effect,
+                    text,
+                });
             }
             state.config_differs_since = Some(since);
         }
@@ -343,21 +507,48 @@ impl GroupDriver {
     pub(super) fn evidence(&self, status: &Status, devices: Option<FenceEvidence>) -> Evidence {
         let vote = |voter: &VoterStatus| {
             let refuses_bids = voter.refuses_bids || self.coverage.is_reserved_by(voter.node);
-            (voter.node, self.eligibility.evidence.vote(&VoterStatus { refuses_bids, ..*voter }))
+            (
+                voter.node,
+                self.eligibility.evidence.vote(&VoterStatus {
+                    refuses_bids,
+                    ..*voter
+                }),
+            )
         };
         // Units are not monitored for a lock.
-        let can_start = self.config.is_lock() || self.missing.as_ref().is_some_and(|missing| !missing.cannot_fence);
-        let fence = devices.map(|devices| if can_start { devices } else { FenceEvidence::Inactive });
-        Evidence { votes: status.voters.iter().map(vote).collect(), fence }
+        let can_start = self.config.is_lock()
+            || self
+                .missing
+                .as_ref()
+                .is_some_and(|missing| !missing.cannot_fence);
+        let fence = devices.map(|devices| {
+            if can_start {
+                devices
+            } else {
+                FenceEvidence::Inactive
+            }
+        });
+        Evidence {
+            votes: status.voters.iter().map(vote).collect(),
+            fence,
+        }
     }
 
     /// Returns the report for the other nodes, if it has changed or must be repeated.
-    pub fn candidate_report(&mut self, config: &Config, me: &Node, now: Timestamp) -> Option<CandidateReport> {
+    pub fn candidate_report(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        now: Timestamp,
+    ) -> Option<CandidateReport> {
         if self.config.is_lock() {
             return None;
         }
         let status = self.lease.status();
-        let devices = self.eligibility.evidence.poll_fence(config, &self.config, me, now);
+        let devices = self
+            .eligibility
+            .evidence
+            .poll_fence(config, &self.config, me, now);
         let report = CandidateReport {
             config: config.digest,
             settings: Some(config.settings),
@@ -370,8 +561,9 @@ impl GroupDriver {
             uids: self.eligibility.accounts.in_use.clone(),
             reasons: self.reasons(&status, me),
         };
-        let is_current =
-            |(at, sent): &(Timestamp, CandidateReport)| *sent == report && now.longest_since(*at) < REPEAT_INTERVAL;
+        let is_current = |(at, sent): &(Timestamp, CandidateReport)| {
+            *sent == report && now.longest_since(*at) < REPEAT_INTERVAL
+        };
         if self.eligibility.sent.as_ref().is_some_and(is_current) {
             return None;
         }
@@ -381,19 +573,34 @@ impl GroupDriver {
 
     /// Returns the units that a handover in progress on any node is waiting for.
     pub(super) fn handover_progress(&self) -> Option<String> {
-        self.is_handing_over().then(|| self.stopping()).or_else(|| self.eligibility.primary()?.2.stopping.clone())
+        self.is_handing_over()
+            .then(|| self.stopping())
+            .or_else(|| self.eligibility.primary()?.2.stopping.clone())
     }
 
     /// Returns the reasons of any candidate, or `None` if it is unreachable or runs an older release.
-    pub(super) fn reasons_of(&self, node: NodeId, status: &Status, me: &Node) -> Option<Vec<Reason>> {
+    pub(super) fn reasons_of(
+        &self,
+        node: NodeId,
+        status: &Status,
+        me: &Node,
+    ) -> Option<Vec<Reason>> {
         if node == me.id {
             return Some(self.reasons(status, me));
         }
-        self.eligibility.peers.get(&node).map(|(_, report)| report.reasons.clone())
+        self.eligibility
+            .peers
+            .get(&node)
+            .map(|(_, report)| report.reasons.clone())
     }
 
     /// Explains a refused switchover with the reasons of the nodes concerned.
-    pub(super) fn explain_refusal(&self, config: &Config, me: &Node, verdict: Verdict) -> Option<String> {
+    pub(super) fn explain_refusal(
+        &self,
+        config: &Config,
+        me: &Node,
+        verdict: Verdict,
+    ) -> Option<String> {
         let status = self.lease.status();
         let explain = |node: NodeId| {
             let mut reasons = self.reasons_of(node, &status, me).unwrap_or_default();
@@ -408,7 +615,10 @@ impl GroupDriver {
                 _ if !self.lease.has_current_data(node) => "its replica is not in sync".into(),
                 _ => return None,
             };
-            Some(format!("{} is not eligible: {text}", config.node_name(node)))
+            Some(format!(
+                "{} is not eligible: {text}",
+                config.node_name(node)
+            ))
         };
         match verdict {
             Verdict::NotReady(node) => explain(node),
@@ -419,7 +629,10 @@ impl GroupDriver {
             )),
             Verdict::NoSuccessor => {
                 let lines = status.peers.iter().filter_map(|peer| explain(peer.node));
-                Some(lines.fold("no other candidate is eligible".into(), |text: String, line| text + "\n" + &line))
+                Some(lines.fold(
+                    "no other candidate is eligible".into(),
+                    |text: String, line| text + "\n" + &line,
+                ))
             }
             _ => None,
         }
@@ -431,7 +644,10 @@ fn quorum_problem(status: &Status) -> String {
         return hotspare_local::OTHER_VOTERS.into();
     }
     let answering = status.voters.iter().filter(|voter| voter.answering).count();
-    format!("no quorum: {answering} of {} voters answer", status.voters.len())
+    format!(
+        "no quorum: {answering} of {} voters answer",
+        status.voters.len()
+    )
 }
 
 #[cfg(test)]
@@ -443,6 +659,9 @@ mod tests {
         let beta = Some(NodeId::from_name("beta"));
         assert!(is_unconfirmed(beta, None));
         assert!(!is_unconfirmed(beta, beta), "a standby exits at once");
-        assert!(!is_unconfirmed(None, None) && !is_unconfirmed(None, beta), "nobody has the lease");
+        assert!(
+            !is_unconfirmed(None, None) && !is_unconfirmed(None, beta),
+            "nobody has the lease"
+        );
     }
 }

@@ -16,7 +16,10 @@ pub struct FootprintRelay {
 
 impl FootprintRelay {
     pub fn reasons(&self) -> impl Iterator<Item = Reason> {
-        let current = self.findings.iter().filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
+        let current = self
+            .findings
+            .iter()
+            .filter(|(at, _)| at.elapsed() < NOTICE_LIFETIME);
         current.flat_map(|(_, reasons)| reasons).cloned()
     }
 }

@@ -8,11 +8,17 @@ use std::path::{Path, PathBuf};
 
 /// Converts an incarnation to its JSON form.
 pub fn encode_incarnation(incarnation: Incarnation) -> IncarnationJson {
-    IncarnationJson { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
+    IncarnationJson {
+        boot: incarnation.boot.to_string(),
+        nonce: incarnation.nonce.to_string(),
+    }
 }
 
 pub fn decode_incarnation(incarnation_id: &IncarnationJson) -> Option<Incarnation> {
-    Some(Incarnation { boot: incarnation_id.boot.parse().ok()?, nonce: incarnation_id.nonce.parse().ok()? })
+    Some(Incarnation {
+        boot: incarnation_id.boot.parse().ok()?,
+        nonce: incarnation_id.nonce.parse().ok()?,
+    })
 }
 
 /// Returns whether the gate has marked the group's units as older than the active configuration.
@@ -49,8 +55,14 @@ fn job_file(group: &Group) -> PathBuf {
 /// Records that a job holds `term`, which a daemon with another configuration could not tell.
 pub fn save_job(group: &Group, term: Incarnation) {
     let path = job_file(group);
-    if let Err(error) = std::fs::write(&path, serde_json::json!(encode_incarnation(term)).to_string()) {
-        tracing::error!("cannot write {}: {error}; do not add units to this lock while it is held", path.display());
+    if let Err(error) = std::fs::write(
+        &path,
+        serde_json::json!(encode_incarnation(term)).to_string(),
+    ) {
+        tracing::error!(
+            "cannot write {}: {error}; do not add units to this lock while it is held",
+            path.display()
+        );
     }
 }
 

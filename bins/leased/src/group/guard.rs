@@ -2,7 +2,8 @@
 
 use super::GroupDriver;
 use super::gate_files::{
-    decode_incarnation, encode_incarnation, ended, file, forget_job, read_proof, save_job, save_lock_proof,
+    decode_incarnation, encode_incarnation, ended, file, forget_job, read_proof, save_job,
+    save_lock_proof,
 };
 use crate::control::Caller;
 use hotspare_core::Timestamp;
@@ -22,7 +23,8 @@ impl GroupDriver {
 
     /// Lets the guard proceed, once the lease covers all of its resources (G3).
     pub(super) fn grant_to_guard(&mut self) {
-        if let (true, Some((_, guard)), Some(term)) = (self.gate_awaits_grant, &self.gate, &self.lease_term)
+        if let (true, Some((_, guard)), Some(term)) =
+            (self.gate_awaits_grant, &self.gate, &self.lease_term)
             && term.held
             && self.coverage.is_granted(term)
         {
@@ -31,14 +33,24 @@ impl GroupDriver {
                 save_job(&self.config, term.value.incarnation);
             }
             let incarnation_id = encode_incarnation(term.value.incarnation);
-            let _ = guard.try_send(ControlReply::Held { epoch: term.value.epoch.0, incarnation_id });
+            let _ = guard.try_send(ControlReply::Held {
+                epoch: term.value.epoch.0,
+                incarnation_id,
+            });
         }
     }
 
     /// Accepts the holder of a lock back after this daemon has restarted, and returns whether its term continues.
-    pub fn reattach(&mut self, caller: Caller, answer: Sender<ControlReply>, term: &IncarnationJson) -> bool {
-        let continues =
-            self.config.is_lock() && self.gate.is_none() && self.lease.is_claimed() && self.is_current(term);
+    pub fn reattach(
+        &mut self,
+        caller: Caller,
+        answer: Sender<ControlReply>,
+        term: &IncarnationJson,
+    ) -> bool {
+        let continues = self.config.is_lock()
+            && self.gate.is_none()
+            && self.lease.is_claimed()
+            && self.is_current(term);
         if continues {
             self.set_guard(caller, answer);
         }
@@ -47,12 +59,16 @@ impl GroupDriver {
 
     /// Returns the inputs for the next deferred request, once the previous request and term have ended.
     pub(super) fn deferred_requests(&mut self) -> Vec<Input> {
-        self.deferred.retain(|request| self.waiting.contains_key(&request.id));
+        self.deferred
+            .retain(|request| self.waiting.contains_key(&request.id));
         let has_request = || self.waiting.keys().any(|id| !self.is_deferred(*id));
         if self.deferred.is_empty() || self.lease.phase() != PhaseName::Watching || has_request() {
             return Vec::new();
         }
-        vec![Input::GateWaiting(true), Input::Request(self.deferred.remove(0))]
+        vec![
+            Input::GateWaiting(true),
+            Input::Request(self.deferred.remove(0)),
+        ]
     }
 
     pub(super) fn is_deferred(&self, id: u64) -> bool {
@@ -60,7 +76,8 @@ impl GroupDriver {
     }
 
     fn is_current(&self, term: &IncarnationJson) -> bool {
-        self.lease_term.is_some_and(|current| Some(current.value.incarnation) == decode_incarnation(term))
+        self.lease_term
+            .is_some_and(|current| Some(current.value.incarnation) == decode_incarnation(term))
     }
 
     /// Handles a stop proof. One that arrives late does not affect the guard of a later term.
@@ -73,19 +90,28 @@ impl GroupDriver {
                 save_lock_proof(&self.config, proof);
             }
         }
-        Some(Input::StopProof { incarnation: decode_incarnation(&proof.incarnation_id)?, how: ended(proof.how) })
+        Some(Input::StopProof {
+            incarnation: decode_incarnation(&proof.incarnation_id)?,
+            how: ended(proof.how),
+        })
     }
 
     /// Returns the input that is due because the guard has disappeared without delivering a stop proof.
     pub fn overdue(&self, now: Timestamp) -> Option<Input> {
-        self.orphaned_stop_proof().or_else(|| self.lease.without_guard(now, &self.lease_term?, self.gate_gone()?))
+        self.orphaned_stop_proof().or_else(|| {
+            self.lease
+                .without_guard(now, &self.lease_term?, self.gate_gone()?)
+        })
     }
 
     /// Detects that no gate is connected and no claim file remains. The gate either never opened or delivered its proof
     /// while this daemon was down, so nothing runs.
     fn orphaned_stop_proof(&self) -> Option<Input> {
-        let lease_term = self.lease_term.filter(|term| self.gate.is_none() && !self.lease.is_lock_term(term))?;
-        let waits = (lease_term.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
+        let lease_term = self
+            .lease_term
+            .filter(|term| self.gate.is_none() && !self.lease.is_lock_term(term))?;
+        let waits =
+            (lease_term.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
         let gone = waits && !file(&self.config.name, "claim").exists();
         let incarnation = lease_term.value.incarnation;
         let how = read_proof(&self.config)
@@ -101,14 +127,17 @@ impl GroupDriver {
             && self.lease.is_claimed()
             && !cgroup::is_gate_running(&self.config.unit_name("cluster-lease", "service"))
         {
-            self.gate_gone =
-                self.lease_term.map(|lease_term| (lease_term.value.incarnation, GuardAbsence::Exited(now)));
+            self.gate_gone = self
+                .lease_term
+                .map(|lease_term| (lease_term.value.incarnation, GuardAbsence::Exited(now)));
         }
     }
 
     /// Returns when the gate of the current lease term disconnected.
     pub(super) fn gate_gone(&self) -> Option<GuardAbsence> {
         let incarnation_id = self.lease_term?.value.incarnation;
-        self.gate_gone.filter(|(gone, _)| *gone == incarnation_id).map(|(_, since)| since)
+        self.gate_gone
+            .filter(|(gone, _)| *gone == incarnation_id)
+            .map(|(_, since)| since)
     }
 }

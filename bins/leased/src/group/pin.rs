@@ -39,7 +39,14 @@ impl PinFile {
             );
             Failure::new(Exit::IoErr, message)
         })?;
-        Ok((PinFile { path, write: None, next_poll: 0 }, record))
+        Ok((
+            PinFile {
+                path,
+                write: None,
+                next_poll: 0,
+            },
+            record,
+        ))
     }
 
     /// Starts a write. The state machine waits for its result before it asks for another.
@@ -53,37 +60,69 @@ impl PinFile {
     /// Returns the result of the write once it has ended.
     pub fn poll(&mut self, now: Timestamp) -> Option<Input> {
         self.next_poll = now.plus(POLL_INTERVAL).boot;
-        let write = self.write.take_if(|write| write.as_ref().map_or(true, JoinHandle::is_finished))?;
-        let result = write.and_then(|thread| thread.join().unwrap_or_else(|_| Err(ErrorKind::Other.into())));
+        let write = self
+            .write
+            .take_if(|write| write.as_ref().map_or(true, JoinHandle::is_finished))?;
+        let result = write.and_then(|thread| {
+            thread
+                .join()
+                .unwrap_or_else(|_| Err(ErrorKind::Other.into()))
+        });
         if let Err(error) = &result {
-            tracing::error!("cannot write {}: {error}; the pin cannot change until this succeeds", self.path.display());
+            tracing::error!(
+                "cannot write {}: {error}; the pin cannot change until this succeeds",
+                self.path.display()
+            );
         }
         Some(Input::PinStored(result.is_ok()))
     }
 
     pub fn wake_at(&self) -> u64 {
-        if self.write.is_some() { self.next_poll } else { u64::MAX }
+        if self.write.is_some() {
+            self.next_poll
+        } else {
+            u64::MAX
+        }
     }
 }
 
 fn encode(PinRecord { pin, wish, relied }: PinRecord) -> String {
     let relied = relied.map_or("-".into(), |digest| digest.to_string());
-    format!("{} {} {} {wish} {relied}\n", pin.epoch.0, pin.version, pin.holder.0)
+    format!(
+        "{} {} {} {wish} {relied}\n",
+        pin.epoch.0, pin.version, pin.holder.0
+    )
 }
 
 fn decode(text: &str) -> Option<PinRecord> {
     let words: Vec<&str> = text.strip_suffix('\n')?.split(' ').collect();
-    let [epoch, version, holder, wish, relied, ..] = words.as_slice() else { return None };
+    let [epoch, version, holder, wish, relied, ..] = words.as_slice() else {
+        return None;
+    };
     let number = |word: &str| word.parse::<u64>().ok();
-    let pin = Pin { epoch: Epoch(number(epoch)?), version: number(version)?, holder: NodeId(number(holder)?) };
-    let relied = if *relied == "-" { None } else { Some(number(relied)?) };
-    Some(PinRecord { pin, wish: number(wish)?, relied })
+    let pin = Pin {
+        epoch: Epoch(number(epoch)?),
+        version: number(version)?,
+        holder: NodeId(number(holder)?),
+    };
+    let relied = if *relied == "-" {
+        None
+    } else {
+        Some(number(relied)?)
+    };
+    Some(PinRecord {
+        pin,
+        wish: number(wish)?,
+        relied,
+    })
 }
 
 fn read(path: &Path) -> io::Result<PinRecord> {
     match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(PinRecord::default()),
-        text => decode(&text?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "invalid content")),
+        text => {
+            decode(&text?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "invalid content"))
+        }
     }
 }
 
@@ -93,7 +132,10 @@ fn read(path: &Path) -> io::Result<PinRecord> {
 /// Fails if the file exists but cannot be read.
 pub fn has_stored_promise(directory: &Path, config: &Config, group: &str) -> io::Result<bool> {
     let pin = read(&directory.join(format!("{group}.pin")))?.pin;
-    let is_voter = config.voters.iter().any(|name| NodeId::from_name(name) == pin.holder);
+    let is_voter = config
+        .voters
+        .iter()
+        .any(|name| NodeId::from_name(name) == pin.holder);
     // `hotspare force --lost` ends the promise to a lost node (P6).
     Ok(pin.is_promise() && (is_voter || pin.epoch > config.epoch_floor()))
 }
@@ -112,28 +154,48 @@ impl GroupDriver {
 
     /// Returns the node that a takeover would have to name.
     pub(super) fn depends_on(&self, config: &Config) -> Option<String> {
-        self.lease.depends_on().map(|node| config.node_name(node).to_owned())
+        self.lease
+            .depends_on()
+            .map(|node| config.node_name(node).to_owned())
     }
 
     /// Reports a promise, so that no node shows OK while it would block a failover.
     pub(super) fn pin_reason(&self, me: &Node) -> Option<Reason> {
         let status = self.lease.pin_status();
         let node = status.promised_to?;
-        let name = self.config.candidates.iter().find(|name| NodeId::from_name(name) == node);
+        let name = self
+            .config
+            .candidates
+            .iter()
+            .find(|name| NodeId::from_name(name) == node);
         let name = name.map_or("a former candidate", String::as_str);
         Some(if node != me.id {
-            Reason::new(Cause::Promised, format!("it has promised not to take over without the vote of {name}"))
+            Reason::new(
+                Cause::Promised,
+                format!("it has promised not to take over without the vote of {name}"),
+            )
         } else if status.effective && self.lease.phase() == PhaseName::Held {
             Reason::new(Cause::Pinned, "pinned, so it keeps running without quorum")
         } else if status.wanted {
-            Reason::new(Cause::Promised, "its pin is not effective, so it still needs quorum")
+            Reason::new(
+                Cause::Promised,
+                "its pin is not effective, so it still needs quorum",
+            )
         } else {
-            Reason::new(Cause::Promised, "its pin ends once a majority of the voters has renewed its lease")
+            Reason::new(
+                Cause::Promised,
+                "its pin ends once a majority of the voters has renewed its lease",
+            )
         })
     }
 
     /// Translates `hotspare force --takeover-from` into an input, or into the reason for its refusal.
-    pub fn take_over(&mut self, caller: Caller, answer: &Sender<ControlReply>, from: &str) -> Result<Input, String> {
+    pub fn take_over(
+        &mut self,
+        caller: Caller,
+        answer: &Sender<ControlReply>,
+        from: &str,
+    ) -> Result<Input, String> {
         let node = NodeId::from_name(from);
         let group = &self.config.name;
         self.lease.check_takeover(node).map_err(|refusal| match refusal {
@@ -146,12 +208,21 @@ impl GroupDriver {
         })?;
         tracing::warn!("{group}: an operator has confirmed that {from} is off");
         let request = if self.config.is_lock() {
-            let _ = answer.try_send(ControlReply::Done { text: format!("the next job does not wait for {from}") });
+            let _ = answer.try_send(ControlReply::Done {
+                text: format!("the next job does not wait for {from}"),
+            });
             0
         } else {
-            self.request(PendingReply { caller, answer: answer.clone(), gate: false })
+            self.request(PendingReply {
+                caller,
+                answer: answer.clone(),
+                gate: false,
+            })
         };
-        Ok(Input::Takeover { request, from: node })
+        Ok(Input::Takeover {
+            request,
+            from: node,
+        })
     }
 }
 
@@ -164,9 +235,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.pin");
         assert_eq!(read(&path).unwrap(), PinRecord::default());
-        let pin = Pin { epoch: Epoch(7), version: 3, holder: NodeId(9) };
+        let pin = Pin {
+            epoch: Epoch(7),
+            version: 3,
+            holder: NodeId(9),
+        };
         for (relied, text) in [(None, "7 3 9 5 -\n"), (Some(42), "7 3 9 5 42\n")] {
-            let record = PinRecord { pin, wish: 5, relied };
+            let record = PinRecord {
+                pin,
+                wish: 5,
+                relied,
+            };
             assert_eq!(encode(record), text);
             std::fs::write(&path, text).unwrap();
             assert_eq!(read(&path).unwrap(), record);

@@ -40,7 +40,9 @@ impl OutageTracker {
         if active || !self.is_primary {
             self.inactive_since.remove(unit);
         } else {
-            self.inactive_since.entry(unit.into()).or_insert_with(clock::now);
+            self.inactive_since
+                .entry(unit.into())
+                .or_insert_with(clock::now);
         }
     }
 
@@ -52,8 +54,16 @@ impl OutageTracker {
         }
         let PortLoss { address, only_here } = self.monitor.port_loss()?;
         let text = format!("it has heavy packet loss on the network of {address}");
-        let effect = if only_here { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
-        Some(Reason { cause: Cause::LinkQuality, effect, text })
+        let effect = if only_here {
+            EligibilityImpact::LastResort
+        } else {
+            EligibilityImpact::Warning
+        };
+        Some(Reason {
+            cause: Cause::LinkQuality,
+            effect,
+            text,
+        })
     }
 }
 
@@ -61,7 +71,8 @@ impl GroupDriver {
     /// Passes this node's role to the monitor and runs the checks that are due.
     pub fn check_reachability(&mut self, me: &Node, now: Timestamp) {
         let now = Duration::from_nanos(now.boot);
-        let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held).then(|| self.lease.status());
+        let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held)
+            .then(|| self.lease.status());
         let is_primary = held.is_some_and(|status| status.role_up);
         let role = match is_primary {
             true if self.stopped().is_empty() => Role::Serving,
@@ -73,18 +84,29 @@ impl GroupDriver {
         tracker.monitor.set_unhealthy(now, detection_time);
         if !std::mem::replace(&mut tracker.is_primary, is_primary) && is_primary {
             tracker.inactive_since.clear();
-            tracker.takeover = tracker.monitor.last_served().map(|(node, at)| (node, now.saturating_sub(at)));
+            tracker.takeover = tracker
+                .monitor
+                .last_served()
+                .map(|(node, at)| (node, now.saturating_sub(at)));
         }
         tracker.monitor.set_role(now, role);
         tracker.monitor.tick(now);
-        match (tracker.unreachable_since, tracker.monitor.unreachable_since()) {
+        match (
+            tracker.unreachable_since,
+            tracker.monitor.unreachable_since(),
+        ) {
             _ if !is_primary => tracker.unreachable_since = None,
             (None, Some(since)) => {
                 tracker.unreachable_since = Some(since);
                 let group = &self.config.name;
                 let message = format!("{group}: clients cannot reach the service on {}", me.name);
                 let fields = [("GROUP", group.clone()), ("NODE", me.name.clone())];
-                record(message_id::SERVICE_UNREACHABLE, Priority::Warning, message, &fields);
+                record(
+                    message_id::SERVICE_UNREACHABLE,
+                    Priority::Warning,
+                    message,
+                    &fields,
+                );
             }
             (Some(since), None) if tracker.monitor.is_reached() => {
                 tracker.unreachable_since = None;
@@ -97,21 +119,46 @@ impl GroupDriver {
     /// If a unit, probe, uplink or check has failed, returns the longest time that can have passed since its last success.
     fn failed_check_detection_time(&self) -> Option<Duration> {
         let group = &self.config;
-        let has_failed = |unit: &str| self.reported.failed.is_some() && self.failed.starts_with(unit);
-        let units = self.outages.inactive_since.iter().filter(|(unit, _)| has_failed(unit));
+        let has_failed =
+            |unit: &str| self.reported.failed.is_some() && self.failed.starts_with(unit);
+        let units = self
+            .outages
+            .inactive_since
+            .iter()
+            .filter(|(unit, _)| has_failed(unit));
         let units = units.map(|(_, since)| clock::now().longest_since(*since));
         let units = units.chain(self.supervisor.unanswered_for());
-        let probes = group.probes.iter().enumerate().filter(|(index, _)| has_failed(&group.probe_unit(*index)));
-        let checks = group.checks.iter().enumerate().filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
+        let probes = group
+            .probes
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| has_failed(&group.probe_unit(*index)));
+        let checks = group
+            .checks
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
         let uplinks_failed = !self.uplinks.is_empty() && self.uplinks.values().all(|good| !good);
         let uplinks = group.uplinks.iter().enumerate().filter(|_| uplinks_failed);
         let failed = probes.chain(checks).chain(uplinks);
-        failed.map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout).chain(units).max()
+        failed
+            .map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout)
+            .chain(units)
+            .max()
     }
 
     /// Logs and returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
-    pub(super) fn finish_takeover(&mut self, config: &Config, me: &Node, previous: NodeId) -> Option<Duration> {
-        let (_, outage) = self.outages.takeover.take().filter(|(node, _)| *node == previous)?;
+    pub(super) fn finish_takeover(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        previous: NodeId,
+    ) -> Option<Duration> {
+        let (_, outage) = self
+            .outages
+            .takeover
+            .take()
+            .filter(|(node, _)| *node == previous)?;
         self.log_restored(me, Some(config.node_name(previous)), outage);
         Some(outage)
     }
@@ -130,7 +177,15 @@ impl GroupDriver {
             ("OUTAGE_USEC", outage.as_micros().to_string()),
         ];
         fields.extend(previous.map(|node| ("PEER", node.to_owned())));
-        let message = format!("{group}: service restored after an outage of about {}", span(outage));
-        record(message_id::SERVICE_RESTORED, Priority::Notice, message, &fields);
+        let message = format!(
+            "{group}: service restored after an outage of about {}",
+            span(outage)
+        );
+        record(
+            message_id::SERVICE_RESTORED,
+            Priority::Notice,
+            message,
+            &fields,
+        );
     }
 }

@@ -51,7 +51,10 @@ impl FailureTracker {
     }
 
     pub fn failed_units(&self) -> impl Iterator<Item = &String> {
-        self.pending.iter().flat_map(|pending| pending.units.keys()).chain(self.restarting.keys())
+        self.pending
+            .iter()
+            .flat_map(|pending| pending.units.keys())
+            .chain(self.restarting.keys())
     }
 
     /// Returns the time until the next attempt, as long as a unit has not recovered.
@@ -64,7 +67,11 @@ impl FailureTracker {
     pub fn reason(&self) -> Option<Reason> {
         self.last_restart.and(self.failed_units().next())?;
         let text = "no other node can take over, so it is restarted here".into();
-        Some(Reason { cause: Cause::Backoff, effect: EligibilityImpact::Warning, text })
+        Some(Reason {
+            cause: Cause::Backoff,
+            effect: EligibilityImpact::Warning,
+            text,
+        })
     }
 }
 
@@ -79,20 +86,35 @@ impl GroupDriver {
             self.failed = what; // keep the first failure, not its consequences
             self.reported.failed = Some(now);
         }
-        let Some(units) = units.filter(|_| self.may_restart() && !self.has_successor_since(now)) else {
+        let Some(units) = units.filter(|_| self.may_restart() && !self.has_successor_since(now))
+        else {
             return self.gate_gone().is_none().then_some(Input::GiveUp);
         };
 
-        self.recovery.restarting.retain(|unit, _| !units.contains(unit));
-        let new = PendingFailure { since: now, units: FailedUnits::new(), restart_at: None };
-        self.recovery.pending.get_or_insert(new).units.extend(units.into_iter().map(|unit| (unit, now)));
+        self.recovery
+            .restarting
+            .retain(|unit, _| !units.contains(unit));
+        let new = PendingFailure {
+            since: now,
+            units: FailedUnits::new(),
+            restart_at: None,
+        };
+        self.recovery
+            .pending
+            .get_or_insert(new)
+            .units
+            .extend(units.into_iter().map(|unit| (unit, now)));
         None
     }
 
     /// Hands a pending failure to a successor that has appeared, or orders the restart when it is due.
     pub fn recover(&mut self, config: &Config, me: &Node, now: Timestamp) -> Option<Input> {
         self.forget_recovered(now);
-        let mut pending = self.recovery.pending.take().filter(|_| self.may_restart())?;
+        let mut pending = self
+            .recovery
+            .pending
+            .take()
+            .filter(|_| self.may_restart())?;
         if pending.restart_at.is_none() {
             if self.has_successor_since(pending.since) {
                 return Some(Input::GiveUp);
@@ -103,9 +125,14 @@ impl GroupDriver {
         }
         // The delay ends if an operator has started the units. The restart then leaves them alone.
         let is_repaired = pending.units.iter().all(|(unit, failed_at)| {
-            self.supervisor.uptime(unit).is_some_and(|up| (DELAY_MIN..now.longest_since(*failed_at)).contains(&up))
+            self.supervisor
+                .uptime(unit)
+                .is_some_and(|up| (DELAY_MIN..now.longest_since(*failed_at)).contains(&up))
         });
-        if pending.restart_at.is_none_or(|at| !is_repaired && !now.any_past(at)) {
+        if pending
+            .restart_at
+            .is_none_or(|at| !is_repaired && !now.any_past(at))
+        {
             self.recovery.pending = Some(pending);
             return None;
         }
@@ -117,21 +144,35 @@ impl GroupDriver {
 
     /// Returns the requests for hotspare-strays.service.
     pub fn restart_requests(&self) -> impl Iterator<Item = Recovery> {
-        let waiting = self.recovery.restarting.iter().filter(|(unit, _)| self.transition(unit).is_none());
+        let waiting = self
+            .recovery
+            .restarting
+            .iter()
+            .filter(|(unit, _)| self.transition(unit).is_none());
         waiting.map(|(unit, failure)| Recovery {
             group: self.config.name.clone(),
             unit: unit.clone(),
             invocation: String::new(),
-            action: RecoveryAction::Revive { failed_at: failure.boot },
+            action: RecoveryAction::Revive {
+                failed_at: failure.boot,
+            },
         })
     }
 
     /// Ends the restart of the units that run again, or that an operator has kept stopped for a minute.
     fn forget_recovered(&mut self, now: Timestamp) {
-        let Some((at, _)) = self.recovery.last_restart.filter(|_| !self.recovery.restarting.is_empty()) else { return };
+        let Some((at, _)) = self
+            .recovery
+            .last_restart
+            .filter(|_| !self.recovery.restarting.is_empty())
+        else {
+            return;
+        };
         let is_current = self.may_restart() && !now.any_past(at.plus(BACKOFF_MIN));
         let mut units = std::mem::take(&mut self.recovery.restarting);
-        units.retain(|unit, _| is_current && (!now.any_past(at.plus(SCAN_LAG)) || self.is_inactive(unit)));
+        units.retain(|unit, _| {
+            is_current && (!now.any_past(at.plus(SCAN_LAG)) || self.is_inactive(unit))
+        });
         self.recovery.restarting = units;
         if self.may_restart() && self.recovery.failed_units().next().is_none() {
             self.reported.failed = None;
@@ -144,38 +185,60 @@ impl GroupDriver {
     }
 
     fn may_restart(&self) -> bool {
-        let is_open = self.lease.phase() == PhaseName::Held && self.lease.is_claimed() && self.gate_gone().is_none();
+        let is_open = self.lease.phase() == PhaseName::Held
+            && self.lease.is_claimed()
+            && self.gate_gone().is_none();
         is_open && !self.leaves_failures_to_operator()
     }
 
     /// Returns when every running standby must have announced itself, also to a daemon that has just started.
     fn decision_time(&self, failure: Timestamp) -> Timestamp {
-        failure.plus(DELAY_MIN).later(self.recovery.started.plus(self.config.timetable.lease))
+        failure
+            .plus(DELAY_MIN)
+            .later(self.recovery.started.plus(self.config.timetable.lease))
     }
 
     /// Returns whether another node would acquire the lease if this one gave it up after the `failure`.
     fn has_successor_since(&self, failure: Timestamp) -> bool {
         let status = self.lease.status();
-        let has_majority = status.voters.iter().filter(|it| it.answering).count() >= majority(status.voters.len());
+        let has_majority =
+            status.voters.iter().filter(|it| it.answering).count() >= majority(status.voters.len());
         // A manual pair cannot regain the lease, so its standby must have outlived the failure.
         let is_alive = |peer: &&PeerStatus| {
             !self.recovery.is_manual_pair || self.eligibility.has_reported_since(peer.node, failure)
         };
-        has_majority && !status.paused && status.peers.iter().filter(is_alive).any(|peer| self.would_bid(&status, peer))
+        has_majority
+            && !status.paused
+            && status
+                .peers
+                .iter()
+                .filter(is_alive)
+                .any(|peer| self.would_bid(&status, peer))
     }
 
     pub(super) fn would_bid(&self, status: &Status, peer: &PeerStatus) -> bool {
-        let effect = self.eligibility.peer_report(peer.node).and_then(|report| restriction(&report.reasons));
-        let is_last_resort = effect == Some(EligibilityImpact::LastResort) && self.lease.has_current_data(peer.node);
-        let is_heard = peer.silent_for.is_some_and(|age| age <= self.config.timetable.lease / 2);
+        let effect = self
+            .eligibility
+            .peer_report(peer.node)
+            .and_then(|report| restriction(&report.reasons));
+        let is_last_resort =
+            effect == Some(EligibilityImpact::LastResort) && self.lease.has_current_data(peer.node);
+        let is_heard = peer
+            .silent_for
+            .is_some_and(|age| age <= self.config.timetable.lease / 2);
         is_heard && (is_last_resort || super::status::is_peer_ready(status, peer))
     }
 
     /// Returns the time of the restart, and logs the first failure of a series.
     fn schedule_restart(&mut self, config: &Config, me: &Node, failure: Timestamp) -> Timestamp {
-        let recent = self.recovery.last_restart.filter(|(at, _)| !failure.any_past(at.plus(BACKOFF_MIN)));
+        let recent = self
+            .recovery
+            .last_restart
+            .filter(|(at, _)| !failure.any_past(at.plus(BACKOFF_MIN)));
         if recent.is_none() {
-            let event = Event::NoSuccessor { epoch: self.lease.status().epoch };
+            let event = Event::NoSuccessor {
+                epoch: self.lease.status().epoch,
+            };
             self.execute(config, me, Command::Journal(event), &mut Vec::new());
         }
 
@@ -188,9 +251,15 @@ impl GroupDriver {
 /// Returns the units in a report such as "a.service, b.service (signal)", unless one of them provides the group's
 /// data. Storage and replicas are promoted once in each lease term, so they need a new one.
 fn restartable_units(group: &Group, what: &str) -> Option<Vec<String>> {
-    let units: Vec<String> = what.split(" (").next()?.split(", ").map(str::to_owned).collect();
+    let units: Vec<String> = what
+        .split(" (")
+        .next()?
+        .split(", ")
+        .map(str::to_owned)
+        .collect();
     let is_restartable = |unit: &String| {
-        let is_data = group.data_units().contains(unit) || group.replica.as_ref().is_some_and(|it| it.unit == *unit);
+        let is_data = group.data_units().contains(unit)
+            || group.replica.as_ref().is_some_and(|it| it.unit == *unit);
         let is_service = unit.contains('.') && !is_own_unit(unit);
         !is_data && (is_service || super::strays::required_units(group).contains(unit))
     };
@@ -203,9 +272,16 @@ mod tests {
 
     #[test]
     fn only_services_are_restarted_in_place() {
-        let config = Config::parse("", include_str!("../../../../tests/golden/08-two-volumes/cluster.kdl")).unwrap();
+        let config = Config::parse(
+            "",
+            include_str!("../../../../tests/golden/08-two-volumes/cluster.kdl"),
+        )
+        .unwrap();
         let units = |what| restartable_units(&config.groups[0], what);
-        assert_eq!(units("a.service, b.socket (signal, twice)").unwrap(), ["a.service", "b.socket"]);
+        assert_eq!(
+            units("a.service, b.socket (signal, twice)").unwrap(),
+            ["a.service", "b.socket"]
+        );
         for what in [
             "",
             "an address (192.0.2.9)",

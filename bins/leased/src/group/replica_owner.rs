@@ -33,22 +33,44 @@ fn read(path: &Path) -> Option<String> {
 
 impl ReplicaOwner {
     /// Reads the records beside `path`, which is the file of `group`. Also returns its new contents, if it is outdated.
-    pub fn read<'a>(path: PathBuf, config: &Config, group: &'a Group) -> (ReplicaOwner, Option<&'a str>) {
+    pub fn read<'a>(
+        path: PathBuf,
+        config: &Config,
+        group: &'a Group,
+    ) -> (ReplicaOwner, Option<&'a str>) {
         let own = read(&path);
         let unit = group.replica.as_ref().map(|replica| replica.unit.as_str());
-        let mut found = ReplicaOwner { begun: own.is_some(), ..ReplicaOwner::default() };
-        let directory = path.parent().filter(|_| unit.is_some()).and_then(|it| std::fs::read_dir(it).ok());
-        let files = directory.into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut found = ReplicaOwner {
+            begun: own.is_some(),
+            ..ReplicaOwner::default()
+        };
+        let directory = path
+            .parent()
+            .filter(|_| unit.is_some())
+            .and_then(|it| std::fs::read_dir(it).ok());
+        let files = directory
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
         for other in files.filter(|other| other.extension() == path.extension() && *other != path) {
             let name = other.file_stem().and_then(|name| name.to_str());
-            let has_replica = name.and_then(|name| config.group(name)).is_some_and(|it| it.replica.is_some());
+            let has_replica = name
+                .and_then(|name| config.group(name))
+                .is_some_and(|it| it.replica.is_some());
             match read(&other).as_deref() {
                 Some("") if !has_replica => found.possible_owner = Some(other),
                 recorded if recorded == unit => found.owner = Some(other),
                 _ => {}
             }
         }
-        let is_replicated = |unit: &str| config.groups.iter().flat_map(|it| &it.replica).any(|it| it.unit == unit);
+        let is_replicated = |unit: &str| {
+            config
+                .groups
+                .iter()
+                .flat_map(|it| &it.replica)
+                .any(|it| it.unit == unit)
+        };
         let update = match own.as_deref() {
             None => None,
             Some(recorded) if found.owner.is_some() || is_replicated(recorded) => None,
@@ -67,12 +89,18 @@ impl ReplicaOwner {
                 tracing::error!("cannot write {}: {error}", path.display());
             }
         };
-        self.begun |= std::thread::Builder::new().name("begun".into()).spawn(write).is_ok();
+        self.begun |= std::thread::Builder::new()
+            .name("begun".into())
+            .spawn(write)
+            .is_ok();
     }
 
     /// Returns the other group's file that forbids a promotion. Without certainty, it only forbids a new generation.
     pub fn conflict(&self, is_first_start: bool) -> Option<&Path> {
-        self.owner.as_deref().or(self.possible_owner.as_deref().filter(|_| is_first_start && !self.begun))
+        self.owner.as_deref().or(self
+            .possible_owner
+            .as_deref()
+            .filter(|_| is_first_start && !self.begun))
     }
 }
 
@@ -85,12 +113,19 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("old.begun"), recorded).unwrap();
         let base = include_str!("../../../../kdl-examples/three-node.kdl");
-        let line = unit.map(|unit| format!("replica \"{unit}\" first=\"alpha\";")).unwrap_or_default();
-        let text = format!("{base}group \"{group}\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; {line} }}\n");
+        let line = unit
+            .map(|unit| format!("replica \"{unit}\" first=\"alpha\";"))
+            .unwrap_or_default();
+        let text = format!(
+            "{base}group \"{group}\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; {line} }}\n"
+        );
         let config = Config::parse("cluster.kdl", &text).unwrap();
         let path = directory.path().join(format!("{group}.begun"));
         let (owner, update) = ReplicaOwner::read(path, &config, config.group(group).unwrap());
-        ([true, false].map(|is_first_start| owner.conflict(is_first_start).is_some()), update.map(str::to_owned))
+        (
+            [true, false].map(|is_first_start| owner.conflict(is_first_start).is_some()),
+            update.map(str::to_owned),
+        )
     }
 
     #[test]
@@ -98,7 +133,10 @@ mod tests {
         let db = "db.service";
         assert_eq!(open(db, "new", Some(db)), ([true, true], None));
         assert_eq!(open(db, "old", Some(db)), ([false, false], None));
-        assert_eq!(open(db, "new", Some("other.service")), ([false, false], None));
+        assert_eq!(
+            open(db, "new", Some("other.service")),
+            ([false, false], None)
+        );
         assert_eq!(open(db, "old", None).1.as_deref(), Some(NO_UNIT));
         assert_eq!(open(NO_UNIT, "new", Some(db)), ([false, false], None));
     }
@@ -106,7 +144,10 @@ mod tests {
     #[test]
     fn the_empty_file_of_an_older_release_prevents_only_a_new_generation() {
         assert_eq!(open("", "new", Some("db.service")), ([true, false], None));
-        assert_eq!(open("", "old", Some("db.service")), ([false, false], Some("db.service".into())));
+        assert_eq!(
+            open("", "old", Some("db.service")),
+            ([false, false], Some("db.service".into()))
+        );
         assert_eq!(open("", "old", None).1, None, "the unit may have moved");
     }
 }

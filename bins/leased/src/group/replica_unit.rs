@@ -36,11 +36,18 @@ pub struct ReplicaUnit {
 
 impl ReplicaUnit {
     pub fn new(config: &Config, group: &Group) -> ReplicaUnit {
-        let (mut record, update) = ReplicaOwner::read(state_file(&group.name).with_extension("begun"), config, group);
+        let (mut record, update) = ReplicaOwner::read(
+            state_file(&group.name).with_extension("begun"),
+            config,
+            group,
+        );
         if let Some(unit) = update {
             record.save(unit);
         }
-        ReplicaUnit { record, ..ReplicaUnit::default() }
+        ReplicaUnit {
+            record,
+            ..ReplicaUnit::default()
+        }
     }
 
     /// Returns whether an in-sync set has been recorded for the unit, in this group or another.
@@ -54,14 +61,24 @@ impl ReplicaUnit {
     }
 
     pub fn peers(&self) -> Vec<PeerProgress> {
-        self.peers.iter().flat_map(|(_, peers)| peers.clone()).collect()
+        self.peers
+            .iter()
+            .flat_map(|(_, peers)| peers.clone())
+            .collect()
     }
 
     /// Returns the clone that has made the least progress.
     pub fn cloning(&self) -> Option<ResyncSummary> {
-        let clones = self.peers().into_iter().filter(|peer| peer.state == SyncState::Cloning);
+        let clones = self
+            .peers()
+            .into_iter()
+            .filter(|peer| peer.state == SyncState::Cloning);
         let slowest = clones.min_by_key(|peer| peer.clone_percent)?;
-        Some(ResyncSummary { node: slowest.node, percent: slowest.clone_percent.unwrap_or(0), seconds_left: None })
+        Some(ResyncSummary {
+            node: slowest.node,
+            percent: slowest.clone_percent.unwrap_or(0),
+            seconds_left: None,
+        })
     }
 }
 
@@ -77,33 +94,53 @@ impl GroupDriver {
         let state = &mut self.replica_unit;
         state.running = cgroup::populated(&cgroup::slice_directory(&Group::replica_slice(name)));
         let first = replica.first.as_deref().map(NodeId::from_name);
-        let moved_on = |set: InSyncSet| set.noted().to_bits() > 0 || set.insync.iter().any(|node| Some(node) != first);
-        state.conflict = state.record.conflict(recorded.is_none() && first == Some(me.id)).map(Path::to_owned);
+        let moved_on = |set: InSyncSet| {
+            set.noted().to_bits() > 0 || set.insync.iter().any(|node| Some(node) != first)
+        };
+        state.conflict = state
+            .record
+            .conflict(recorded.is_none() && first == Some(me.id))
+            .map(Path::to_owned);
         if !state.record.begun && state.conflict.is_none() && recorded.is_some_and(moved_on) {
             state.record.save(&replica.unit);
         }
         let is_first = recorded.is_none() && first == Some(me.id) && !state.record.begun;
-        let mut others = self.config.candidates.iter().filter(|name| is_first && **name != me.name);
-        state.objection =
-            others.find_map(|name| objection(name, self.eligibility.peer_report(NodeId::from_name(name))));
+        let mut others = self
+            .config
+            .candidates
+            .iter()
+            .filter(|name| is_first && **name != me.name);
+        state.objection = others.find_map(|name| {
+            objection(name, self.eligibility.peer_report(NodeId::from_name(name)))
+        });
         state.initial = match recorded {
-            Some(set) => replica.abandon.as_ref().is_some_and(|it| it.generation == set.generation && it.to == me.name),
+            Some(set) => replica
+                .abandon
+                .as_ref()
+                .is_some_and(|it| it.generation == set.generation && it.to == me.name),
             None => is_first && state.objection.is_none(),
         };
         let fit = replica.adapter.is_none() || matches!(state.fitness, Some((_, None)));
         let promotable = state.running && fit && state.conflict.is_none();
-        Some(Input::Data(ReplicaState { is_initial: state.initial, promotable }))
+        Some(Input::Data(ReplicaState {
+            is_initial: state.initial,
+            promotable,
+        }))
     }
 
     /// Returns whether the gate is open and will kill the replica unit (U2).
     fn gate_covers_replica(&self) -> bool {
-        ["open", "replica"].iter().all(|what| file(&self.config.name, what).exists())
+        ["open", "replica"]
+            .iter()
+            .all(|what| file(&self.config.name, what).exists())
     }
 
     /// Returns the replica unit if it has stopped on the primary.
     pub(super) fn stopped_replica(&self) -> Option<String> {
         let replica = self.config.replica.as_ref()?;
-        let stopped = !self.replica_unit.running && self.lease.phase() == PhaseName::Held && self.gate_covers_replica();
+        let stopped = !self.replica_unit.running
+            && self.lease.phase() == PhaseName::Held
+            && self.gate_covers_replica();
         stopped.then(|| replica.unit.clone())
     }
 
@@ -122,15 +159,22 @@ impl GroupDriver {
             return Some(format!(
                 "the in-sync set of {unit} {} to group {} (undo the change; or set `first` to the node with the latest \
                  data, and on every candidate remove {} and restart hotspare-leased)",
-                if state.record.owner.is_some() { "belongs" } else { "may belong" },
+                if state.record.owner.is_some() {
+                    "belongs"
+                } else {
+                    "may belong"
+                },
                 file.file_stem().unwrap_or_default().display(),
                 file.display()
             ));
         }
         let stale = data.copies.filter(|_| !data.counts).map(|set| {
             let names: Vec<&str> = self.names_in(set.insync).map(String::as_str).collect();
-            let nodes =
-                if names.is_empty() { "a node that is no longer a candidate".into() } else { names.join(" and ") };
+            let nodes = if names.is_empty() {
+                "a node that is no longer a candidate".into()
+            } else {
+                names.join(" and ")
+            };
             format!("its replica is not in sync (the latest writes are on {nodes})")
         });
         let local = match &state.fitness {
@@ -142,7 +186,9 @@ impl GroupDriver {
             )),
             None if replica.adapter.is_some() => {
                 let follow = self.config.unit_name("cluster-follow", "service");
-                Some(format!("the adapter is not running (systemctl status {follow})"))
+                Some(format!(
+                    "the adapter is not running (systemctl status {follow})"
+                ))
             }
             _ => None,
         };
@@ -151,7 +197,8 @@ impl GroupDriver {
                 format!("the in-sync set is unknown (if the voters were replaced, {SET_IS_LOST})")
             }
             Some(first) => format!("it has no data until {first} becomes the first primary"),
-            None => "the group has no data yet (set `first` on `replica` to the node that has it)".into(),
+            None => "the group has no data yet (set `first` on `replica` to the node that has it)"
+                .into(),
         });
         stale
             .or(state.objection.clone())
@@ -162,7 +209,10 @@ impl GroupDriver {
     }
 
     fn names_in(&self, set: NodeSet) -> impl Iterator<Item = &String> {
-        self.config.candidates.iter().filter(move |name| set.contains(NodeId::from_name(name)))
+        self.config
+            .candidates
+            .iter()
+            .filter(move |name| set.contains(NodeId::from_name(name)))
     }
 
     /// Performs a request, replies with the record and returns the resulting inputs.
@@ -174,7 +224,10 @@ impl GroupDriver {
         answer: &Sender<ControlReply>,
     ) -> Result<Vec<Input>, ControlReply> {
         if self.config.replica.is_none() {
-            return Err(invalid(format!("group {} has no `replica` in this node's configuration", self.config.name)));
+            return Err(invalid(format!(
+                "group {} has no `replica` in this node's configuration",
+                self.config.name
+            )));
         }
         let mut inputs: Vec<Input> = self.poll_replica(me).into_iter().collect();
         match action {
@@ -184,13 +237,23 @@ impl GroupDriver {
                 inputs = vec![Input::Tick];
             }
             ReplicaAction::Progress { peers } => self.replica_unit.peers = Some((caller, peers)),
-            ReplicaAction::Propose { epoch, revision, set, stamp } => {
+            ReplicaAction::Propose {
+                epoch,
+                revision,
+                set,
+                stamp,
+            } => {
                 let set = self.check_proposal(me, epoch, revision, &set, stamp)?;
                 self.replica_unit.revision += 1;
-                inputs.extend([Input::Noted(Checkpoint::from_bits(stamp)), Input::InSync(set)]);
+                inputs.extend([
+                    Input::Noted(Checkpoint::from_bits(stamp)),
+                    Input::InSync(set),
+                ]);
                 // The state machine has not seen the proposal yet.
-                let _ = answer
-                    .try_send(ControlReply::Replica(Box::new(ReplicaRecord { settled: false, ..self.record(me) })));
+                let _ = answer.try_send(ControlReply::Replica(Box::new(ReplicaRecord {
+                    settled: false,
+                    ..self.record(me)
+                })));
                 return Ok(inputs);
             }
         }
@@ -209,27 +272,48 @@ impl GroupDriver {
         let (name, candidates) = (&self.config.name, &self.config.candidates);
         if let Some(unknown) = set.iter().find(|node| !candidates.contains(node)) {
             let these = candidates.join(", ");
-            return Err(invalid(format!("\"{unknown}\" is not a candidate of {name} (candidates: {these})")));
+            return Err(invalid(format!(
+                "\"{unknown}\" is not a candidate of {name} (candidates: {these})"
+            )));
         }
         if stamp > STAMP_MAX {
-            return Err(invalid(format!("the stamp {stamp} is too large; the limit is {STAMP_MAX}")));
+            return Err(invalid(format!(
+                "the stamp {stamp} is too large; the limit is {STAMP_MAX}"
+            )));
         }
-        let refuse = |reason: String| Err(ControlReply::Refused { reason, retry: false });
+        let refuse = |reason: String| {
+            Err(ControlReply::Refused {
+                reason,
+                retry: false,
+            })
+        };
         let record = self.record(me);
         if !record.primary {
-            return refuse(format!("{} is not the primary of {name}, or became it without `replica`", me.name));
+            return refuse(format!(
+                "{} is not the primary of {name}, or became it without `replica`",
+                me.name
+            ));
         }
         if !set.contains(&me.name) {
-            return Err(invalid(format!("the in-sync set must contain the primary, {}", me.name)));
+            return Err(invalid(format!(
+                "the in-sync set must contain the primary, {}",
+                me.name
+            )));
         }
         if record.epoch != epoch {
-            return refuse(format!("the current epoch of {name} is {}, not {epoch}", record.epoch));
+            return refuse(format!(
+                "the current epoch of {name} is {}, not {epoch}",
+                record.epoch
+            ));
         }
         if record.revision != revision {
             return refuse("another program proposed a set at the same time".into());
         }
         if !record.running {
-            return refuse(format!("the replica unit does not run in {}", Group::replica_slice(name)));
+            return refuse(format!(
+                "the replica unit does not run in {}",
+                Group::replica_slice(name)
+            ));
         }
         NodeSet::from_nodes(set.iter().map(|node| NodeId::from_name(node)))
             .ok_or_else(|| invalid("the set is too large".into()))
@@ -238,14 +322,25 @@ impl GroupDriver {
     fn record(&self, me: &Node) -> ReplicaRecord {
         let (status, recorded) = (self.lease.status(), self.recorded());
         let holds = matches!(status.phase, PhaseName::Held | PhaseName::Yielding);
-        let holder = if holds { Some(me.id) } else { status.live.map(|live| live.holder) };
+        let holder = if holds {
+            Some(me.id)
+        } else {
+            status.live.map(|live| live.holder)
+        };
         ReplicaRecord {
             node: me.name.clone(),
             holder: holder.and_then(|holder| self.names_in(NodeSet::only(holder)).next().cloned()),
-            epoch: status.lease_term.filter(|_| holds).map_or(status.epoch, |term| term.epoch).0,
+            epoch: status
+                .lease_term
+                .filter(|_| holds)
+                .map_or(status.epoch, |term| term.epoch)
+                .0,
             quorum: status.quorum,
             generation: recorded.map(|set| format!("{:016x}", set.generation)),
-            in_sync: self.names_in(recorded.unwrap_or_default().insync).cloned().collect(),
+            in_sync: self
+                .names_in(recorded.unwrap_or_default().insync)
+                .cloned()
+                .collect(),
             stamp: recorded.unwrap_or_default().noted().to_bits(),
             initial: self.replica_unit.initial,
             running: self.replica_unit.running,
@@ -260,11 +355,18 @@ impl GroupDriver {
 /// look like those of a new group, and only the other candidates can tell.
 fn objection(peer: &str, report: Option<&CandidateReport>) -> Option<String> {
     let Some(report) = report else {
-        return Some(format!("the first start waits for {peer}, which may have newer data"));
+        return Some(format!(
+            "the first start waits for {peer}, which may have newer data"
+        ));
     };
-    report.has_managed_data.then(|| format!("{peer} has data, and the in-sync set is unknown ({SET_IS_LOST})"))
+    report
+        .has_managed_data
+        .then(|| format!("{peer} has data, and the in-sync set is unknown ({SET_IS_LOST})"))
 }
 
 fn invalid(reason: String) -> ControlReply {
-    ControlReply::Error { reason, denied: false }
+    ControlReply::Error {
+        reason,
+        denied: false,
+    }
 }

@@ -30,14 +30,24 @@ pub struct ReportState {
 impl ReportState {
     /// Creates the state. Resuming the `former` epoch after a restart is not a failover.
     pub fn after(former: Option<Epoch>) -> ReportState {
-        ReportState { recorded_epoch: former, ..ReportState::default() }
+        ReportState {
+            recorded_epoch: former,
+            ..ReportState::default()
+        }
     }
 }
 
 impl GroupDriver {
     /// Returns a report if one is due.
-    pub fn report(&mut self, config: &Config, me: &Node, now: Timestamp, history: &History) -> Option<GroupReport> {
-        if self.config.is_lock() || (now.boot < self.reported.next_check && !self.has_taken_over()) {
+    pub fn report(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        now: Timestamp,
+        history: &History,
+    ) -> Option<GroupReport> {
+        if self.config.is_lock() || (now.boot < self.reported.next_check && !self.has_taken_over())
+        {
             return None;
         }
         self.reported.next_check = now.plus(POLL_INTERVAL).boot;
@@ -45,24 +55,45 @@ impl GroupDriver {
         let last_seen = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
         let status = self.lease.status();
         let condition = match status.phase {
-            PhaseName::Held if status.role_up && !self.stopped().is_empty() => CandidateCondition::Incomplete,
+            PhaseName::Held if status.role_up && !self.stopped().is_empty() => {
+                CandidateCondition::Incomplete
+            }
             PhaseName::Held if status.role_up => CandidateCondition::Primary,
             PhaseName::Held | PhaseName::Confirming => CandidateCondition::Starting,
-            PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => CandidateCondition::Stopping,
-            PhaseName::Watching | PhaseName::Bidding if self.is_eligible(&status, me) => CandidateCondition::Ready,
+            PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => {
+                CandidateCondition::Stopping
+            }
+            PhaseName::Watching | PhaseName::Bidding if self.is_eligible(&status, me) => {
+                CandidateCondition::Ready
+            }
             PhaseName::Watching | PhaseName::Bidding => CandidateCondition::Unready,
         };
         if is_primary(condition) {
             self.record_primary(config, me, now, status.epoch, history);
-        } else if let Some((silent, node)) = status.peers.iter().filter(holds).filter_map(last_seen).min() {
-            let known = self.reported.last_primary.map(|(_, at, age)| now.longest_since(at) + age);
+        } else if let Some((silent, node)) = status
+            .peers
+            .iter()
+            .filter(holds)
+            .filter_map(last_seen)
+            .min()
+        {
+            let known = self
+                .reported
+                .last_primary
+                .map(|(_, at, age)| now.longest_since(at) + age);
             if known.is_none_or(|known| silent < known) {
                 self.reported.last_primary = Some((node, now, silent));
             }
         }
-        let answering =
-            config.voter_ids().into_iter().enumerate().filter(|(_, id)| {
-                status.voters.iter().any(|voter| voter.node == *id && voter.answering && !voter.refuses)
+        let answering = config
+            .voter_ids()
+            .into_iter()
+            .enumerate()
+            .filter(|(_, id)| {
+                status
+                    .voters
+                    .iter()
+                    .any(|voter| voter.node == *id && voter.answering && !voter.refuses)
             });
         let voters = answering.fold(0, |bits, (n, _)| bits | 1 << n);
         let backs_off = status.backoff_left.is_some();
@@ -70,13 +101,22 @@ impl GroupDriver {
         if self.reported.last == Some(new) && now.boot < self.reported.next_repeat {
             return None;
         }
-        (self.reported.last, self.reported.next_repeat) = (Some(new), now.plus(REPEAT_INTERVAL).boot);
+        (self.reported.last, self.reported.next_repeat) =
+            (Some(new), now.plus(REPEAT_INTERVAL).boot);
         let failed = self
             .reported
             .failed
             .zip(status.backoff_left.or(self.recovery.retry_in(now)))
-            .map(|(at, retry)| FailureReport { what: self.failed.clone(), ago: now.longest_since(at), retry });
-        let moved = self.reported.moved.map(|(from, at, out)| TakeoverReport { from, ago: now.longest_since(at), out });
+            .map(|(at, retry)| FailureReport {
+                what: self.failed.clone(),
+                ago: now.longest_since(at),
+                retry,
+            });
+        let moved = self.reported.moved.map(|(from, at, out)| TakeoverReport {
+            from,
+            ago: now.longest_since(at),
+            out,
+        });
         let moved = moved.or_else(|| recalled(history.recall(&self.config.name, status.epoch.0)?));
         Some(GroupReport {
             condition,
@@ -85,20 +125,36 @@ impl GroupDriver {
             state: self.legacy_state(config, &status, me),
             failed,
             moved: moved.filter(|_| is_primary(condition)),
-            catching_up: self.replicas.catching_up().cloned().or_else(|| self.replica_unit.cloning()).map(|copy| {
-                ResyncReport {
+            catching_up: self
+                .replicas
+                .catching_up()
+                .cloned()
+                .or_else(|| self.replica_unit.cloning())
+                .map(|copy| ResyncReport {
                     node: NodeId::from_name(&copy.node),
                     percent: copy.percent,
-                    left: copy.seconds_left.map(|seconds| Duration::from_secs(seconds.into())),
-                }
-            }),
+                    left: copy
+                        .seconds_left
+                        .map(|seconds| Duration::from_secs(seconds.into())),
+                }),
         })
     }
 
     /// Notes that the role is up, and records a failover once per epoch.
-    fn record_primary(&mut self, config: &Config, me: &Node, now: Timestamp, epoch: Epoch, history: &History) {
-        let last_primary = self.reported.last_primary.replace((me.id, now, Duration::ZERO));
-        let observed = self.finish_takeover(config, me, last_primary.map_or(me.id, |(node, ..)| node));
+    fn record_primary(
+        &mut self,
+        config: &Config,
+        me: &Node,
+        now: Timestamp,
+        epoch: Epoch,
+        history: &History,
+    ) {
+        let last_primary = self
+            .reported
+            .last_primary
+            .replace((me.id, now, Duration::ZERO));
+        let observed =
+            self.finish_takeover(config, me, last_primary.map_or(me.id, |(node, ..)| node));
         if self.reported.recorded_epoch.replace(epoch) == Some(epoch) {
             return;
         }
@@ -120,9 +176,16 @@ impl GroupDriver {
 
 fn recalled(last: &FailoverRecord) -> Option<TakeoverReport> {
     let ago = history::now().saturating_sub(Duration::from_millis(last.at_ms));
-    Some(TakeoverReport { from: NodeId::from_name(last.from.as_ref()?), ago, out: Duration::from_millis(last.out_ms?) })
+    Some(TakeoverReport {
+        from: NodeId::from_name(last.from.as_ref()?),
+        ago,
+        out: Duration::from_millis(last.out_ms?),
+    })
 }
 
 fn is_primary(condition: CandidateCondition) -> bool {
-    matches!(condition, CandidateCondition::Primary | CandidateCondition::Incomplete)
+    matches!(
+        condition,
+        CandidateCondition::Primary | CandidateCondition::Incomplete
+    )
 }

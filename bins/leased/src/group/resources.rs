@@ -28,17 +28,27 @@ impl RunningGroup {
     /// Compares the configurations that the gates have saved with the `active` one.
     pub fn find_all(active: &Config) -> Vec<RunningGroup> {
         let mut parsed = BTreeMap::new();
-        let files = std::fs::read_dir(hotspare_local::GATES).into_iter().flatten().flatten();
+        let files = std::fs::read_dir(hotspare_local::GATES)
+            .into_iter()
+            .flatten()
+            .flatten();
         let running = files.filter_map(|entry| {
             let name = entry.file_name().to_str()?.strip_suffix(".kdl")?.to_owned();
-            let saved = parsed.entry(hotspare_config::read(&entry.path()).ok()?).or_insert_with_key(|text| {
-                hotspare_config::load_from(&entry.path(), text).map(|saved| (saved.moved_resources(active), saved))
-            });
+            let saved = parsed
+                .entry(hotspare_config::read(&entry.path()).ok()?)
+                .or_insert_with_key(|text| {
+                    hotspare_config::load_from(&entry.path(), text)
+                        .map(|saved| (saved.moved_resources(active), saved))
+                });
             let (moved, saved) = saved.as_ref().ok()?;
             Some(RunningGroup {
                 started: start_time(&name)?,
                 resources: saved.group(&name)?.resources(),
-                moved: moved.iter().filter(|it| it.from == name || it.to == name).cloned().collect(),
+                moved: moved
+                    .iter()
+                    .filter(|it| it.from == name || it.to == name)
+                    .cloned()
+                    .collect(),
                 name,
             })
         });
@@ -52,14 +62,19 @@ impl RunningGroup {
 }
 
 fn start_time(group: &str) -> Option<SystemTime> {
-    std::fs::metadata(file(group, "kdl")).and_then(|metadata| metadata.modified()).ok()
+    std::fs::metadata(file(group, "kdl"))
+        .and_then(|metadata| metadata.modified())
+        .ok()
 }
 
 /// Returns the resources of the units that started the gate, which systemd may have generated from another file than
 /// this daemon has loaded. The gate of an earlier release names none.
 fn gate_resources(group: &str) -> ResourceSet {
     let text = std::fs::read_to_string(file(group, "resources")).unwrap_or_default();
-    text.split(',').filter_map(|id| u64::from_str_radix(id, 16).ok()).map(ResourceId).collect()
+    text.split(',')
+        .filter_map(|id| u64::from_str_radix(id, 16).ok())
+        .map(ResourceId)
+        .collect()
 }
 
 /// The resources that one group's requests cover.
@@ -86,7 +101,8 @@ impl Coverage {
             let own = running.iter().find(|it| it.name == group.name);
             own.map_or(&configured, |own| &own.resources) | &gate_resources(&group.name)
         });
-        let overlaps = |it: &&RunningGroup| it.name != group.name && !it.resources.is_disjoint(&configured);
+        let overlaps =
+            |it: &&RunningGroup| it.name != group.name && !it.resources.is_disjoint(&configured);
         Coverage {
             predecessors: running.iter().filter(overlaps).cloned().collect(),
             in_use: in_use.filter(|in_use| *in_use != configured),
@@ -144,7 +160,10 @@ impl GroupDriver {
     pub(super) fn restart_if_regrouped(&mut self, running: &[RunningGroup]) {
         let own = running.iter().find(|it| it.name == self.config.name);
         if let Some(moved) = own.and_then(|own| own.moved.first()) {
-            tracing::warn!("{}: restarting the group, because {moved}", self.config.name);
+            tracing::warn!(
+                "{}: restarting the group, because {moved}",
+                self.config.name
+            );
             self.lease.end_regrouped_term();
         }
     }
@@ -152,7 +171,10 @@ impl GroupDriver {
     /// Notes the requests among `actions`, and returns to the configured resources once no gate runs or waits.
     pub(super) fn update_coverage(&mut self, actions: &[GroupAction]) {
         for action in actions {
-            if let GroupAction::ToVoter { message: it @ (ToVoter::Renew { .. } | ToVoter::Accept { .. }), .. } = action
+            if let GroupAction::ToVoter {
+                message: it @ (ToVoter::Renew { .. } | ToVoter::Accept { .. }),
+                ..
+            } = action
             {
                 self.coverage.last_request = Some(*it);
             }
@@ -160,9 +182,14 @@ impl GroupDriver {
         if self.lease.phase() == PhaseName::Watching {
             self.coverage.last_request = None;
         }
-        let has_gate = self.lease.is_claimed() || self.gate.is_some() || self.waiting.values().any(|it| it.gate);
+        let has_gate = self.lease.is_claimed()
+            || self.gate.is_some()
+            || self.waiting.values().any(|it| it.gate);
         // A handover keeps the old set, because the voters may refuse the new one.
-        if self.coverage.in_use.is_some() && !has_gate && self.lease.phase() != PhaseName::HandingOver {
+        if self.coverage.in_use.is_some()
+            && !has_gate
+            && self.lease.phase() != PhaseName::HandingOver
+        {
             self.coverage.set_in_use(self.coverage.configured.clone());
         }
     }
@@ -174,7 +201,10 @@ impl GroupDriver {
 
     /// Returns one frame for each resource that the group's requests cover.
     pub fn covered_members(&self) -> impl Iterator<Item = Frame> {
-        self.coverage.current().iter().map(|it| ResourceMessage::Member(*it).frame(self.config.id))
+        self.coverage
+            .current()
+            .iter()
+            .map(|it| ResourceMessage::Member(*it).frame(self.config.id))
     }
 
     /// Handles a message from a voter, and returns the frames to send back.
@@ -183,10 +213,15 @@ impl GroupDriver {
         match message {
             ResourceMessage::Query(unknown) if unknown == digest(self.coverage.current()) => {
                 let members = self.covered_members();
-                let request = self.coverage.last_request.map(|it| Frame { group, body: FrameBody::ToVoter(it) });
+                let request = self.coverage.last_request.map(|it| Frame {
+                    group,
+                    body: FrameBody::ToVoter(it),
+                });
                 return members.chain(request).collect();
             }
-            ResourceMessage::Reserved(resource) => drop(self.coverage.announced.insert(voter, resource)),
+            ResourceMessage::Reserved(resource) => {
+                drop(self.coverage.announced.insert(voter, resource))
+            }
             _ => {}
         }
         Vec::new()
@@ -198,14 +233,22 @@ impl GroupDriver {
         reserved.retain(|_, (at, _)| now.longest_since(*at) < self.config.timetable.lease);
         let (_, resource) = reserved.values().next()?;
         let voters = self.lease.status().voters;
-        if voters.iter().filter(|it| it.answering && !reserved.contains_key(&it.node)).count()
+        if voters
+            .iter()
+            .filter(|it| it.answering && !reserved.contains_key(&it.node))
+            .count()
             >= majority(config.voters.len())
         {
             return None;
         }
-        let name = self.config.resource_names().find(|name| ResourceId::from_name(name) == *resource);
+        let name = self
+            .config
+            .resource_names()
+            .find(|name| ResourceId::from_name(name) == *resource);
         let name = name.unwrap_or_else(|| "one of its loaded units or addresses".into());
-        let text = format!("{name} is still in use by another group (apply the same configuration on all nodes)");
+        let text = format!(
+            "{name} is still in use by another group (apply the same configuration on all nodes)"
+        );
         Some(Reason::new(Cause::ResourceInUse, text))
     }
 }

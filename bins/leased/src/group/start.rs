@@ -51,7 +51,11 @@ impl StartTracker {
         if begun && !lease_term.held {
             self.has_failed("", now);
         } else if lease_term.held && !begun {
-            self.here = Some(StartProgress { epoch, state: StartState::Starting, units: String::new() });
+            self.here = Some(StartProgress {
+                epoch,
+                state: StartState::Starting,
+                units: String::new(),
+            });
             self.up = None;
         }
     }
@@ -63,14 +67,24 @@ impl StartTracker {
     /// Records that `what` failed permanently.
     pub fn has_failed(&mut self, what: &str, now: Timestamp) {
         self.settle(now);
-        if let Some(start) = self.here.as_mut().filter(|start| start.state == StartState::Starting) {
+        if let Some(start) = self
+            .here
+            .as_mut()
+            .filter(|start| start.state == StartState::Starting)
+        {
             (start.state, start.units) = (StartState::Failed, what.to_owned());
         }
     }
 
     fn settle(&mut self, now: Timestamp) {
-        let settled = self.up.is_some_and(|up| now.longest_since(up) >= SETTLE_TIME);
-        if let Some(start) = self.here.as_mut().filter(|start| settled && start.state == StartState::Starting) {
+        let settled = self
+            .up
+            .is_some_and(|up| now.longest_since(up) >= SETTLE_TIME);
+        if let Some(start) = self
+            .here
+            .as_mut()
+            .filter(|start| settled && start.state == StartState::Starting)
+        {
             start.state = StartState::Up;
         }
     }
@@ -83,7 +97,10 @@ impl GroupDriver {
         let mut start = self.starts.here.clone()?;
         if start.state == StartState::Starting {
             let status = self.lease.status();
-            let is_up = status.role_up && status.lease_term.is_some_and(|value| value.epoch == start.epoch);
+            let is_up = status.role_up
+                && status
+                    .lease_term
+                    .is_some_and(|value| value.epoch == start.epoch);
             match self.starts.up.is_none() && is_up || self.config.is_lock() {
                 true => start.state = StartState::Up, // started before a daemon restart, or a lock
                 false => start.units = self.starting(),
@@ -94,7 +111,11 @@ impl GroupDriver {
 
     /// Returns whether the role has been up for `span`, or since before this daemon started.
     pub(super) fn is_up_for(&self, span: Duration) -> bool {
-        self.lease.status().role_up && self.starts.up.is_none_or(|up| clock::now().longest_since(up) >= span)
+        self.lease.status().role_up
+            && self
+                .starts
+                .up
+                .is_none_or(|up| clock::now().longest_since(up) >= span)
     }
 
     /// Subscribes a client to the start on `node`, by default the current holder.
@@ -107,10 +128,14 @@ impl GroupDriver {
         now: Timestamp,
     ) {
         let status = self.lease.status();
-        let holder =
-            status.lease_term.map(|value| (me.id, value.epoch)).or(status.live.map(|live| (live.holder, live.epoch)));
+        let holder = status
+            .lease_term
+            .map(|value| (me.id, value.epoch))
+            .or(status.live.map(|live| (live.holder, live.epoch)));
         let node = node.or(holder.map(|(node, _)| node)).unwrap_or(me.id);
-        let epoch = holder.filter(|(holder, _)| *holder == node).map_or(status.epoch, |(_, epoch)| epoch);
+        let epoch = holder
+            .filter(|(holder, _)| *holder == node)
+            .map_or(status.epoch, |(_, epoch)| epoch);
         self.starts.waiting.push(StartWaiter {
             caller,
             answer,
@@ -128,7 +153,13 @@ impl GroupDriver {
     }
 
     /// Handles a start report from `node`.
-    pub fn on_start_report(&mut self, config: &Config, node: NodeId, start: &StartProgress, now: Timestamp) {
+    pub fn on_start_report(
+        &mut self,
+        config: &Config,
+        node: NodeId,
+        start: &StartProgress,
+        now: Timestamp,
+    ) {
         self.starts.waiting.retain_mut(|waiter| {
             if waiter.node != node {
                 return true;
@@ -149,10 +180,16 @@ impl GroupDriver {
         let mut ask = Vec::new();
         self.starts.waiting.retain_mut(|waiter| {
             if now.longest_since(waiter.since) > START_TIMEOUT {
-                let units =
-                    waiter.last_sent.as_ref().map(|start| start.units.as_str()).filter(|units| !units.is_empty());
-                let late =
-                    format!("{}: not finished after {} s", units.unwrap_or("the start"), START_TIMEOUT.as_secs());
+                let units = waiter
+                    .last_sent
+                    .as_ref()
+                    .map(|start| start.units.as_str())
+                    .filter(|units| !units.is_empty());
+                let late = format!(
+                    "{}: not finished after {} s",
+                    units.unwrap_or("the start"),
+                    START_TIMEOUT.as_secs()
+                );
                 waiter.reply(config, waiter.epoch, "failed", &late);
                 return false;
             }
@@ -160,7 +197,11 @@ impl GroupDriver {
                 waiter.reply(config, waiter.epoch, "unknown", "");
                 return false;
             }
-            if waiter.node != me.id && waiter.asked.is_none_or(|at| now.longest_since(at) >= QUERY_INTERVAL) {
+            if waiter.node != me.id
+                && waiter
+                    .asked
+                    .is_none_or(|at| now.longest_since(at) >= QUERY_INTERVAL)
+            {
                 waiter.asked = Some(now);
                 ask.push(waiter.node);
             }
@@ -202,12 +243,27 @@ mod tests {
     use hotspare_core::{Incarnation, LeaseRecord};
 
     fn lease_term(epoch: u64, held: bool) -> LeaseTerm {
-        let value = LeaseRecord::lease_term(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
-        LeaseTerm { value, sent: Timestamp::default(), lease: Duration::from_secs(2), held }
+        let value = LeaseRecord::lease_term(
+            Epoch(epoch),
+            NodeId(1),
+            Incarnation {
+                boot: 1,
+                nonce: epoch,
+            },
+        );
+        LeaseTerm {
+            value,
+            sent: Timestamp::default(),
+            lease: Duration::from_secs(2),
+            held,
+        }
     }
 
     fn state(starts: &StartTracker) -> Option<(u64, StartState, &str)> {
-        starts.here.as_ref().map(|start| (start.epoch.0, start.state, start.units.as_str()))
+        starts
+            .here
+            .as_ref()
+            .map(|start| (start.epoch.0, start.state, start.units.as_str()))
     }
 
     fn at(ms: u64) -> Timestamp {
@@ -233,14 +289,26 @@ mod tests {
         );
         starts.record_term(&lease_term(4, true), at(10_000));
         starts.settle(at(19_000));
-        assert_eq!(state(&starts), Some((4, StartState::Starting, "")), "that of epoch 2 was up");
+        assert_eq!(
+            state(&starts),
+            Some((4, StartState::Starting, "")),
+            "that of epoch 2 was up"
+        );
         starts.is_up(at(20_000));
         starts.is_up(at(20_900));
         starts.has_failed("later", at(21_001));
         starts.record_term(&lease_term(4, false), at(22_000));
-        assert_eq!(state(&starts), Some((4, StartState::Up, "")), "what ends later did start");
+        assert_eq!(
+            state(&starts),
+            Some((4, StartState::Up, "")),
+            "what ends later did start"
+        );
         starts.record_term(&lease_term(5, true), at(30_000));
         starts.record_term(&lease_term(5, false), at(30_001));
-        assert_eq!(state(&starts), Some((5, StartState::Failed, "")), "it was lost on the way");
+        assert_eq!(
+            state(&starts),
+            Some((5, StartState::Failed, "")),
+            "it was lost on the way"
+        );
     }
 }

@@ -19,27 +19,41 @@ impl GroupDriver {
     /// Returns the primary and the eligible candidates, for placement.
     pub fn seen(&self, me: &Node) -> ObservedGroup {
         let status = self.lease.status();
-        let peers = status.peers.iter().filter(|peer| is_peer_ready(&status, peer)).map(|peer| peer.node);
-        let has_obstacle =
-            self.reasons(&status, me).iter().any(|reason| reason.restricts() && reason.cause != Cause::Full);
+        let peers = status
+            .peers
+            .iter()
+            .filter(|peer| is_peer_ready(&status, peer))
+            .map(|peer| peer.node);
+        let has_obstacle = self
+            .reasons(&status, me)
+            .iter()
+            .any(|reason| reason.restricts() && reason.cause != Cause::Full);
         let here = self.has_prerequisites() && !has_obstacle;
         let primary_node = match status.phase {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
             _ => Some(me.id),
         };
-        ObservedGroup { primary_node, ready: peers.chain(here.then_some(me.id)).collect(), up: status.role_up }
+        ObservedGroup {
+            primary_node,
+            ready: peers.chain(here.then_some(me.id)).collect(),
+            up: status.role_up,
+        }
     }
 
     /// Returns whether this node holds the lease of a service that is not up yet.
     pub fn is_starting(&self) -> bool {
-        self.lease.phase() == PhaseName::Held && !self.config.is_lock() && !self.lease.status().role_up
+        self.lease.phase() == PhaseName::Held
+            && !self.config.is_lock()
+            && !self.lease.status().role_up
     }
 
     pub fn bus_state(&self, config: &Config, me: &Node) -> Lease1 {
         let status = self.lease.status();
         Lease1 {
             role: role(&self.config, &status).as_str().into(),
-            holder: self.holder(&status, me).map_or(String::new(), |id| config.node_name(id).to_owned()),
+            holder: self
+                .holder(&status, me)
+                .map_or(String::new(), |id| config.node_name(id).to_owned()),
             epoch: status.epoch.0,
             quorum: status.quorum,
             state: self.legacy_state(config, &status, me),
@@ -50,14 +64,25 @@ impl GroupDriver {
         self.wording(config, status, me).legacy_state()
     }
 
-    fn wording<'a>(&'a self, config: &'a Config, status: &'a Status, me: &Node) -> StateWording<'a> {
+    fn wording<'a>(
+        &'a self,
+        config: &'a Config,
+        status: &'a Status,
+        me: &Node,
+    ) -> StateWording<'a> {
         StateWording {
             config,
             group: &self.config,
             status,
             reasons: self.reasons(status, me),
-            stopping: if status.phase == PhaseName::Yielding { self.stopping() } else { String::new() },
-            shares_config: status.elsewhere.is_some_and(|node| self.eligibility.has_config(node, config)),
+            stopping: if status.phase == PhaseName::Yielding {
+                self.stopping()
+            } else {
+                String::new()
+            },
+            shares_config: status
+                .elsewhere
+                .is_some_and(|node| self.eligibility.has_config(node, config)),
             unhealthy: &self.unhealthy,
         }
     }
@@ -65,13 +90,20 @@ impl GroupDriver {
     /// Describes the units that are not running on the primary.
     pub(super) fn stopped_units(&self) -> Option<String> {
         let stopped = self.stopped();
-        if let Some((unit, state)) = stopped.iter().find_map(|unit| Some((unit, self.transition(unit)?))) {
+        if let Some((unit, state)) = stopped
+            .iter()
+            .find_map(|unit| Some((unit, self.transition(unit)?)))
+        {
             return Some(format!("{unit} is {state} (systemctl status {unit})"));
         }
         match stopped.as_slice() {
             [] => None,
             [unit] => Some(format!("{unit} is not running (systemctl start {unit})")),
-            units => Some(format!("{} are not running (systemctl start {})", units.join(", "), units.join(" "))),
+            units => Some(format!(
+                "{} are not running (systemctl start {})",
+                units.join(", "),
+                units.join(" ")
+            )),
         }
     }
 
@@ -100,11 +132,17 @@ impl GroupDriver {
             let id = NodeId::from_name(name);
             let peer = status.peers.iter().find(|peer| peer.node == id);
             let evidence = match id == me.id {
-                true => Some(self.evidence(&status, fence_evidence(config, &self.config, me, status.at))),
-                false => self.eligibility.peer_report(id).and_then(|report| report.evidence.clone()),
+                true => Some(
+                    self.evidence(&status, fence_evidence(config, &self.config, me, status.at)),
+                ),
+                false => self
+                    .eligibility
+                    .peer_report(id)
+                    .and_then(|report| report.evidence.clone()),
             };
             CandidateSummary {
-                evidence: evidence.map(|evidence| evidence.map_nodes(|node| config.node_name(*node).to_owned())),
+                evidence: evidence
+                    .map(|evidence| evidence.map_nodes(|node| config.node_name(*node).to_owned())),
                 name: name.clone(),
                 ready: if id == me.id {
                     self.is_eligible(&status, me)
@@ -112,7 +150,10 @@ impl GroupDriver {
                     peer.is_some_and(|peer| is_peer_ready(&status, peer))
                 },
                 holder: holder == Some(id),
-                serving: self.eligibility.peer_report(id).map(|report| report.serving),
+                serving: self
+                    .eligibility
+                    .peer_report(id)
+                    .map(|report| report.serving),
                 reasons: self.reasons_of(id, &status, me),
                 silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
             }
@@ -138,17 +179,21 @@ impl GroupDriver {
             stopped: self.stopped(),
             copies: (status.data.and_then(|data| data.copies).into_iter())
                 .flat_map(|copies| {
-                    copies.insync.iter().map(|node| config.node_name(node).to_owned()).collect::<Vec<_>>()
+                    copies
+                        .insync
+                        .iter()
+                        .map(|node| config.node_name(node).to_owned())
+                        .collect::<Vec<_>>()
                 })
                 .collect(),
             replicas: self.replica_unit.peers(),
             if_this_node_died: String::new(),
             lease_margin_ms: self.eligibility.margins.least().map(ms),
             why: self.why.clone(),
-            reachability: self
-                .outages
-                .monitor
-                .summary(config, Duration::from_nanos(hotspare_daemon::clock::now().boot)),
+            reachability: self.outages.monitor.summary(
+                config,
+                Duration::from_nanos(hotspare_daemon::clock::now().boot),
+            ),
             summary: self.wording(config, &status, me).summary(),
             stopping: self.handover_progress(),
             paused: status.paused,
@@ -159,24 +204,47 @@ impl GroupDriver {
 
     /// Describes why this node is not a standby.
     pub(super) fn standby_problem(&self) -> String {
-        let unloadable = self.missing.iter().flat_map(|lacks| &lacks.unloadable).next();
+        let unloadable = self
+            .missing
+            .iter()
+            .flat_map(|lacks| &lacks.unloadable)
+            .next();
         let inactive = |what: &str| {
             let units = self.missing.iter().flat_map(|lacks| &lacks.inactive);
             units.into_iter().find(|unit| unit.contains(what))
         };
-        if let Some(interface) = self.missing.iter().flat_map(|lacks| &lacks.interfaces).next() {
+        if let Some(interface) = self
+            .missing
+            .iter()
+            .flat_map(|lacks| &lacks.interfaces)
+            .next()
+        {
             return no_interface(interface);
         }
-        let start = self.eligibility.start.as_ref().filter(|start| start.is_booting || inactive(".target").is_some());
+        let start = self
+            .eligibility
+            .start
+            .as_ref()
+            .filter(|start| start.is_booting || inactive(".target").is_some());
         if let Some(unit) = start.and_then(|start| start.delays_standby.as_ref()) {
             return waits_for_job(unit);
         }
-        if let Some(problem) = self.inactive_replica().filter(|_| inactive(".target").is_none()) {
+        if let Some(problem) = self
+            .inactive_replica()
+            .filter(|_| inactive(".target").is_none())
+        {
             return problem;
         }
-        match (inactive(".path"), inactive(".target"), unloadable, inactive("cluster-disk-free-")) {
+        match (
+            inactive(".path"),
+            inactive(".target"),
+            unloadable,
+            inactive("cluster-disk-free-"),
+        ) {
             (Some(unit), ..) => {
-                format!("{unit} is not active, so no role could be started here (systemctl start {unit})")
+                format!(
+                    "{unit} is not active, so no role could be started here (systemctl start {unit})"
+                )
             }
             (None, None, Some(unit), _) => format!(
                 "{unit} could not be started here: it is not installed, masked, empty or invalid (systemctl status {unit})"
@@ -206,7 +274,12 @@ impl GroupDriver {
             return self.replica_unit_problem(data);
         }
         lease_causes(status).find(|cause| *cause == Cause::Replica)?;
-        let asynchronous = || self.config.volumes.iter().any(|volume| volume.asynchronous.nodes.contains(&me.name));
+        let asynchronous = || {
+            self.config
+                .volumes
+                .iter()
+                .any(|volume| volume.asynchronous.nodes.contains(&me.name))
+        };
         Some(match (data.fit, data.counts) {
             (true, _) if asynchronous() => "its replica is not in sync (it is asynchronous)".into(),
             (true, _) if data.copies.is_none() => format!(

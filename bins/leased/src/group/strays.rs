@@ -35,7 +35,13 @@ impl StrayTracker {
         let deferred = resumed.and_then(|epoch| {
             let started_with = hotspare_config::load(&file(&group.name, "kdl")).ok()?;
             let started = required_units(started_with.group(&group.name)?);
-            Some((epoch, required_units(group).into_iter().filter(|unit| !started.contains(unit)).collect()))
+            Some((
+                epoch,
+                required_units(group)
+                    .into_iter()
+                    .filter(|unit| !started.contains(unit))
+                    .collect(),
+            ))
         });
         StrayTracker {
             had_primary: state_file(&group.name).with_extension("led").exists(),
@@ -45,13 +51,18 @@ impl StrayTracker {
     }
 
     fn note_gate(&mut self, open: bool, now: Timestamp) {
-        self.closed = if open { None } else { self.closed.or(Some(now)) };
+        self.closed = if open {
+            None
+        } else {
+            self.closed.or(Some(now))
+        };
     }
 
     /// Returns whether the role stopped so recently that the observed units may belong to it. Cleanup still runs, but
     /// is not reported.
     fn has_just_ended(&self, now: Timestamp) -> bool {
-        self.closed.is_none_or(|since| now.longest_since(since) < ENDED)
+        self.closed
+            .is_none_or(|since| now.longest_since(since) < ENDED)
     }
 }
 
@@ -92,17 +103,29 @@ impl GroupDriver {
             return false;
         }
         let found = &self.strays.found;
-        let units = if open { found.outside.clone() } else { found.running.clone() };
+        let units = if open {
+            found.outside.clone()
+        } else {
+            found.running.clone()
+        };
         if units.is_empty() || !(open || had_primary) {
             return false;
         }
         let known = open && file(&self.config.name, "outside").exists(); // the gate knows: there is nothing more to do
         let waits = |at: Timestamp| known || now.longest_since(at) < RETRY_INTERVAL;
-        if self.strays.asked.as_ref().is_some_and(|(o, u, at)| *o == open && *u == units && waits(*at)) {
+        if self
+            .strays
+            .asked
+            .as_ref()
+            .is_some_and(|(o, u, at)| *o == open && *u == units && waits(*at))
+        {
             return false;
         }
         if !open && !self.strays.has_just_ended(now) {
-            self.why = format!("stopped {}, which was running without the primary role", list(&units));
+            self.why = format!(
+                "stopped {}, which was running without the primary role",
+                list(&units)
+            );
         }
         self.strays.asked = Some((open, units, now));
         true
@@ -126,23 +149,48 @@ impl GroupDriver {
     /// Returns what systemd is doing to a unit that is starting or stopping.
     pub(super) fn transition(&self, unit: &str) -> Option<&'static str> {
         let found = &self.strays.found;
-        found.starting.contains(unit).then_some("starting").or(found.stopping.contains(unit).then_some("stopping"))
+        found
+            .starting
+            .contains(unit)
+            .then_some("starting")
+            .or(found.stopping.contains(unit).then_some("stopping"))
     }
 
     /// Lists the units that are not active although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
-        let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
+        let found = self
+            .strays
+            .found
+            .stopped
+            .iter()
+            .filter(|_| self.is_up_for(LATE));
         let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
-        let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
+        let deferred = self
+            .strays
+            .deferred
+            .as_ref()
+            .filter(|(during, _)| Some(*during) == epoch);
         let found = found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit)));
-        let found = found.filter(|unit| !self.supervisor.is_between_runs(unit, !self.config.addresses.is_empty()));
+        let found = found.filter(|unit| {
+            !self
+                .supervisor
+                .is_between_runs(unit, !self.config.addresses.is_empty())
+        });
         let found: BTreeSet<&String> = found.chain(self.recovery.failed_units()).collect();
-        found.into_iter().cloned().chain(self.stopped_replica()).collect()
+        found
+            .into_iter()
+            .cloned()
+            .chain(self.stopped_replica())
+            .collect()
     }
 
     /// Returns the first problem that hotspare-reconcile.service has reported.
     pub(super) fn ungated(&self) -> Option<String> {
-        std::fs::read_to_string(file(&self.config.name, "ungated")).ok()?.lines().next().map(str::to_owned)
+        std::fs::read_to_string(file(&self.config.name, "ungated"))
+            .ok()?
+            .lines()
+            .next()
+            .map(str::to_owned)
     }
 
     /// Describes maintenance mode, if the group is in it on this node.
@@ -182,7 +230,11 @@ pub(super) fn required_units(group: &Group) -> Vec<String> {
 }
 
 fn list(units: &BTreeSet<String>) -> String {
-    units.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+    units
+        .iter()
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]

@@ -16,7 +16,9 @@ impl GroupDriver {
     }
 
     fn holding(&self) -> Option<Holding> {
-        if self.config.is_lock() || !matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding) {
+        if self.config.is_lock()
+            || !matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding)
+        {
             return None;
         }
         let status = self.lease.status();
@@ -24,7 +26,11 @@ impl GroupDriver {
             epoch: self.lease_term?.value.epoch,
             is_stopping: self.is_handing_over(),
             is_paused: self.leaves_failures_to_operator(),
-            has_successor: !status.paused && status.peers.iter().any(|peer| self.would_bid(&status, peer)),
+            has_successor: !status.paused
+                && status
+                    .peers
+                    .iter()
+                    .any(|peer| self.would_bid(&status, peer)),
             peer_hung_at: self.eligibility.peer_hung_at,
         })
     }

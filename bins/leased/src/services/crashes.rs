@@ -18,7 +18,12 @@ pub struct Crashes {
 
 impl Crashes {
     pub fn new(now: Instant) -> Crashes {
-        Crashes { first: now, last: now, count: 0, result: String::new() }
+        Crashes {
+            first: now,
+            last: now,
+            count: 0,
+            result: String::new(),
+        }
     }
 
     pub fn record(&mut self, result: &str, now: Instant) {
@@ -53,7 +58,14 @@ impl Crashes {
     }
 
     pub fn describe(&self, unit: &str) -> String {
-        let what = if self.count == 1 { "has just crashed" } else { "keeps crashing" };
-        format!("{unit} {what} with result '{}' (journalctl -u {unit})", self.result)
+        let what = if self.count == 1 {
+            "has just crashed"
+        } else {
+            "keeps crashing"
+        };
+        format!(
+            "{unit} {what} with result '{}' (journalctl -u {unit})",
+            self.result
+        )
     }
 }

@@ -25,7 +25,13 @@ impl Properties {
     async fn proxy(manager: &ManagerProxy<'static>, unit: &str) -> zbus::Result<Proxy<'static>> {
         let path = manager.load_unit(unit).await?;
         let connection = manager.inner().connection();
-        Proxy::new(connection, "org.freedesktop.systemd1", path, "org.freedesktop.DBus.Properties").await
+        Proxy::new(
+            connection,
+            "org.freedesktop.systemd1",
+            path,
+            "org.freedesktop.DBus.Properties",
+        )
+        .await
     }
 
     async fn read(proxy: &Proxy<'_>) -> zbus::Result<Properties> {
@@ -34,7 +40,10 @@ impl Properties {
 
     /// Returns a property, or an empty value if this type of unit lacks it.
     fn get<T: TryFrom<OwnedVariant> + Default>(&self, name: &str) -> T {
-        self.0.get(name).and_then(|value| T::try_from(value.try_clone().ok()?).ok()).unwrap_or_default()
+        self.0
+            .get(name)
+            .and_then(|value| T::try_from(value.try_clone().ok()?).ok())
+            .unwrap_or_default()
     }
 
     fn last_invocation(&self) -> LastInvocation {
@@ -56,10 +65,15 @@ impl Properties {
     fn is_intended_exit(&self, last: &LastInvocation, came_up: bool) -> bool {
         match last.result.as_str() {
             // Without a main process, systemd cannot know how a daemon has ended.
-            "success" => self.get::<String>("Type") != "forking" || self.get::<u32>("ExecMainPID") != 0,
+            "success" => {
+                self.get::<String>("Type") != "forking" || self.get::<u32>("ExecMainPID") != 0
+            }
             "exec-condition" => true,
             "timeout" => came_up && last.longest.is_some(),
-            "exit-code" => self.get::<(Vec<i32>, Vec<i32>)>("RestartForceExitStatus").0.contains(&last.status),
+            "exit-code" => self
+                .get::<(Vec<i32>, Vec<i32>)>("RestartForceExitStatus")
+                .0
+                .contains(&last.status),
             _ => false,
         }
     }
@@ -77,14 +91,20 @@ impl Properties {
 
         let last = self.last_invocation();
         let came_up = last.entered > last.left
-            || last.left >= self.get::<u64>("ExecMainStartTimestampMonotonic").max(1) && !state.starts_with("start");
+            || last.left >= self.get::<u64>("ExecMainStartTimestampMonotonic").max(1)
+                && !state.starts_with("start");
         // A socket or path unit starts a failed service again. Any other failure has `OnFailure=`.
         let is_triggered = !self.get::<Vec<String>>("TriggeredBy").is_empty();
-        let has_ended = phase == Phase::AwaitingRestart || state == "failed" && is_triggered && !last.was_stopped();
+        let has_ended = phase == Phase::AwaitingRestart
+            || state == "failed" && is_triggered && !last.was_stopped();
         let is_clean = self.is_intended_exit(&last, came_up);
 
         Service {
-            invocation: self.get::<Vec<u8>>("InvocationID").iter().map(|byte| format!("{byte:02x}")).collect(),
+            invocation: self
+                .get::<Vec<u8>>("InvocationID")
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
             phase,
             crash: (has_ended && !is_clean).then(|| last.result.replace("success", "unknown")),
             came_up,
@@ -104,15 +124,28 @@ async fn query(manager: &ManagerProxy<'static>, unit: &str) -> zbus::Result<Prop
 }
 
 /// Returns how the last invocation of `service` ended.
-pub async fn last_invocation(manager: &ManagerProxy<'static>, service: &str) -> zbus::Result<LastInvocation> {
+pub async fn last_invocation(
+    manager: &ManagerProxy<'static>,
+    service: &str,
+) -> zbus::Result<LastInvocation> {
     Ok(query(manager, service).await?.last_invocation())
 }
 
 /// Finds the listed services and the members that the listed units need. The last listed one comes first. Jobs
 /// and mere dependents are left out.
-async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Vec<Service>> {
-    let mut members: BTreeSet<String> = crate::strays::dependencies(manager, item).await?.into_iter().collect();
-    let listed = item.units.iter().chain(&item.replica).filter(|unit| !is_own_unit(unit));
+async fn find_services(
+    manager: &ManagerProxy<'static>,
+    item: &WatchedGroup,
+) -> zbus::Result<Vec<Service>> {
+    let mut members: BTreeSet<String> = crate::strays::dependencies(manager, item)
+        .await?
+        .into_iter()
+        .collect();
+    let listed = item
+        .units
+        .iter()
+        .chain(&item.replica)
+        .filter(|unit| !is_own_unit(unit));
     let mut pending: Vec<String> = listed.cloned().collect();
     let mut services = Vec::new();
 
@@ -123,10 +156,13 @@ async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> 
             Some("socket" | "path") => &["Triggers"],
             _ => &["Requires", "BindsTo"],
         };
-        let needed = needs.iter().flat_map(|name| properties.get::<Vec<String>>(name));
+        let needed = needs
+            .iter()
+            .flat_map(|name| properties.get::<Vec<String>>(name));
         pending.extend(needed.filter(|unit| members.remove(unit)));
 
-        let is_job = properties.get::<String>("Type") == "oneshot" && !properties.get::<bool>("RemainAfterExit");
+        let is_job = properties.get::<String>("Type") == "oneshot"
+            && !properties.get::<bool>("RemainAfterExit");
         if unit.ends_with(".service") && !is_job {
             services.push(properties.service(&activation_sockets(manager, &properties).await?));
         }
@@ -134,11 +170,18 @@ async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> 
     Ok(services)
 }
 
-async fn activation_sockets(manager: &ManagerProxy<'static>, service: &Properties) -> zbus::Result<Vec<SocketAddr>> {
+async fn activation_sockets(
+    manager: &ManagerProxy<'static>,
+    service: &Properties,
+) -> zbus::Result<Vec<SocketAddr>> {
     let mut sockets = Vec::new();
     for trigger in service.get::<Vec<String>>("TriggeredBy") {
         let listen: Vec<(String, String)> = query(manager, &trigger).await?.get("Listen");
-        sockets.extend(listen.iter().filter_map(|(_, address)| address.parse::<SocketAddr>().ok()));
+        sockets.extend(
+            listen
+                .iter()
+                .filter_map(|(_, address)| address.parse::<SocketAddr>().ok()),
+        );
     }
     Ok(sockets)
 }
@@ -178,11 +221,17 @@ pub async fn follow(
         let (sender, mut states) = unbounded_channel();
         let mut followers = JoinSet::new();
         for service in &services {
-            followers.spawn(follow_service(manager.clone(), service.clone(), sender.clone()));
+            followers.spawn(follow_service(
+                manager.clone(),
+                service.clone(),
+                sender.clone(),
+            ));
         }
 
         loop {
-            let _ = changes.send((item.group, GroupEvent::Services(services.clone()))).await;
+            let _ = changes
+                .send((item.group, GroupEvent::Services(services.clone())))
+                .await;
             tokio::select! {
                 Some(new) = states.recv() => {
                     services.iter_mut().filter(|old| old.unit == new.unit).for_each(|old| old.clone_from(&new));

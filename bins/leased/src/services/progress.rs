@@ -60,17 +60,25 @@ pub struct Progress {
 
 impl Progress {
     pub fn new(was_server: bool) -> Progress {
-        Progress { was_server, ..Progress::default() }
+        Progress {
+            was_server,
+            ..Progress::default()
+        }
     }
 
     /// Returns whether a queue has stood still for several scans.
     pub fn is_waiting(&self, now: Instant) -> bool {
-        self.waits.values().any(|wait| now - wait.since >= SCAN_INTERVAL * 2)
+        self.waits
+            .values()
+            .any(|wait| now - wait.since >= SCAN_INTERVAL * 2)
     }
 
     pub fn update(&mut self, service: &Service, sample: Sample, now: Instant) -> Vec<Stall> {
         if self.invocation != service.invocation {
-            *self = Progress { invocation: service.invocation.clone(), ..Progress::new(self.was_server) };
+            *self = Progress {
+                invocation: service.invocation.clone(),
+                ..Progress::new(self.was_server)
+            };
         }
         if !service.came_up || matches!(service.phase, Phase::Stopped | Phase::AwaitingRestart) {
             return Vec::new();
@@ -80,17 +88,41 @@ impl Progress {
         self.update_processes(service, &sample, now);
         self.previous = sample;
 
-        let waits = self.waits.iter().filter_map(|(port, wait)| self.rate(service, *port, wait, now));
-        let death = self.dead_since.map(|since| (Symptom::Died { was_server: self.was_server }, since));
-        let Service { unit, invocation, .. } = service;
-        let stall = |(symptom, since)| Stall { unit: unit.clone(), invocation: invocation.clone(), symptom, since };
+        let waits = self
+            .waits
+            .iter()
+            .filter_map(|(port, wait)| self.rate(service, *port, wait, now));
+        let death = self.dead_since.map(|since| {
+            (
+                Symptom::Died {
+                    was_server: self.was_server,
+                },
+                since,
+            )
+        });
+        let Service {
+            unit, invocation, ..
+        } = service;
+        let stall = |(symptom, since)| Stall {
+            unit: unit.clone(),
+            invocation: invocation.clone(),
+            symptom,
+            since,
+        };
         waits.chain(death).map(stall).collect()
     }
 
     /// Returns what a wait shows, and since when.
-    fn rate(&self, service: &Service, port: Port, wait: &Wait, now: Instant) -> Option<(Symptom, Instant)> {
+    fn rate(
+        &self,
+        service: &Service,
+        port: Port,
+        wait: &Wait,
+        now: Instant,
+    ) -> Option<(Symptom, Instant)> {
         let sample = &self.previous;
-        let is_new = !self.has_served && sample.age < service.start_timeout.min(INITIALISING_TIME_MAX);
+        let is_new =
+            !self.has_served && sample.age < service.start_timeout.min(INITIALISING_TIME_MAX);
         // A TCP server may have a UDP socket only for sending. Real clients repeat their datagrams.
         let is_stray = matches!(port, Port::Udp(_))
             && sample.ports.keys().any(|port| matches!(port, Port::Tcp(_)))
@@ -109,17 +141,22 @@ impl Progress {
     fn update_processes(&mut self, service: &Service, sample: &Sample, now: Instant) {
         self.has_listened |= sample.has_processes && !sample.ports.is_empty();
         self.was_server |= self.has_listened;
-        self.is_long_running |= self.was_server || sample.has_processes && sample.age >= LONG_RUNNING;
+        self.is_long_running |=
+            self.was_server || sample.has_processes && sample.age >= LONG_RUNNING;
 
         // A helper process can outlive the server.
-        let is_gone = self.is_long_running && !sample.has_processes || self.has_listened && sample.ports.is_empty();
+        let is_gone = self.is_long_running && !sample.has_processes
+            || self.has_listened && sample.ports.is_empty();
         let is_unwatched = service.main_pid == 0 && service.phase != Phase::InTransition;
         self.dead_since = (is_unwatched && is_gone).then(|| self.dead_since.unwrap_or(now));
     }
 
     /// Returns whether the server has done something for a client of any of its ports since the previous sample.
     fn has_worked(&self, sample: &Sample) -> bool {
-        let mut pairs = sample.ports.iter().filter_map(|(port, queue)| Some((queue, self.previous.ports.get(port)?)));
+        let mut pairs = sample
+            .ports
+            .iter()
+            .filter_map(|(port, queue)| Some((queue, self.previous.ports.get(port)?)));
         pairs.any(|(queue, earlier)| queue.has_transferred(earlier) || queue.has_advanced(earlier))
             || sample.last_close.is_some_and(|ago| ago <= SCAN_INTERVAL)
     }
@@ -130,7 +167,9 @@ impl Progress {
         let is_in_transition = service.phase == Phase::InTransition;
         let mut waits = std::mem::take(&mut self.waits);
         waits.retain(|_, wait| is_in_transition || !wait.is_from_transition);
-        self.has_served |= sample.last_close.is_some_and(|ago| ago + SCAN_INTERVAL < sample.age);
+        self.has_served |= sample
+            .last_close
+            .is_some_and(|ago| ago + SCAN_INTERVAL < sample.age);
 
         for (port, queue) in &sample.ports {
             let earlier = self.previous.ports.get(port);
@@ -140,13 +179,16 @@ impl Progress {
                 continue;
             }
 
-            let mut wait = waits.remove(port).filter(|_| !has_advanced).unwrap_or(Wait {
-                since: now,
-                first_length: queue.length,
-                last_work: None,
-                may_be_starting: earlier.is_none() || !service.sockets.is_empty(),
-                is_from_transition: false,
-            });
+            let mut wait = waits
+                .remove(port)
+                .filter(|_| !has_advanced)
+                .unwrap_or(Wait {
+                    since: now,
+                    first_length: queue.length,
+                    last_work: None,
+                    may_be_starting: earlier.is_none() || !service.sockets.is_empty(),
+                    is_from_transition: false,
+                });
             wait.is_from_transition |=
                 is_in_transition && now - wait.last_work.unwrap_or(wait.since) < ESTABLISHED_WAIT;
             if wait.since < now && !sample.is_suspended {

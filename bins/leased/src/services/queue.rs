@@ -17,13 +17,22 @@ impl Queue {
     /// Returns whether the server has taken anything from the queue since `earlier`.
     pub fn has_advanced(&self, earlier: &Queue) -> bool {
         let arrivals = self.waiting.difference(&earlier.waiting).count();
-        let was_replaced = !earlier.waiting.is_subset(&self.waiting) && self.length < earlier.length + arrivals;
-        let has_new_client = self.accepted.keys().any(|id| !earlier.accepted.contains_key(id));
+        let was_replaced =
+            !earlier.waiting.is_subset(&self.waiting) && self.length < earlier.length + arrivals;
+        let has_new_client = self
+            .accepted
+            .keys()
+            .any(|id| !earlier.accepted.contains_key(id));
         self.length < earlier.length || was_replaced || has_new_client
     }
 
     /// Returns whether the server has read or written on a connection that it had already accepted.
     pub fn has_transferred(&self, earlier: &Queue) -> bool {
-        self.accepted.iter().any(|(id, bytes)| earlier.accepted.get(id).is_some_and(|before| bytes > before))
+        self.accepted.iter().any(|(id, bytes)| {
+            earlier
+                .accepted
+                .get(id)
+                .is_some_and(|before| bytes > before)
+        })
     }
 }

@@ -16,8 +16,11 @@ impl RecoveryRequests {
     /// Publishes the requests of all groups, and returns whether the service must be triggered.
     pub fn publish(&mut self, requests: Vec<Recovery>) -> bool {
         let has_changed = self.published.as_ref() != Some(&requests);
-        let is_due =
-            !requests.is_empty() && (has_changed || self.triggered.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL));
+        let is_due = !requests.is_empty()
+            && (has_changed
+                || self
+                    .triggered
+                    .is_none_or(|at| at.elapsed() >= RETRY_INTERVAL));
         if has_changed || is_due {
             if let Err(error) = Recovery::publish(&requests) {
                 tracing::error!("{error}; cannot restart failed services");

@@ -14,14 +14,25 @@ use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 
 /// Observes a service that runs in `cgroups`. Listing closed connections is costly under load, so it is optional.
-fn sample(service: &Service, cgroups: &[PathBuf], listeners: &[Listener], with_closed: bool) -> io::Result<Sample> {
-    let ids: BTreeSet<u64> = cgroups.iter().flat_map(|directory| cgroup_ids(directory)).collect();
-    let is_own = |it: &&Listener| it.cgroup.is_some_and(|id| ids.contains(&id)) || service.sockets.contains(&it.local);
+fn sample(
+    service: &Service,
+    cgroups: &[PathBuf],
+    listeners: &[Listener],
+    with_closed: bool,
+) -> io::Result<Sample> {
+    let ids: BTreeSet<u64> = cgroups
+        .iter()
+        .flat_map(|directory| cgroup_ids(directory))
+        .collect();
+    let is_own = |it: &&Listener| {
+        it.cgroup.is_some_and(|id| ids.contains(&id)) || service.sockets.contains(&it.local)
+    };
     let listeners: Vec<&Listener> = listeners.iter().filter(is_own).collect();
 
     let mut sample = Sample {
         age: service.age(),
-        has_processes: service.phase == Phase::Running || cgroups.iter().any(|it| cgroup::populated(it)),
+        has_processes: service.phase == Phase::Running
+            || cgroups.iter().any(|it| cgroup::populated(it)),
         ..Sample::default()
     };
     for listener in &listeners {
@@ -32,14 +43,24 @@ fn sample(service: &Service, cgroups: &[PathBuf], listeners: &[Listener], with_c
     }
 
     for client in queues::clients(&listeners)? {
-        let queue = sample.ports.entry(Port::Tcp(client.local.port())).or_default();
-        queue.accepted.extend(client.transferred.map(|bytes| (client.id, bytes)));
-        queue.waiting.extend(client.transferred.is_none().then_some(client.id));
+        let queue = sample
+            .ports
+            .entry(Port::Tcp(client.local.port()))
+            .or_default();
+        queue
+            .accepted
+            .extend(client.transferred.map(|bytes| (client.id, bytes)));
+        queue
+            .waiting
+            .extend(client.transferred.is_none().then_some(client.id));
     }
     if with_closed {
         sample.last_close = queues::last_close(&listeners)?;
     }
-    sample.cpu_time = cgroups.iter().filter_map(|directory| cpu_time(directory)).sum();
+    sample.cpu_time = cgroups
+        .iter()
+        .filter_map(|directory| cpu_time(directory))
+        .sum();
     let status = std::fs::read_to_string(format!("/proc/{}/status", service.main_pid));
     sample.is_suspended = status.is_ok_and(|status| status.to_lowercase().contains("\nstate:\tt"));
     Ok(sample)
@@ -56,7 +77,9 @@ fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns the IDs of a cgroup and of its descendants.
 fn cgroup_ids(directory: &Path) -> Vec<u64> {
-    let Ok(metadata) = directory.metadata() else { return Vec::new() };
+    let Ok(metadata) = directory.metadata() else {
+        return Vec::new();
+    };
     let mut ids = vec![metadata.ino()];
     if metadata.nlink() > 2 {
         ids.extend(subdirectories(directory).flat_map(|child| cgroup_ids(&child)));
@@ -66,7 +89,10 @@ fn cgroup_ids(directory: &Path) -> Vec<u64> {
 
 fn cpu_time(cgroup: &Path) -> Option<u64> {
     let text = std::fs::read_to_string(cgroup.join("cpu.stat")).ok()?;
-    text.lines().find_map(|line| line.strip_prefix("usage_usec "))?.parse().ok()
+    text.lines()
+        .find_map(|line| line.strip_prefix("usage_usec "))?
+        .parse()
+        .ok()
 }
 
 struct ScannedGroup {
@@ -79,24 +105,43 @@ struct ScannedGroup {
 
 impl ScannedGroup {
     /// Scans the services. The first group that needs the `listeners` reads them.
-    fn scan(&mut self, listeners: &mut Option<io::Result<Vec<Listener>>>) -> Result<Vec<Stall>, String> {
+    fn scan(
+        &mut self,
+        listeners: &mut Option<io::Result<Vec<Listener>>>,
+    ) -> Result<Vec<Stall>, String> {
         let services = self.services.borrow().clone();
         // Containers and guests run in scopes beside the oneshot that started them, which is taken to be the last one.
         let launcher = services.iter().find(|service| service.remains_active);
         let mut stalls = Vec::new();
 
         for service in &services {
-            let listeners = listeners.get_or_insert_with(queues::listeners).as_ref().map_err(io::Error::to_string)?;
+            let listeners = listeners
+                .get_or_insert_with(queues::listeners)
+                .as_ref()
+                .map_err(io::Error::to_string)?;
             let mut cgroups = vec![service.cgroup.clone()];
-            if let Some(slice) = service.cgroup.parent().filter(|_| Some(service) == launcher) {
-                cgroups.extend(subdirectories(slice).filter(|path| path.extension().is_none_or(|it| it != "service")));
+            if let Some(slice) = service
+                .cgroup
+                .parent()
+                .filter(|_| Some(service) == launcher)
+            {
+                cgroups.extend(
+                    subdirectories(slice)
+                        .filter(|path| path.extension().is_none_or(|it| it != "service")),
+                );
             }
 
-            let is_recorded =
-                || std::fs::read_to_string(server_record(service)).is_ok_and(|it| it == service.invocation);
-            let progress = self.progress.entry(service.unit.clone()).or_insert_with(|| Progress::new(is_recorded()));
+            let is_recorded = || {
+                std::fs::read_to_string(server_record(service))
+                    .is_ok_and(|it| it == service.invocation)
+            };
+            let progress = self
+                .progress
+                .entry(service.unit.clone())
+                .or_insert_with(|| Progress::new(is_recorded()));
             let now = Instant::now();
-            let sample = sample(service, &cgroups, listeners, progress.is_waiting(now)).map_err(|it| it.to_string())?;
+            let sample = sample(service, &cgroups, listeners, progress.is_waiting(now))
+                .map_err(|it| it.to_string())?;
             if service.remains_active && !sample.ports.is_empty() && !is_recorded() {
                 let _ = std::fs::write(server_record(service), &service.invocation); // the start check reports a full /run
             }
@@ -122,10 +167,21 @@ fn run(mut groups: Vec<ScannedGroup>, events: &mpsc::Sender<(GroupId, GroupEvent
 }
 
 /// Starts the thread, which exits with the main loop.
-pub fn start(groups: Vec<(GroupId, watch::Receiver<Vec<Service>>)>, events: mpsc::Sender<(GroupId, GroupEvent)>) {
-    let scanned = |(id, services)| ScannedGroup { id, services, progress: BTreeMap::new(), reported: Ok(Vec::new()) };
+pub fn start(
+    groups: Vec<(GroupId, watch::Receiver<Vec<Service>>)>,
+    events: mpsc::Sender<(GroupId, GroupEvent)>,
+) {
+    let scanned = |(id, services)| ScannedGroup {
+        id,
+        services,
+        progress: BTreeMap::new(),
+        reported: Ok(Vec::new()),
+    };
     let groups = groups.into_iter().map(scanned).collect();
-    if let Err(error) = std::thread::Builder::new().name("services".into()).spawn(move || run(groups, &events)) {
+    if let Err(error) = std::thread::Builder::new()
+        .name("services".into())
+        .spawn(move || run(groups, &events))
+    {
         tracing::warn!("cannot start the thread that detects hung services: {error}");
     }
 }

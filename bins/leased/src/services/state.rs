@@ -43,7 +43,9 @@ pub struct Service {
 impl Service {
     /// Returns the time since the unit last became active.
     pub fn age(&self) -> Duration {
-        let now = ClockId::CLOCK_MONOTONIC.now().expect("Linux has this clock");
+        let now = ClockId::CLOCK_MONOTONIC
+            .now()
+            .expect("Linux has this clock");
         Duration::from(now).saturating_sub(self.active_since)
     }
 }
@@ -71,17 +73,28 @@ pub struct Stall {
 
 impl Stall {
     pub fn is_failure(&self) -> bool {
-        matches!(self.symptom, Symptom::Hung(_) | Symptom::Died { was_server: true })
+        matches!(
+            self.symptom,
+            Symptom::Hung(_) | Symptom::Died { was_server: true }
+        )
     }
 
     pub fn describe(&self) -> String {
         let unit = &self.unit;
         match self.symptom {
-            Symptom::Hung(port) => format!("{unit} hangs: clients wait on {port} (systemctl restart {unit})"),
-            Symptom::Busy(port) => format!("{unit} is busy: new clients wait on {port} (systemctl status {unit})"),
-            Symptom::Starting(port) => format!("{unit} has accepted no client on {port} yet (systemctl status {unit})"),
+            Symptom::Hung(port) => {
+                format!("{unit} hangs: clients wait on {port} (systemctl restart {unit})")
+            }
+            Symptom::Busy(port) => {
+                format!("{unit} is busy: new clients wait on {port} (systemctl status {unit})")
+            }
+            Symptom::Starting(port) => {
+                format!("{unit} has accepted no client on {port} yet (systemctl status {unit})")
+            }
             Symptom::Died { .. } => {
-                format!("{unit} is active, but its processes have exited (systemctl restart {unit})")
+                format!(
+                    "{unit} is active, but its processes have exited (systemctl restart {unit})"
+                )
             }
         }
     }

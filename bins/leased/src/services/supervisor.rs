@@ -91,9 +91,16 @@ impl Supervisor {
 
     pub fn set_services(&mut self, services: Vec<Service>, now: Instant) {
         for service in services.iter().filter(|_| self.term.epoch.is_some()) {
-            let is_known = self.services.iter().any(|old| old.invocation == service.invocation && old.crash.is_some());
+            let is_known = self
+                .services
+                .iter()
+                .any(|old| old.invocation == service.invocation && old.crash.is_some());
             if let Some(result) = service.crash.as_ref().filter(|_| !is_known) {
-                self.term.crashes.entry(service.unit.clone()).or_insert(Crashes::new(now)).record(result, now);
+                self.term
+                    .crashes
+                    .entry(service.unit.clone())
+                    .or_insert(Crashes::new(now))
+                    .record(result, now);
             }
         }
         self.services = services;
@@ -105,13 +112,25 @@ impl Supervisor {
     }
 
     fn update_scanner(&self) {
-        self.scanned.send_replace(if self.term.epoch.is_some() { self.services.clone() } else { Vec::new() });
+        self.scanned.send_replace(if self.term.epoch.is_some() {
+            self.services.clone()
+        } else {
+            Vec::new()
+        });
     }
 
     /// Returns the stalls of the current invocations that have lasted for `span`.
     fn stalls_of(&self, span: Duration, now: Instant) -> impl Iterator<Item = &Stall> {
-        let stalls = self.stalls.iter().flatten().filter(move |stall| now - stall.since >= span);
-        stalls.filter(|stall| self.services.iter().any(|service| service.invocation == stall.invocation))
+        let stalls = self
+            .stalls
+            .iter()
+            .flatten()
+            .filter(move |stall| now - stall.since >= span);
+        stalls.filter(|stall| {
+            self.services
+                .iter()
+                .any(|service| service.invocation == stall.invocation)
+        })
     }
 
     /// Limits the stop of the services that hang while the group fails. A probe can notice a hang first.
@@ -121,10 +140,22 @@ impl Supervisor {
 
     /// Marks the services that have been failing for `span`, and returns the first new one.
     fn begin_stop(&mut self, span: Duration, now: Instant) -> Option<Stall> {
-        let is_new = |stall: &Stall| self.term.stopping.iter().all(|it| it.stall.unit != stall.unit);
-        let failed = self.stalls_of(span, now).filter(|it| self.fails_over_on_hang && it.is_failure() && is_new(it));
+        let is_new = |stall: &Stall| {
+            self.term
+                .stopping
+                .iter()
+                .all(|it| it.stall.unit != stall.unit)
+        };
+        let failed = self
+            .stalls_of(span, now)
+            .filter(|it| self.fails_over_on_hang && it.is_failure() && is_new(it));
         let failed: Vec<Stall> = failed.cloned().collect();
-        self.term.stopping.extend(failed.iter().cloned().map(|stall| Stopping { stall, since: now }));
+        self.term.stopping.extend(
+            failed
+                .iter()
+                .cloned()
+                .map(|stall| Stopping { stall, since: now }),
+        );
         failed.into_iter().next()
     }
 
@@ -132,8 +163,15 @@ impl Supervisor {
     pub fn poll(&mut self, holding: Option<Holding>, now: Instant) -> Option<String> {
         let epoch = holding.map(|holding| holding.epoch);
         if epoch != self.term.epoch {
-            let moved_at = holding.and_then(|holding| holding.peer_hung_at).filter(|at| now - *at < FAIL_AFTER_MAX);
-            self.term = Term { epoch, moved_at, last_hang: moved_at, ..Term::default() };
+            let moved_at = holding
+                .and_then(|holding| holding.peer_hung_at)
+                .filter(|at| now - *at < FAIL_AFTER_MAX);
+            self.term = Term {
+                epoch,
+                moved_at,
+                last_hang: moved_at,
+                ..Term::default()
+            };
             self.update_scanner();
         }
         let mut holding = holding?;
@@ -142,7 +180,9 @@ impl Supervisor {
         let mut failure = None;
         self.term.paused_at = holding.is_paused.then_some(now).or(self.term.paused_at);
         if self.term.paused_at.is_none_or(|at| now - at >= RESUME_TIME) && !holding.is_stopping {
-            failure = self.handle_hang(holding, now).or_else(|| self.crash_loop(holding, now));
+            failure = self
+                .handle_hang(holding, now)
+                .or_else(|| self.crash_loop(holding, now));
             holding.is_stopping = failure.is_some();
         }
 
@@ -154,13 +194,19 @@ impl Supervisor {
     fn forget_old_faults(&mut self, holding: Holding, now: Instant) {
         let Supervisor { term, services, .. } = self;
         let began = *term.began.get_or_insert(now);
-        term.crashes
-            .retain(|unit, crashes| services.iter().any(|it| it.unit == *unit && !crashes.settle(it, began, now)));
+        term.crashes.retain(|unit, crashes| {
+            services
+                .iter()
+                .any(|it| it.unit == *unit && !crashes.settle(it, began, now))
+        });
         if !holding.is_stopping {
             let is_pending = |stall: &Stall| {
-                services.iter().any(|it| it.invocation == stall.invocation && it.phase != Phase::Stopped)
+                services
+                    .iter()
+                    .any(|it| it.invocation == stall.invocation && it.phase != Phase::Stopped)
             };
-            term.stopping.retain(|it| !holding.is_paused && is_pending(&it.stall));
+            term.stopping
+                .retain(|it| !holding.is_paused && is_pending(&it.stall));
         }
         if term.last_hang.is_none_or(|at| now - at >= CALM_TIME) {
             term.restarts = 0;
@@ -170,18 +216,32 @@ impl Supervisor {
 
     /// Fails over for a hang, or restarts the service in place if no node can take over or the hang follows the group.
     fn handle_hang(&mut self, holding: Holding, now: Instant) -> Option<String> {
-        let stall = self.begin_stop(FAIL_AFTER_MAX.min(FAIL_AFTER * self.term.restarts.max(1)), now)?;
+        let stall = self.begin_stop(
+            FAIL_AFTER_MAX.min(FAIL_AFTER * self.term.restarts.max(1)),
+            now,
+        )?;
         self.term.last_hang = Some(now);
 
-        let what = if matches!(stall.symptom, Symptom::Hung(_)) { "hung" } else { "no processes" };
+        let what = if matches!(stall.symptom, Symptom::Hung(_)) {
+            "hung"
+        } else {
+            "no processes"
+        };
         let failure = format!("{} ({what})", stall.unit);
         let has_moved = self.term.moved_at.is_some_and(|at| now - at < STAY_MAX);
         if holding.has_successor && !has_moved {
             return Some(failure);
         }
 
-        let why = if has_moved { "it has also failed on the previous primary" } else { "no other node can take over" };
-        tracing::warn!("{}: restarting {failure} in place, because {why}", self.group);
+        let why = if has_moved {
+            "it has also failed on the previous primary"
+        } else {
+            "no other node can take over"
+        };
+        tracing::warn!(
+            "{}: restarting {failure} in place, because {why}",
+            self.group
+        );
         self.term.restarts += 1;
         None
     }
@@ -189,7 +249,8 @@ impl Supervisor {
     /// Finds a loop that is still going on. A service that has been repaired while it could not move stays.
     fn crash_loop(&mut self, holding: Holding, now: Instant) -> Option<String> {
         let mut crashes = self.term.crashes.iter();
-        let (unit, _) = crashes.find(|(_, crashes)| crashes.is_loop() && now - crashes.last < SCAN_INTERVAL)?;
+        let (unit, _) =
+            crashes.find(|(_, crashes)| crashes.is_loop() && now - crashes.last < SCAN_INTERVAL)?;
         self.term.loop_has_stayed |= !holding.has_successor;
 
         let is_early = self.term.began.is_some_and(|at| now - at < RECOVERY_TIME);
@@ -201,7 +262,10 @@ impl Supervisor {
         let mut reasons = Vec::new();
         let mut stalls: Vec<&Stall> = self.term.stopping.iter().map(|it| &it.stall).collect();
         stalls.extend(self.stalls_of(REPORT_AFTER, now));
-        stalls.extend(self.stalls_of(SCAN_INTERVAL, now).filter(|it| matches!(it.symptom, Symptom::Died { .. })));
+        stalls.extend(
+            self.stalls_of(SCAN_INTERVAL, now)
+                .filter(|it| matches!(it.symptom, Symptom::Died { .. })),
+        );
         stalls.sort_by_key(|stall| (&stall.unit, !stall.is_failure()));
         stalls.dedup_by_key(|stall| &stall.unit);
 
@@ -211,17 +275,31 @@ impl Supervisor {
                 _ if !self.fails_over_on_hang => Cause::Notice,
                 Symptom::Hung(_) => Cause::NotServing,
                 Symptom::Busy(Port::Udp(_)) => Cause::Notice,
-                Symptom::Busy(_) | Symptom::Starting(_) | Symptom::Died { .. } => Cause::ServiceFault,
+                Symptom::Busy(_) | Symptom::Starting(_) | Symptom::Died { .. } => {
+                    Cause::ServiceFault
+                }
             };
             reasons.push(Reason::new(cause, stall.describe()));
         }
 
-        let crashes = self.term.crashes.iter().filter(|(_, crashes)| crashes.are_recent(now));
-        reasons.extend(crashes.map(|(unit, crashes)| Reason::new(Cause::ServiceFault, crashes.describe(unit))));
+        let crashes = self
+            .term
+            .crashes
+            .iter()
+            .filter(|(_, crashes)| crashes.are_recent(now));
+        reasons.extend(
+            crashes.map(|(unit, crashes)| Reason::new(Cause::ServiceFault, crashes.describe(unit))),
+        );
         if let Err(error) = &self.stalls {
-            let cause = if self.fails_over_on_hang { Cause::ServiceFault } else { Cause::Notice };
-            reasons
-                .push(Reason::new(cause, format!("cannot list sockets to detect a hang: {error} (modprobe tcp_diag)")));
+            let cause = if self.fails_over_on_hang {
+                Cause::ServiceFault
+            } else {
+                Cause::Notice
+            };
+            reasons.push(Reason::new(
+                cause,
+                format!("cannot list sockets to detect a hang: {error} (modprobe tcp_diag)"),
+            ));
         }
         reasons
     }
@@ -230,9 +308,21 @@ impl Supervisor {
         let may_restart = !holding.is_paused && !holding.is_stopping;
         let mut recoveries = Vec::new();
 
-        for service in self.services.iter().filter(|service| service.phase != Phase::Stopped) {
-            let stopping = self.term.stopping.iter().find(|it| it.stall.invocation == service.invocation);
-            let crashes = self.term.crashes.get(&service.unit).filter(|_| service.crash.is_some());
+        for service in self
+            .services
+            .iter()
+            .filter(|service| service.phase != Phase::Stopped)
+        {
+            let stopping = self
+                .term
+                .stopping
+                .iter()
+                .find(|it| it.stall.invocation == service.invocation);
+            let crashes = self
+                .term
+                .crashes
+                .get(&service.unit)
+                .filter(|_| service.crash.is_some());
             // Once a loop is certain and cannot move, the unit's own delay applies again, up to a minute.
             let delay = |crashes: &Crashes| match crashes.is_loop() && !holding.has_successor {
                 true => FAIL_AFTER_MAX - RESTART_DELAY_MAX,
@@ -240,11 +330,14 @@ impl Supervisor {
             };
             let is_overdue = crashes.is_some_and(|crashes| now - crashes.last >= delay(crashes));
 
-            let needs_restart =
-                may_restart && service.phase != Phase::InTransition && (stopping.is_some() || is_overdue);
+            let needs_restart = may_restart
+                && service.phase != Phase::InTransition
+                && (stopping.is_some() || is_overdue);
             let needs_kill = stopping.is_some_and(|it| now - it.since >= STOP_TIMEOUT);
-            let actions =
-                [needs_restart.then_some(RecoveryAction::Restart), needs_kill.then_some(RecoveryAction::Kill)];
+            let actions = [
+                needs_restart.then_some(RecoveryAction::Restart),
+                needs_kill.then_some(RecoveryAction::Kill),
+            ];
             recoveries.extend(actions.into_iter().flatten().map(|action| Recovery {
                 group: self.group.clone(),
                 unit: service.unit.clone(),
@@ -270,15 +363,26 @@ impl Supervisor {
 
     /// Returns for how long clients may have waited for the services that are being stopped.
     pub fn unanswered_for(&self) -> Option<Duration> {
-        self.term.stopping.iter().map(|it| it.stall.since.elapsed() + SCAN_INTERVAL).max()
+        self.term
+            .stopping
+            .iter()
+            .map(|it| it.stall.since.elapsed() + SCAN_INTERVAL)
+            .max()
     }
 
     /// Returns whether `unit` is a worker that has exited cleanly and will run again. In a group with clients, another
     /// service must be serving them.
     pub fn is_between_runs(&self, unit: &str, has_clients: bool) -> bool {
-        let is_resting = |it: &Service| it.unit == unit && it.phase == Phase::AwaitingRestart && it.crash.is_none();
+        let is_resting = |it: &Service| {
+            it.unit == unit && it.phase == Phase::AwaitingRestart && it.crash.is_none()
+        };
         let is_running = |it: &Service| it.phase == Phase::Running;
-        let runs_again = self.services.iter().any(|it| it.unit == unit && is_running(it));
-        runs_again || self.services.iter().any(is_resting) && (!has_clients || self.services.iter().any(is_running))
+        let runs_again = self
+            .services
+            .iter()
+            .any(|it| it.unit == unit && is_running(it));
+        runs_again
+            || self.services.iter().any(is_resting)
+                && (!has_clients || self.services.iter().any(is_running))
     }
 }

@@ -60,10 +60,15 @@ impl Primary {
     /// Returns whether the group fails over.
     fn step(&mut self, sample: Sample) -> bool {
         self.now += Duration::from_secs(1);
-        let sample = Sample { age: self.age, ..sample };
+        let sample = Sample {
+            age: self.age,
+            ..sample
+        };
         self.age += Duration::from_secs(1);
-        self.supervisor.set_services(vec![self.service.clone()], self.now);
-        self.supervisor.set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
+        self.supervisor
+            .set_services(vec![self.service.clone()], self.now);
+        self.supervisor
+            .set_stalls(Ok(self.progress.update(&self.service, sample, self.now)));
         let fails_over = self.supervisor.poll(Some(self.holding), self.now).is_some();
         self.holding.is_stopping |= fails_over;
         fails_over
@@ -75,20 +80,39 @@ impl Primary {
     }
 
     fn causes(&self) -> Vec<Cause> {
-        self.supervisor.reasons().iter().map(|reason| reason.cause).collect()
+        self.supervisor
+            .reasons()
+            .iter()
+            .map(|reason| reason.cause)
+            .collect()
     }
 
     fn actions(&self) -> Vec<RecoveryAction> {
-        self.supervisor.recoveries().iter().map(|recovery| recovery.action).collect()
+        self.supervisor
+            .recoveries()
+            .iter()
+            .map(|recovery| recovery.action)
+            .collect()
     }
 }
 
 fn sample(port: Port, queue: Queue) -> Sample {
-    Sample { ports: [(port, queue)].into(), has_processes: true, ..Sample::default() }
+    Sample {
+        ports: [(port, queue)].into(),
+        has_processes: true,
+        ..Sample::default()
+    }
 }
 
 fn tcp(length: u64, waiting: Range<u64>) -> Sample {
-    sample(Port::Tcp(80), Queue { length: length as usize, waiting: waiting.collect(), ..Queue::default() })
+    sample(
+        Port::Tcp(80),
+        Queue {
+            length: length as usize,
+            waiting: waiting.collect(),
+            ..Queue::default()
+        },
+    )
 }
 
 fn idle(_: u64) -> Sample {
@@ -100,7 +124,14 @@ fn hung(_: u64) -> Sample {
 }
 
 fn downloading(second: u64) -> Sample {
-    sample(Port::Tcp(80), Queue { length: 1, waiting: [0].into(), accepted: [(9, second)].into() })
+    sample(
+        Port::Tcp(80),
+        Queue {
+            length: 1,
+            waiting: [0].into(),
+            accepted: [(9, second)].into(),
+        },
+    )
 }
 
 #[test]
@@ -118,7 +149,10 @@ fn a_hang_is_reported_then_fails_over_and_is_killed_if_it_does_not_stop() {
 
 #[test]
 fn clients_that_reset_their_connections_are_no_progress() {
-    assert_eq!(Primary::new(true).run(60, |second| tcp(second + 1, second..second + 1)), Some(20));
+    assert_eq!(
+        Primary::new(true).run(60, |second| tcp(second + 1, second..second + 1)),
+        Some(20)
+    );
     assert_eq!(Primary::new(true).run(60, |_| tcp(1, 0..0)), Some(20));
 }
 
@@ -142,14 +176,35 @@ fn a_saturated_server_that_makes_progress_stays() {
         assert_eq!(primary.causes(), []);
     }
     assert_eq!(Primary::new(true).run(300, downloading), None);
-    assert_eq!(Primary::new(true).run(300, |second| Sample { is_suspended: true, ..downloading(second) }), Some(20));
+    assert_eq!(
+        Primary::new(true).run(300, |second| Sample {
+            is_suspended: true,
+            ..downloading(second)
+        }),
+        Some(20)
+    );
 }
 
 #[test]
 fn an_unread_udp_socket_is_a_hang_unless_the_server_computes() {
-    let udp = |length, cpu_time| Sample { cpu_time, ..sample(Port::Udp(53), Queue { length, ..Queue::default() }) };
-    assert_eq!(Primary::new(true).run(300, |second| udp(second as usize, 0)), Some(21));
-    assert_eq!(Primary::new(true).run(300, |second| udp(5000, second)), None);
+    let udp = |length, cpu_time| Sample {
+        cpu_time,
+        ..sample(
+            Port::Udp(53),
+            Queue {
+                length,
+                ..Queue::default()
+            },
+        )
+    };
+    assert_eq!(
+        Primary::new(true).run(300, |second| udp(second as usize, 0)),
+        Some(21)
+    );
+    assert_eq!(
+        Primary::new(true).run(300, |second| udp(5000, second)),
+        None
+    );
 }
 
 #[test]
@@ -157,7 +212,13 @@ fn a_start_may_take_its_timeout_and_a_reload_is_no_hang() {
     let mut primary = Primary::new(true);
     primary.service.sockets = vec!["[::]:80".parse().unwrap()];
     assert_eq!(primary.run(300, hung), Some(89));
-    assert_eq!(Primary::new(true).run(300, |second| Sample { cpu_time: second * 500_000, ..hung(second) }), Some(89));
+    assert_eq!(
+        Primary::new(true).run(300, |second| Sample {
+            cpu_time: second * 500_000,
+            ..hung(second)
+        }),
+        Some(89)
+    );
 
     let mut primary = Primary::new(true);
     primary.service.phase = Phase::InTransition;
@@ -167,7 +228,11 @@ fn a_start_may_take_its_timeout_and_a_reload_is_no_hang() {
 #[test]
 fn a_hang_that_follows_the_group_restarts_in_place() {
     let mut primary = Primary::new(true);
-    primary.holding = Holding { epoch: Epoch(2), peer_hung_at: Some(primary.now), ..primary.holding };
+    primary.holding = Holding {
+        epoch: Epoch(2),
+        peer_hung_at: Some(primary.now),
+        ..primary.holding
+    };
     for _ in 0..20 {
         assert_eq!(primary.run(61, hung), None);
         assert_eq!(primary.actions()[0], RecoveryAction::Restart);
@@ -185,7 +250,9 @@ fn a_crash_loop_fails_over_within_thirty_seconds_and_is_never_healthy() {
         let mut primary = Primary::new(false);
         let mut next_change = 0;
         let fails_over = (0..30).any(|second| {
-            if primary.service.crash.is_some() && (second == next_change || !primary.actions().is_empty()) {
+            if primary.service.crash.is_some()
+                && (second == next_change || !primary.actions().is_empty())
+            {
                 primary.restart();
                 next_change = second + lifetime;
             }
@@ -197,7 +264,10 @@ fn a_crash_loop_fails_over_within_thirty_seconds_and_is_never_healthy() {
             assert_eq!(primary.causes(), [Cause::ServiceFault]);
             fails_over
         });
-        assert!(fails_over, "it runs for {lifetime} s, with RestartSec={restart_sec}");
+        assert!(
+            fails_over,
+            "it runs for {lifetime} s, with RestartSec={restart_sec}"
+        );
     }
 }
 
@@ -218,9 +288,18 @@ fn rare_crashes_and_clean_exits_are_no_loop() {
 #[test]
 fn only_long_running_processes_of_a_oneshot_are_missed() {
     for (lifetime, causes) in [(0, vec![]), (3, vec![]), (30, vec![Cause::ServiceFault])] {
-        let mut primary = Primary { progress: Progress::default(), ..Primary::new(true) };
+        let mut primary = Primary {
+            progress: Progress::default(),
+            ..Primary::new(true)
+        };
         primary.service.phase = Phase::Exited;
-        assert_eq!(primary.run(90, |second| Sample { has_processes: second < lifetime, ..Sample::default() }), None);
+        assert_eq!(
+            primary.run(90, |second| Sample {
+                has_processes: second < lifetime,
+                ..Sample::default()
+            }),
+            None
+        );
         assert_eq!(primary.causes(), causes);
     }
 
@@ -228,7 +307,10 @@ fn only_long_running_processes_of_a_oneshot_are_missed() {
     server.service.phase = Phase::Exited;
     assert_eq!(server.run(90, |_| Sample::default()), Some(20));
 
-    let only_a_helper = |_| Sample { has_processes: true, ..Sample::default() };
+    let only_a_helper = |_| Sample {
+        has_processes: true,
+        ..Sample::default()
+    };
     assert_eq!(Primary::new(true).run(90, only_a_helper), Some(20));
 }
 
@@ -254,11 +336,20 @@ fn reloading_a_hung_server_does_not_hide_the_hang() {
 
 #[test]
 fn a_secondary_port_does_not_fail_a_working_server() {
-    let console = |second| Sample { last_close: Some(Duration::ZERO), ..hung(second) };
+    let console = |second| Sample {
+        last_close: Some(Duration::ZERO),
+        ..hung(second)
+    };
     assert_eq!(Primary::new(true).run(300, console), None);
 
     let mut stray = idle(0);
-    stray.ports.insert(Port::Udp(1900), Queue { length: 832, ..Queue::default() });
+    stray.ports.insert(
+        Port::Udp(1900),
+        Queue {
+            length: 832,
+            ..Queue::default()
+        },
+    );
     let mut primary = Primary::new(true);
     assert_eq!(primary.run(300, |_| stray.clone()), None);
     assert_eq!(primary.causes(), []);

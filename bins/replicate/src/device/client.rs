@@ -15,7 +15,11 @@ impl Client for Connection {
         Ok(Connection::next(self, true)?.map(|request| {
             let mut head = *request.head;
             set_handle(&mut head, request.id);
-            RawRequest { head, data: (!request.payload.is_empty()).then(|| Shared::new(Buffer::from(request.payload))) }
+            RawRequest {
+                head,
+                data: (!request.payload.is_empty())
+                    .then(|| Shared::new(Buffer::from(request.payload))),
+            }
         }))
     }
 

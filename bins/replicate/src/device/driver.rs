@@ -28,13 +28,21 @@ pub struct KernelSupport {
 impl KernelSupport {
     /// Probes the running kernel.
     pub fn probe() -> KernelSupport {
-        let nbd = fs::read_to_string("/sys/module/nbd/parameters/max_part").is_ok_and(|limit| limit.trim() != "0");
-        KernelSupport { nbd, ublk: ublk::is_supported() }
+        let nbd = fs::read_to_string("/sys/module/nbd/parameters/max_part")
+            .is_ok_and(|limit| limit.trim() != "0");
+        KernelSupport {
+            nbd,
+            ublk: ublk::is_supported(),
+        }
     }
 }
 
 /// Returns the driver to use, and the one to fall back to if it fails.
-pub fn choose(frontend: Frontend, sectors: SectorSizes, kernel: KernelSupport) -> (Driver, Option<Driver>) {
+pub fn choose(
+    frontend: Frontend,
+    sectors: SectorSizes,
+    kernel: KernelSupport,
+) -> (Driver, Option<Driver>) {
     let nbd_suffices = kernel.nbd && sectors.logical() == sectors.physical();
     match frontend {
         Frontend::Nbd => (Driver::Nbd, None),
@@ -48,14 +56,27 @@ pub fn choose(frontend: Frontend, sectors: SectorSizes, kernel: KernelSupport) -
 mod tests {
     use super::*;
 
-    const BOTH: KernelSupport = KernelSupport { nbd: true, ublk: true };
-    const ONLY_NBD: KernelSupport = KernelSupport { nbd: true, ublk: false };
-    const ONLY_UBLK: KernelSupport = KernelSupport { nbd: false, ublk: true };
+    const BOTH: KernelSupport = KernelSupport {
+        nbd: true,
+        ublk: true,
+    };
+    const ONLY_NBD: KernelSupport = KernelSupport {
+        nbd: true,
+        ublk: false,
+    };
+    const ONLY_UBLK: KernelSupport = KernelSupport {
+        nbd: false,
+        ublk: true,
+    };
     const NBD_FIRST: (Driver, Option<Driver>) = (Driver::Nbd, Some(Driver::Ublk));
     const UBLK_FIRST: (Driver, Option<Driver>) = (Driver::Ublk, Some(Driver::Nbd));
 
     fn by_default(logical: u32, physical: u32, kernel: KernelSupport) -> (Driver, Option<Driver>) {
-        choose(Frontend::Device, SectorSizes::new(logical, physical).unwrap(), kernel)
+        choose(
+            Frontend::Device,
+            SectorSizes::new(logical, physical).unwrap(),
+            kernel,
+        )
     }
 
     #[test]
@@ -64,7 +85,11 @@ mod tests {
         assert_eq!(by_default(4096, 4096, BOTH), NBD_FIRST);
         assert_eq!(by_default(512, 4096, BOTH), UBLK_FIRST);
         assert_eq!(by_default(4096, 16384, BOTH), UBLK_FIRST);
-        assert_eq!(choose(Frontend::Device, SectorSizes::default(), BOTH), UBLK_FIRST, "a volume of the first release");
+        assert_eq!(
+            choose(Frontend::Device, SectorSizes::default(), BOTH),
+            UBLK_FIRST,
+            "a volume of the first release"
+        );
     }
 
     #[test]
@@ -80,7 +105,10 @@ mod tests {
         for kernel in [BOTH, ONLY_NBD, ONLY_UBLK] {
             for sectors in [SectorSizes::default(), SectorSizes::new(512, 512).unwrap()] {
                 assert_eq!(choose(Frontend::Nbd, sectors, kernel), (Driver::Nbd, None));
-                assert_eq!(choose(Frontend::Ublk, sectors, kernel), (Driver::Ublk, None));
+                assert_eq!(
+                    choose(Frontend::Ublk, sectors, kernel),
+                    (Driver::Ublk, None)
+                );
             }
         }
     }

@@ -31,7 +31,11 @@ pub enum Stage {
 
 impl Stage {
     fn argument(self) -> &'static str {
-        if self == Stage::Final { "final" } else { "online" }
+        if self == Stage::Final {
+            "final"
+        } else {
+            "online"
+        }
     }
 
     /// Returns how long the flush may go without progress. Both limits outlast the recovery from a hung engine, disk or
@@ -48,17 +52,27 @@ impl Stage {
 pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
     let device = BlockDevice::new(name);
     // Field 7 of the I/O statistics counts the sectors of completed writes.
-    let sectors =
-        || device.attribute("stat").and_then(|stat| stat.split_whitespace().nth(6)?.parse::<u64>().ok()).unwrap_or(0);
+    let sectors = || {
+        device
+            .attribute("stat")
+            .and_then(|stat| stat.split_whitespace().nth(6)?.parse::<u64>().ok())
+            .unwrap_or(0)
+    };
     let (start, mut written, mut last_progress) = (sectors(), 0, Instant::now());
-    let mut helper =
-        Command::new("/proc/self/exe").args([FLAG, stage.argument(), name]).stdin(Stdio::null()).spawn()?;
+    let mut helper = Command::new("/proc/self/exe")
+        .args([FLAG, stage.argument(), name])
+        .stdin(Stdio::null())
+        .spawn()?;
     while last_progress.elapsed() < stage.stall_timeout() {
         if stage == Stage::Final {
             notify::extend_timeout(Duration::from_secs(30));
         }
         if let Some(status) = child::wait_timeout(&mut helper, Duration::from_secs(1))? {
-            return if status.success() { Ok(()) } else { Err(io::Error::other(format!("helper failed ({status})"))) };
+            return if status.success() {
+                Ok(())
+            } else {
+                Err(io::Error::other(format!("helper failed ({status})")))
+            };
         }
         let total = sectors().saturating_sub(start);
         if total > written {
@@ -71,13 +85,22 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
     }
     let _ = helper.kill();
     let _ = std::thread::Builder::new().spawn(move || helper.wait());
-    Err(io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", stage.stall_timeout().as_secs())))
+    Err(io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!("no progress for {} s", stage.stall_timeout().as_secs()),
+    ))
 }
 
 /// The helper's entry point. Its arguments are the stage and the kernel name of the device.
 pub fn run_helper(arguments: &[PathBuf]) -> ExitCode {
-    let [stage, name] = arguments else { return ExitCode::FAILURE };
-    let stage = if stage == Path::new(Stage::Final.argument()) { Stage::Final } else { Stage::Online };
+    let [stage, name] = arguments else {
+        return ExitCode::FAILURE;
+    };
+    let stage = if stage == Path::new(Stage::Final.argument()) {
+        Stage::Final
+    } else {
+        Stage::Online
+    };
     let root = BlockDevice::new(&name.to_string_lossy());
     for device in topology::top_down(&root) {
         // A file system that reports errors has already dropped the data, and leaving this node is the way to recover.
@@ -86,28 +109,47 @@ pub fn run_helper(arguments: &[PathBuf]) -> ExitCode {
         }
     }
     if stage == Stage::Final {
-        teardown::tear_down(&root).iter().for_each(|leftover| eprintln!("{leftover}"));
+        teardown::tear_down(&root)
+            .iter()
+            .for_each(|leftover| eprintln!("{leftover}"));
     }
     ExitCode::SUCCESS
 }
 
 fn open_without_blocking(path: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags(O_NONBLOCK | O_NOCTTY).open(path)
+    File::options()
+        .read(true)
+        .custom_flags(O_NONBLOCK | O_NOCTTY)
+        .open(path)
 }
 
 fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
     let synced = ioctl::sync_holder(&File::open(device.node())?);
     let has_holders = !topology::entries(device.sysfs().join("holders")).is_empty();
     // The test claims an idle device for a moment, which could disturb a running service.
-    let claim = || File::options().read(true).custom_flags(O_EXCL).open(device.node());
-    let busy = stage == Stage::Final && !has_holders && claim().is_err_and(|error| error.raw_os_error() == Some(EBUSY));
-    if !["ext4", "xfs"].iter().any(|kind| Path::new("/sys/fs").join(kind).join(&device.name).exists()) {
+    let claim = || {
+        File::options()
+            .read(true)
+            .custom_flags(O_EXCL)
+            .open(device.node())
+    };
+    let busy = stage == Stage::Final
+        && !has_holders
+        && claim().is_err_and(|error| error.raw_os_error() == Some(EBUSY));
+    if !["ext4", "xfs"]
+        .iter()
+        .any(|kind| Path::new("/sys/fs").join(kind).join(&device.name).exists())
+    {
         // Other file systems, such as Btrfs, need a path. Syncing everything is the last resort, because it also waits
         // for unrelated network file systems.
-        let mut mounts = topology::mounts("self").into_iter().filter(|mount| device.backs(mount));
+        let mut mounts = topology::mounts("self")
+            .into_iter()
+            .filter(|mount| device.backs(mount));
         if busy {
             nix::unistd::sync();
-        } else if let Some(directory) = mounts.find_map(|mount| open_without_blocking(&mount.target).ok()) {
+        } else if let Some(directory) =
+            mounts.find_map(|mount| open_without_blocking(&mount.target).ok())
+        {
             nix::unistd::syncfs(&directory)?;
         }
     }
@@ -120,7 +162,8 @@ fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
 
 /// Stops processes outside the group from writing to a file system, so that no write succeeds after the last flush.
 fn shut_down(device: &BlockDevice) {
-    let (mut users, paths): (Vec<String>, Vec<Option<PathBuf>>) = block::used_by(&device.node()).into_iter().unzip();
+    let (mut users, paths): (Vec<String>, Vec<Option<PathBuf>>) =
+        block::used_by(&device.node()).into_iter().unzip();
     let namespace = teardown::other_namespace(device);
     users.extend(namespace.iter().map(|(user, _)| user.clone()));
     if !users.is_empty() {
@@ -130,16 +173,24 @@ fn shut_down(device: &BlockDevice) {
             users.join(", ")
         );
     }
-    let paths = paths.into_iter().flatten().chain(namespace.map(|(_, path)| path));
+    let paths = paths
+        .into_iter()
+        .flatten()
+        .chain(namespace.map(|(_, path)| path));
     // A path under /proc can change its target at any time, so check the opened file.
     let is_on_device = |file: &File| {
-        file.metadata().is_ok_and(|found| Some(found.dev()) == device.number && (found.is_dir() || found.is_file()))
+        file.metadata().is_ok_and(|found| {
+            Some(found.dev()) == device.number && (found.is_dir() || found.is_file())
+        })
     };
     let file = paths
         .filter(|path| path.is_dir() || path.is_file())
         .filter_map(|path| open_without_blocking(&path).ok())
         .find(is_on_device);
     if let Some(Err(error)) = file.as_ref().map(ioctl::shut_down) {
-        eprintln!("cannot shut down the file system on {}: {error}", device.name);
+        eprintln!(
+            "cannot shut down the file system on {}: {error}",
+            device.name
+        );
     }
 }

@@ -22,7 +22,8 @@ pub fn sync_holder(device: &File) -> nix::Result<()> {
 pub fn shut_down(file: &File) -> nix::Result<()> {
     let default_flags = 0_u32;
     // SAFETY: the kernel reads one integer.
-    Errno::result(unsafe { ioctl(file.as_raw_fd(), FS_IOC_SHUTDOWN, &raw const default_flags) }).map(drop)
+    Errno::result(unsafe { ioctl(file.as_raw_fd(), FS_IOC_SHUTDOWN, &raw const default_flags) })
+        .map(drop)
 }
 
 /// Returns the number of the device that a loop device maps, or of the one that holds its backing file.
@@ -31,7 +32,11 @@ pub fn loop_backing(device: &File) -> nix::Result<u64> {
     // SAFETY: the buffer has the 232 bytes of `struct loop_info64`.
     Errno::result(unsafe { ioctl(device.as_raw_fd(), LOOP_GET_STATUS64, info.as_mut_ptr()) })?;
     let [file_system, _inode, block_device, ..] = info;
-    Ok(if block_device == 0 { file_system } else { block_device })
+    Ok(if block_device == 0 {
+        file_system
+    } else {
+        block_device
+    })
 }
 
 /// Detaches a loop device when its last user closes it.
@@ -44,5 +49,6 @@ pub fn detach_loop(device: &File) -> nix::Result<()> {
 pub fn detach_mount(root: &File) -> nix::Result<()> {
     let path = format!("/proc/self/fd/{}\0", root.as_raw_fd());
     // SAFETY: the path is NUL-terminated and outlives the call.
-    Errno::result(unsafe { nix::libc::umount2(path.as_ptr().cast(), nix::libc::MNT_DETACH) }).map(drop)
+    Errno::result(unsafe { nix::libc::umount2(path.as_ptr().cast(), nix::libc::MNT_DETACH) })
+        .map(drop)
 }

@@ -60,13 +60,18 @@ pub fn dev(name: &str) -> PathBuf {
 
 /// Parses the index in a kernel name.
 fn index(name: &str) -> io::Result<u32> {
-    name.trim_start_matches(|letter: char| !letter.is_ascii_digit()).parse().map_err(io::Error::other)
+    name.trim_start_matches(|letter: char| !letter.is_ascii_digit())
+        .parse()
+        .map_err(io::Error::other)
 }
 
 /// Returns an unused NBD index. The search starts at one that depends on `id`, because volumes start concurrently.
 fn free_nbd_index(id: u64, exists: impl Fn(u32) -> bool) -> Option<u32> {
-    let offset = u32::try_from(id % u64::from(NBD_INDICES.end - NBD_INDICES.start)).expect("below the divisor");
-    (NBD_INDICES.start + offset..NBD_INDICES.end).chain(NBD_INDICES).find(|index| !exists(*index))
+    let offset = u32::try_from(id % u64::from(NBD_INDICES.end - NBD_INDICES.start))
+        .expect("below the divisor");
+    (NBD_INDICES.start + offset..NBD_INDICES.end)
+        .chain(NBD_INDICES)
+        .find(|index| !exists(*index))
 }
 
 /// Calls `connect` with an unused index, and lets the kernel choose one only as a last resort.
@@ -91,7 +96,12 @@ impl Device {
     ///
     /// # Errors
     /// Fails if the driver is missing or rejects the device.
-    pub fn create(frontend: Frontend, volume: &str, id: u64, export: Export) -> io::Result<(Device, Transport)> {
+    pub fn create(
+        frontend: Frontend,
+        volume: &str,
+        id: u64,
+        export: Export,
+    ) -> io::Result<(Device, Transport)> {
         let path = Path::new("/dev/hotspare").join(volume);
         let attach = |chosen: Driver| -> io::Result<(String, Transport)> {
             match chosen {
@@ -100,20 +110,31 @@ impl Device {
                     Ok((format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))))
                 }
                 Driver::Nbd => {
-                    let connect = |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
-                    let exists = |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
+                    let connect =
+                        |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
+                    let exists =
+                        |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
                     let (index, socket) = connect_at_free_index(id, exists, connect)?;
                     Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
                 }
             }
         };
-        let (preferred, fallback) = driver::choose(frontend, export.sectors, KernelSupport::probe());
+        let (preferred, fallback) =
+            driver::choose(frontend, export.sectors, KernelSupport::probe());
         let (name, transport) = attach(preferred).or_else(|error| {
-            let Some(fallback) = fallback else { return Err(error) };
-            tracing::warn!("{volume}: cannot use the preferred block driver, trying the other one: {error}");
+            let Some(fallback) = fallback else {
+                return Err(error);
+            };
+            tracing::warn!(
+                "{volume}: cannot use the preferred block driver, trying the other one: {error}"
+            );
             attach(fallback)
         })?;
-        let device = Device { name, path, open: true };
+        let device = Device {
+            name,
+            path,
+            open: true,
+        };
         fs::write(label_path(&device.name), label(volume))?;
         Ok((device, transport))
     }
@@ -128,7 +149,9 @@ impl Device {
         if self.name.starts_with(UBLK) {
             ublk::start(index(&self.name)?)?;
         }
-        let number = BlockDevice::new(&self.name).attribute("dev").unwrap_or_default();
+        let number = BlockDevice::new(&self.name)
+            .attribute("dev")
+            .unwrap_or_default();
         fs::write(owner_path(&self.name), format!("{volume} {number}"))?;
         fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
         let device = dev(&self.name);
@@ -140,8 +163,13 @@ impl Device {
             std::thread::sleep(Duration::from_millis(10)); // polling is simpler than monitoring all udev events
         }
         fs::create_dir_all("/dev/hotspare")?;
-        std::os::unix::fs::symlink(&device, &self.path)
-            .or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+        std::os::unix::fs::symlink(&device, &self.path).or_else(|error| {
+            if error.kind() == io::ErrorKind::AlreadyExists {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
     }
 
     /// Sets the size in bytes. The kernel notifies udev.
@@ -201,7 +229,11 @@ impl Drop for Device {
 /// Fails if the kernel rejects the request.
 pub fn remove(name: &str) -> io::Result<()> {
     let index = index(name)?;
-    if name.starts_with(UBLK) { ublk::remove(index) } else { netlink::disconnect(index) }?;
+    if name.starts_with(UBLK) {
+        ublk::remove(index)
+    } else {
+        netlink::disconnect(index)
+    }?;
     let _ = fs::remove_file(label_path(name));
     let _ = fs::write(format!("/sys/block/{name}/uevent"), "change");
     Ok(())
@@ -215,7 +247,13 @@ pub fn find_stale(volume: &str, id: u64) -> Vec<String> {
         fs::read_to_string(format!("/sys/block/{name}/backend"))
             .is_ok_and(|backend| backend.trim() == identifier(volume))
     });
-    of_nbd.chain(ublk::find_stale(id).into_iter().map(|index| format!("{UBLK}{index}"))).collect()
+    of_nbd
+        .chain(
+            ublk::find_stale(id)
+                .into_iter()
+                .map(|index| format!("{UBLK}{index}")),
+        )
+        .collect()
 }
 
 /// Returns the file that records which volume last used the device `name`, and the device's number.
@@ -226,14 +264,23 @@ fn owner_path(name: &str) -> PathBuf {
 /// Lists the devices that earlier servers of `volume` used, including those that only live on in a mount or mapping. The
 /// kernel reuses a name or number only after its last user is gone, so one that is in use again is no longer ours.
 pub fn retired(volume: &str, id: u64) -> Vec<BlockDevice> {
-    let removed = topology::entries(crate::control::RUNTIME_DIR).into_iter().filter_map(|file| {
-        let device = BlockDevice::new(file.strip_suffix(".owner")?);
-        let record = fs::read_to_string(owner_path(&device.name)).ok()?;
-        let (owner, number) = record.split_once(' ')?;
-        let number = topology::parse_number(number).filter(|_| !Path::new("/sys/dev/block").join(number).exists());
-        (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
-    });
-    removed.chain(find_stale(volume, id).iter().map(|name| BlockDevice::new(name))).collect()
+    let removed = topology::entries(crate::control::RUNTIME_DIR)
+        .into_iter()
+        .filter_map(|file| {
+            let device = BlockDevice::new(file.strip_suffix(".owner")?);
+            let record = fs::read_to_string(owner_path(&device.name)).ok()?;
+            let (owner, number) = record.split_once(' ')?;
+            let number = topology::parse_number(number)
+                .filter(|_| !Path::new("/sys/dev/block").join(number).exists());
+            (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
+        });
+    removed
+        .chain(
+            find_stale(volume, id)
+                .iter()
+                .map(|name| BlockDevice::new(name)),
+        )
+        .collect()
 }
 
 #[cfg(test)]
@@ -255,7 +302,10 @@ mod tests {
             None => Err(io::Error::from(io::ErrorKind::ResourceBusy)),
             Some(_) => Ok(index),
         };
-        assert_eq!(connect_at_free_index(0, |index| taken.get() == Some(index), lose_first).unwrap(), Some(101));
+        assert_eq!(
+            connect_at_free_index(0, |index| taken.get() == Some(index), lose_first).unwrap(),
+            Some(101)
+        );
         let lose_all = |index: Option<u32>| match index {
             Some(_) => Err(io::Error::from(io::ErrorKind::ResourceBusy)),
             None => Ok(index),

@@ -32,13 +32,34 @@ impl Lender {
     ///
     /// # Errors
     /// Fails if no file descriptor is available.
-    pub fn add(&mut self, socket: UnixStream, device: bool, poll: &Poll, number: u64) -> io::Result<()> {
+    pub fn add(
+        &mut self,
+        socket: UnixStream,
+        device: bool,
+        poll: &Poll,
+        number: u64,
+    ) -> io::Result<()> {
         let log = request_log::create()?;
         if device {
             reserve(RequestLog::open(&log)?)?;
         }
-        let registration = poll.register(&socket, number, Interest { reads: false, writes: false })?;
-        self.clients.insert(number, LentClient { socket, log, device, _registration: registration });
+        let registration = poll.register(
+            &socket,
+            number,
+            Interest {
+                reads: false,
+                writes: false,
+            },
+        )?;
+        self.clients.insert(
+            number,
+            LentClient {
+                socket,
+                log,
+                device,
+                _registration: registration,
+            },
+        );
         self.lend(number);
         Ok(())
     }
@@ -55,9 +76,14 @@ impl Lender {
         let clients = || self.clients.range(first..).map(|(_, client)| client);
         let device = clients().position(|client| client.device);
         // After a broken pipe, the end of the channel follows.
-        if let Err(error) = lending::lend(channel, clients().map(|client| (&client.socket, &client.log)), device)
-            && !matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
-        {
+        if let Err(error) = lending::lend(
+            channel,
+            clients().map(|client| (&client.socket, &client.log)),
+            device,
+        ) && !matches!(
+            error.kind(),
+            io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+        ) {
             tracing::warn!("cannot pass an NBD client to the replication daemon: {error}");
             clients().for_each(|client| drop(client.socket.shutdown(Shutdown::Both)));
         }
@@ -80,7 +106,9 @@ impl Lender {
 
     /// Disconnects all clients, which fails their requests even if the engine hangs.
     pub fn shut_down(&self) {
-        self.clients.values().for_each(|client| drop(client.socket.shutdown(Shutdown::Both)));
+        self.clients
+            .values()
+            .for_each(|client| drop(client.socket.shutdown(Shutdown::Both)));
     }
 }
 

@@ -77,10 +77,18 @@ fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
         let mut rest = buffer.as_slice();
         while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
             let length = u32::from_ne_bytes(*header.first_chunk().expect("longer")) as usize;
-            let Some(body) = rest.get(HEADER..length) else { return Err(io::ErrorKind::InvalidData.into()) };
+            let Some(body) = rest.get(HEADER..length) else {
+                return Err(io::ErrorKind::InvalidData.into());
+            };
             if u16::from_ne_bytes([header[4], header[5]]) == NLMSG_ERROR {
-                let code = body.first_chunk().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
-                return if code == 0 { Ok(answer) } else { Err(io::Error::from_raw_os_error(-code)) };
+                let code = body
+                    .first_chunk()
+                    .map_or(0, |bytes| i32::from_ne_bytes(*bytes));
+                return if code == 0 {
+                    Ok(answer)
+                } else {
+                    Err(io::Error::from_raw_os_error(-code))
+                };
             }
             answer = body.get(GENERIC..).unwrap_or_default().to_vec();
             rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -89,9 +97,14 @@ fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn family() -> io::Result<u16> {
-    let answer = request(GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &attribute(CTRL_ATTR_FAMILY_NAME, b"nbd\0"))?;
+    let answer = request(
+        GENL_ID_CTRL,
+        CTRL_CMD_GETFAMILY,
+        &attribute(CTRL_ATTR_FAMILY_NAME, b"nbd\0"),
+    )?;
     let id = find(&answer, CTRL_ATTR_FAMILY_ID).and_then(|id| id.first_chunk());
-    id.map(|id| u16::from_ne_bytes(*id)).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    id.map(|id| u16::from_ne_bytes(*id))
+        .ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// Creates a device tagged with `identifier`, at `index` or else at any free one. Returns its index and the socket on
@@ -99,26 +112,49 @@ fn family() -> io::Result<u16> {
 ///
 /// # Errors
 /// Fails if the NBD driver is missing or rejects the device.
-pub fn connect(index: Option<u32>, identifier: &str, export: Export) -> io::Result<(u32, UnixStream)> {
+pub fn connect(
+    index: Option<u32>,
+    identifier: &str,
+    export: Export,
+) -> io::Result<(u32, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     for socket in [&ours, &theirs] {
         SockRef::from(socket).set_send_buffer_size(SEND_BUFFER)?;
     }
     let fd = u32::try_from(theirs.as_raw_fd()).map_err(io::Error::other)?;
-    let item = attribute(NBD_SOCK_ITEM | NESTED, &attribute(NBD_SOCK_FD, &fd.to_ne_bytes()));
+    let item = attribute(
+        NBD_SOCK_ITEM | NESTED,
+        &attribute(NBD_SOCK_FD, &fd.to_ne_bytes()),
+    );
     let attributes = [
-        index.map(|index| attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).unwrap_or_default(),
+        index
+            .map(|index| attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()))
+            .unwrap_or_default(),
         attribute(NBD_ATTR_SIZE_BYTES, &export.size.to_ne_bytes()),
-        attribute(NBD_ATTR_BLOCK_SIZE_BYTES, &u64::from(export.sectors.logical()).to_ne_bytes()), // it has no other
+        attribute(
+            NBD_ATTR_BLOCK_SIZE_BYTES,
+            &u64::from(export.sectors.logical()).to_ne_bytes(),
+        ), // it has no other
         attribute(NBD_ATTR_TIMEOUT, &0_u64.to_ne_bytes()), // requests wait: this program never loses one
-        attribute(NBD_ATTR_SERVER_FLAGS, &u64::from(export.flags()).to_ne_bytes()),
+        attribute(
+            NBD_ATTR_SERVER_FLAGS,
+            &u64::from(export.flags()).to_ne_bytes(),
+        ),
         attribute(NBD_ATTR_CLIENT_FLAGS, &DESTROY_ON_DISCONNECT.to_ne_bytes()),
         attribute(NBD_ATTR_SOCKETS | NESTED, &item),
-        attribute(NBD_ATTR_BACKEND_IDENTIFIER, format!("{identifier}\0").as_bytes()),
+        attribute(
+            NBD_ATTR_BACKEND_IDENTIFIER,
+            format!("{identifier}\0").as_bytes(),
+        ),
     ];
     let answer = request(family()?, NBD_CMD_CONNECT, &attributes.concat())?;
     let index = find(&answer, NBD_ATTR_INDEX).and_then(|index| index.first_chunk());
-    Ok((index.map(|index| u32::from_ne_bytes(*index)).ok_or(io::ErrorKind::InvalidData)?, ours))
+    Ok((
+        index
+            .map(|index| u32::from_ne_bytes(*index))
+            .ok_or(io::ErrorKind::InvalidData)?,
+        ours,
+    ))
 }
 
 /// Sets the size in bytes. The kernel notifies udev.
@@ -129,7 +165,10 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
     let attributes = [
         attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()),
         attribute(NBD_ATTR_SIZE_BYTES, &size.to_ne_bytes()),
-        attribute(NBD_ATTR_BACKEND_IDENTIFIER, format!("{identifier}\0").as_bytes()),
+        attribute(
+            NBD_ATTR_BACKEND_IDENTIFIER,
+            format!("{identifier}\0").as_bytes(),
+        ),
     ];
     request(family()?, NBD_CMD_RECONFIGURE, &attributes.concat()).map(drop)
 }
@@ -139,7 +178,12 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
 /// # Errors
 /// Fails if the kernel rejects the request.
 pub fn disconnect(index: u32) -> io::Result<()> {
-    request(family()?, NBD_CMD_DISCONNECT, &attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).map(drop)
+    request(
+        family()?,
+        NBD_CMD_DISCONNECT,
+        &attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()),
+    )
+    .map(drop)
 }
 
 #[cfg(test)]
@@ -149,7 +193,12 @@ mod tests {
     #[test]
     fn attributes_round_trip_with_padding_and_nesting() {
         let inner = attribute(NBD_SOCK_FD, &7_u32.to_ne_bytes());
-        let all = [attribute(9, b"abc"), attribute(NBD_ATTR_SOCKETS | NESTED, &inner), attribute(3, &[])].concat();
+        let all = [
+            attribute(9, b"abc"),
+            attribute(NBD_ATTR_SOCKETS | NESTED, &inner),
+            attribute(3, &[]),
+        ]
+        .concat();
         assert_eq!(all.len() % 4, 0);
         assert_eq!(find(&all, 9), Some(b"abc".as_slice()));
         assert_eq!(

@@ -60,8 +60,17 @@ impl IoDescriptor {
             _ => return None,
         };
         // A flush covers the whole device, and its range is undefined.
-        let (at, sectors) = if kind == FLUSH { (0, 0) } else { (self.at, self.sectors) };
-        let flags = u16::from(self.op_flags & FUA != 0) | if self.op_flags & NO_UNMAP == 0 { 0 } else { NO_HOLE };
+        let (at, sectors) = if kind == FLUSH {
+            (0, 0)
+        } else {
+            (self.at, self.sectors)
+        };
+        let flags = u16::from(self.op_flags & FUA != 0)
+            | if self.op_flags & NO_UNMAP == 0 {
+                0
+            } else {
+                NO_HOLE
+            };
         let mut head = [0; HEADER_LEN];
         head[..4].copy_from_slice(&REQUEST_MAGIC.to_be_bytes());
         head[4..6].copy_from_slice(&flags.to_be_bytes());
@@ -82,8 +91,16 @@ impl DescriptorMap {
     #[allow(unsafe_code)]
     fn new(device: &File) -> io::Result<DescriptorMap> {
         // SAFETY: this creates a new mapping, which aliases nothing.
-        let address =
-            unsafe { mmap(ptr::null_mut(), DescriptorMap::LENGTH, ProtFlags::READ, MapFlags::SHARED, device, 0) }?;
+        let address = unsafe {
+            mmap(
+                ptr::null_mut(),
+                DescriptorMap::LENGTH,
+                ProtFlags::READ,
+                MapFlags::SHARED,
+                device,
+                0,
+            )
+        }?;
         Ok(DescriptorMap(address))
     }
 
@@ -92,7 +109,12 @@ impl DescriptorMap {
         assert!(tag < DEPTH, "ublk tag out of range");
         // SAFETY: the index is in bounds. The kernel wrote the entry before the completion and leaves it until we
         // commit.
-        unsafe { self.0.cast::<IoDescriptor>().add(usize::from(tag)).read_volatile() }
+        unsafe {
+            self.0
+                .cast::<IoDescriptor>()
+                .add(usize::from(tag))
+                .read_volatile()
+        }
     }
 }
 
@@ -127,11 +149,21 @@ impl Queue {
     /// # Errors
     /// Fails if the ring or the descriptor mapping cannot be created.
     pub fn new(device: File) -> io::Result<Queue> {
-        let ring = IoUring::builder().setup_coop_taskrun().build(u32::from(DEPTH))?;
+        let ring = IoUring::builder()
+            .setup_coop_taskrun()
+            .build(u32::from(DEPTH))?;
         let descriptors = DescriptorMap::new(&device)?;
         let buffers = (0..DEPTH).map(|_| Buffer::zeros(BUFFER as usize)).collect();
         let lengths = vec![0; usize::from(DEPTH)];
-        let mut queue = Queue { ring, device, descriptors, buffers, lengths, ready: VecDeque::new(), gone: false };
+        let mut queue = Queue {
+            ring,
+            device,
+            descriptors,
+            buffers,
+            lengths,
+            ready: VecDeque::new(),
+            gone: false,
+        };
         (0..DEPTH).for_each(|tag| queue.submit_tag(FETCH, tag, -1));
         Ok(queue)
     }
@@ -140,21 +172,35 @@ impl Queue {
     /// overflows.
     #[allow(unsafe_code)]
     fn submit_tag(&mut self, how: u32, tag: u16, result: i32) {
-        let address = self.buffers[usize::from(tag)].bytes_mut().as_mut_ptr().expose_provenance() as u64;
+        let address = self.buffers[usize::from(tag)]
+            .bytes_mut()
+            .as_mut_ptr()
+            .expose_provenance() as u64;
         let mut command = [0; 16]; // struct ublksrv_io_cmd
         command[2..4].copy_from_slice(&tag.to_ne_bytes());
         command[4..8].copy_from_slice(&result.to_ne_bytes());
         command[8..].copy_from_slice(&address.to_ne_bytes());
-        let entry = opcode::UringCmd16::new(Fd(self.device.as_raw_fd()), how).cmd(command).build();
+        let entry = opcode::UringCmd16::new(Fd(self.device.as_raw_fd()), how)
+            .cmd(command)
+            .build();
         // SAFETY: the buffer is on the heap and is never freed while the kernel owns the tag (see Drop).
-        unsafe { self.ring.submission().push(&entry.user_data(u64::from(tag))) }.expect("one slot per tag");
+        unsafe {
+            self.ring
+                .submission()
+                .push(&entry.user_data(u64::from(tag)))
+        }
+        .expect("one slot per tag");
     }
 
     /// Reads the request with this tag.
     fn read_request(&mut self, tag: u16) -> Option<RawRequest> {
         let head = self.descriptors.read(tag).head(tag)?;
         let (kind, length) = (RawRequest::kind(&head), RawRequest::length(&head));
-        let moved = if kind == READ || kind == WRITE { length } else { 0 };
+        let moved = if kind == READ || kind == WRITE {
+            length
+        } else {
+            0
+        };
         if moved > BUFFER {
             return None;
         }
@@ -170,7 +216,10 @@ impl Client for Queue {
     #[allow(unsafe_code)]
     fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
         // SAFETY: the ring's descriptor outlives this call.
-        poll.add(unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }, number)
+        poll.add(
+            unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) },
+            number,
+        )
     }
 
     fn next(&mut self) -> io::Result<Option<RawRequest>> {
@@ -185,11 +234,17 @@ impl Client for Queue {
                 match (done.result(), u16::try_from(done.user_data())) {
                     (0, Ok(tag)) => self.ready.push_back(tag),
                     (GONE, _) => self.gone = true,
-                    (result, _) => return Err(protocol_error(format!("the ublk driver returned {result}"))),
+                    (result, _) => {
+                        return Err(protocol_error(format!("the ublk driver returned {result}")));
+                    }
                 }
             }
             if self.ready.is_empty() {
-                return if self.gone { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(None) };
+                return if self.gone {
+                    Err(io::ErrorKind::UnexpectedEof.into())
+                } else {
+                    Ok(None)
+                };
             }
         }
     }
@@ -204,7 +259,11 @@ impl Client for Queue {
         };
         self.buffers[usize::from(tag)].bytes_mut()[..read.len()].copy_from_slice(read);
         let error = i32::from_be_bytes(*head[4..].first_chunk().expect("four bytes"));
-        let result = if error == 0 { length.cast_signed() } else { -error }; // NBD errors are errno values
+        let result = if error == 0 {
+            length.cast_signed()
+        } else {
+            -error
+        }; // NBD errors are errno values
         self.submit_tag(COMMIT_AND_FETCH, tag, result);
     }
 
@@ -238,25 +297,60 @@ mod tests {
 
     #[test]
     fn descriptors_translate_to_nbd_requests() {
-        let descriptor = |op_flags, sectors, at| IoDescriptor { op_flags, sectors, at, address: 0 };
-        let command = |descriptor: IoDescriptor| parse_request(&descriptor.head(7).unwrap()).unwrap().unwrap();
+        let descriptor = |op_flags, sectors, at| IoDescriptor {
+            op_flags,
+            sectors,
+            at,
+            address: 0,
+        };
+        let command = |descriptor: IoDescriptor| {
+            parse_request(&descriptor.head(7).unwrap())
+                .unwrap()
+                .unwrap()
+        };
         let range = |at, len| Range { at, len };
         let write = |what, durable| Some(Op::Write { what, durable });
         let cases = [
             (descriptor(0, 8, 1), Some(Op::Read), range(512, 4096)),
-            (descriptor(1 | 1 << 8, 1, 2), write(WriteKind::Data, false), range(1024, 512)),
-            (descriptor(1 | FUA, 1, 2), write(WriteKind::Data, true), range(1024, 512)),
+            (
+                descriptor(1 | 1 << 8, 1, 2),
+                write(WriteKind::Data, false),
+                range(1024, 512),
+            ),
+            (
+                descriptor(1 | FUA, 1, 2),
+                write(WriteKind::Data, true),
+                range(1024, 512),
+            ),
             (descriptor(2, 0, u64::MAX), Some(Op::Flush), range(0, 0)), // as sent by Linux
-            (descriptor(3, 1 << 21, 0), write(WriteKind::Discard, false), range(0, 1 << 30)),
-            (descriptor(5 | FUA | NO_UNMAP, 8, 0), write(WriteKind::Zeroes, true), range(0, 4096)),
-            (descriptor(5, 8, 0), write(WriteKind::Discard, false), range(0, 4096)),
+            (
+                descriptor(3, 1 << 21, 0),
+                write(WriteKind::Discard, false),
+                range(0, 1 << 30),
+            ),
+            (
+                descriptor(5 | FUA | NO_UNMAP, 8, 0),
+                write(WriteKind::Zeroes, true),
+                range(0, 4096),
+            ),
+            (
+                descriptor(5, 8, 0),
+                write(WriteKind::Discard, false),
+                range(0, 4096),
+            ),
         ];
         for (descriptor, op, range) in cases {
             let header = command(descriptor);
             assert_eq!((header.handle, header.op, header.range), (7, op, range));
         }
-        assert!(descriptor(4, 8, 0).head(7).is_none(), "unsupported operation");
-        assert!(descriptor(3, 1 << 23, 0).head(7).is_none(), "length exceeds 32 bits");
+        assert!(
+            descriptor(4, 8, 0).head(7).is_none(),
+            "unsupported operation"
+        );
+        assert!(
+            descriptor(3, 1 << 23, 0).head(7).is_none(),
+            "length exceeds 32 bits"
+        );
         assert!(descriptor(0, 8, u64::MAX).head(7).is_none());
     }
 }

@@ -14,7 +14,9 @@
 //! engine ([`Lender`]) and stays idle. It never does both, because that would break the single order.
 
 use super::lender::{Lender, LentClient};
-use super::request::{Client, PartialMessage, Payload, READ, REPLY_HEADER_LEN, RawRequest, handle, set_handle};
+use super::request::{
+    Client, PartialMessage, Payload, READ, REPLY_HEADER_LEN, RawRequest, handle, set_handle,
+};
 use super::session::Session;
 use crate::net::connection::Connection;
 use crate::net::nbd::{self, FAILED, REPLY_MAGIC, answer, protocol_error};
@@ -66,7 +68,14 @@ impl EngineConnection {
         self.out.flush(&mut self.stream)?;
         let writes = !self.out.is_empty();
         if std::mem::replace(&mut self.writes, writes) != writes {
-            poll.change(&self.stream, ENGINE, Interest { reads: true, writes })?;
+            poll.change(
+                &self.stream,
+                ENGINE,
+                Interest {
+                    reads: true,
+                    writes,
+                },
+            )?;
         }
         Ok(())
     }
@@ -75,7 +84,10 @@ impl EngineConnection {
 /// A command for the relay thread.
 pub enum RelayCommand {
     /// Adds a client. `device` marks the kernel device, whose loss ends the lease term.
-    Client { client: Box<dyn Client + Send>, device: bool },
+    Client {
+        client: Box<dyn Client + Send>,
+        device: bool,
+    },
     /// Adds an NBD client after its handshake.
     Socket { socket: UnixStream, device: bool },
     /// Switches to this engine connection and replays the pending requests. No client is lent after this.
@@ -112,12 +124,27 @@ impl Relay {
     ///
     /// # Errors
     /// Fails if no file descriptor is available.
-    pub fn new(lost: Sender<()>, open: Arc<AtomicUsize>) -> io::Result<(Relay, EventSender<RelayCommand>)> {
+    pub fn new(
+        lost: Sender<()>,
+        open: Arc<AtomicUsize>,
+    ) -> io::Result<(Relay, EventSender<RelayCommand>)> {
         let (poll, sender, commands) = Poll::new()?;
         let (sessions, pending) = (BTreeMap::new(), BTreeMap::new());
         let (engine, lender, revoked, device_gone) = (None, Some(Lender::default()), false, false);
         Ok((
-            Relay { poll, commands, sessions, open, engine, lender, lost, pending, next: ENGINE, revoked, device_gone },
+            Relay {
+                poll,
+                commands,
+                sessions,
+                open,
+                engine,
+                lender,
+                lost,
+                pending,
+                next: ENGINE,
+                revoked,
+                device_gone,
+            },
             sender,
         ))
     }
@@ -141,7 +168,11 @@ impl Relay {
                             self.execute(command);
                         }
                     }
-                    client => match self.lender.as_mut().and_then(|lender| lender.remove(client)) {
+                    client => match self
+                        .lender
+                        .as_mut()
+                        .and_then(|lender| lender.remove(client))
+                    {
                         Some(lent) => self.count_out(lent.device),
                         None => self.read_requests(client),
                     },
@@ -159,14 +190,24 @@ impl Relay {
     }
 
     fn next_resumable(&self) -> Option<u64> {
-        self.sessions.iter().find(|(_, session)| session.can_resume()).map(|(number, _)| *number)
+        self.sessions
+            .iter()
+            .find(|(_, session)| session.can_resume())
+            .map(|(number, _)| *number)
     }
 
     fn flush(&mut self) {
-        let flushed = |(number, session): (&u64, &mut Session)| session.flush().err().map(|error| (*number, error));
+        let flushed = |(number, session): (&u64, &mut Session)| {
+            session.flush().err().map(|error| (*number, error))
+        };
         let lost: Vec<(u64, io::Error)> = self.sessions.iter_mut().filter_map(flushed).collect();
-        lost.into_iter().for_each(|(client, error)| self.disconnect(client, &error));
-        if self.engine.as_mut().is_some_and(|engine| engine.flush(&self.poll).is_err()) {
+        lost.into_iter()
+            .for_each(|(client, error)| self.disconnect(client, &error));
+        if self
+            .engine
+            .as_mut()
+            .is_some_and(|engine| engine.flush(&self.poll).is_err())
+        {
             self.on_engine_lost();
         }
     }
@@ -176,7 +217,9 @@ impl Relay {
         if why.kind() != io::ErrorKind::UnexpectedEof {
             tracing::info!("NBD client disconnected: {why}");
         }
-        let Some(session) = self.sessions.get_mut(&client) else { return };
+        let Some(session) = self.sessions.get_mut(&client) else {
+            return;
+        };
         session.disconnect();
         self.device_gone |= session.device;
         self.remove_if_finished(client);
@@ -204,7 +247,10 @@ impl Relay {
 
     fn add_session(&mut self, client: Box<dyn Client + Send>, device: bool) -> io::Result<()> {
         self.next += 1;
-        self.sessions.insert(self.next, Session::new(client, device, &self.poll, self.next)?);
+        self.sessions.insert(
+            self.next,
+            Session::new(client, device, &self.poll, self.next)?,
+        );
         self.read_requests(self.next);
         Ok(())
     }
@@ -226,11 +272,23 @@ impl Relay {
 
     /// Resumes the lent clients here. Their writes are replayed before their reads (R1).
     fn stop_lending(&mut self) {
-        for LentClient { socket, log, device, .. } in self.lender.take().map(Lender::into_clients).unwrap_or_default() {
-            let added = Connection::resume(socket, &log).and_then(|client| self.add_session(Box::new(client), device));
+        for LentClient {
+            socket,
+            log,
+            device,
+            ..
+        } in self
+            .lender
+            .take()
+            .map(Lender::into_clients)
+            .unwrap_or_default()
+        {
+            let added = Connection::resume(socket, &log)
+                .and_then(|client| self.add_session(Box::new(client), device));
             self.check_added(added, device);
         }
-        let is_read = |_: &u64, pending: &mut PendingRequest| RawRequest::kind(&pending.request.head) == READ;
+        let is_read =
+            |_: &u64, pending: &mut PendingRequest| RawRequest::kind(&pending.request.head) == READ;
         for (_, mut read) in self.pending.extract_if(.., is_read).collect::<Vec<_>>() {
             self.next += 1;
             set_handle(&mut read.request.head, self.next);
@@ -249,10 +307,12 @@ impl Relay {
                 self.check_added(added, device);
             }
             RelayCommand::Engine(_) | RelayCommand::Lend(_) if self.revoked => {}
-            RelayCommand::Lend(channel) => match (&mut self.lender, self.poll.add(&channel, ENGINE)) {
-                (Some(lender), Ok(())) => lender.connect(channel),
-                _ => drop(self.lost.send(())),
-            },
+            RelayCommand::Lend(channel) => {
+                match (&mut self.lender, self.poll.add(&channel, ENGINE)) {
+                    (Some(lender), Ok(())) => lender.connect(channel),
+                    _ => drop(self.lost.send(())),
+                }
+            }
             RelayCommand::Engine(stream) => {
                 if self.lender.is_some() {
                     self.stop_lending();
@@ -261,7 +321,9 @@ impl Relay {
                     let _ = self.lost.send(());
                     return;
                 };
-                self.pending.values().for_each(|pending| send(&mut engine.out, &pending.request));
+                self.pending
+                    .values()
+                    .for_each(|pending| send(&mut engine.out, &pending.request));
                 self.engine = Some(engine);
             }
             RelayCommand::Revoke(count) => {
@@ -284,7 +346,12 @@ impl Relay {
         failed.len()
     }
 
-    fn answer(&mut self, pending: &PendingRequest, head: [u8; REPLY_HEADER_LEN], data: Payload<'_>) {
+    fn answer(
+        &mut self,
+        pending: &PendingRequest,
+        head: [u8; REPLY_HEADER_LEN],
+        data: Payload<'_>,
+    ) {
         if let Some(session) = self.sessions.get_mut(&pending.client) {
             session.answer(&pending.request, pending.handle, head, data);
         }
@@ -308,7 +375,9 @@ impl Relay {
     /// Validates and forwards a request. A malformed one would make the engine close the shared connection.
     fn forward(&mut self, client: u64, mut request: RawRequest) -> io::Result<()> {
         let header = nbd::parse_request(&request.head)?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let Some(session) = self.sessions.get_mut(&client) else { return Ok(()) };
+        let Some(session) = self.sessions.get_mut(&client) else {
+            return Ok(());
+        };
         if self.revoked {
             session.refuse(header.handle);
             return Ok(());
@@ -318,15 +387,27 @@ impl Relay {
         set_handle(&mut request.head, self.next);
         if let Some(engine) = &mut self.engine {
             send(&mut engine.out, &request);
-            engine.out.flush_if_large(request.data.as_ref().map_or(0, |data| data.bytes().len()), &mut engine.stream);
+            engine.out.flush_if_large(
+                request.data.as_ref().map_or(0, |data| data.bytes().len()),
+                &mut engine.stream,
+            );
         }
-        self.pending.insert(self.next, PendingRequest { client, handle: header.handle, request });
+        self.pending.insert(
+            self.next,
+            PendingRequest {
+                client,
+                handle: header.handle,
+                request,
+            },
+        );
         Ok(())
     }
 
     /// Forwards the engine's replies. A partial reply is discarded, and its request is replayed to the next engine.
     fn forward_replies(&mut self) -> io::Result<()> {
-        let Some(mut engine) = self.engine.take() else { return Ok(()) };
+        let Some(mut engine) = self.engine.take() else {
+            return Ok(());
+        };
         let passed = self.read_replies(&mut engine);
         self.engine = Some(engine);
         match passed {
@@ -346,21 +427,35 @@ impl Relay {
                 if !partial.fill(&mut engine.inbox, &mut engine.stream)? {
                     return Ok(());
                 }
-                let Some(partial) = engine.partial.take() else { continue };
+                let Some(partial) = engine.partial.take() else {
+                    continue;
+                };
                 self.deliver(partial.head, Payload::Owned(partial.buffer));
             }
-            while let Some(head) = engine.inbox.rest().first_chunk::<REPLY_HEADER_LEN>().copied() {
-                let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
+            while let Some(head) = engine
+                .inbox
+                .rest()
+                .first_chunk::<REPLY_HEADER_LEN>()
+                .copied()
+            {
+                let word =
+                    |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
                 if word(0) != REPLY_MAGIC {
                     return Err(protocol_error("bad magic in an NBD reply"));
                 }
-                let reads =
-                    self.pending.get(&handle(&head)).filter(|pending| RawRequest::kind(&pending.request.head) == READ);
-                let length =
-                    reads.filter(|_| word(4) == 0).map_or(0, |pending| RawRequest::length(&pending.request.head));
+                let reads = self
+                    .pending
+                    .get(&handle(&head))
+                    .filter(|pending| RawRequest::kind(&pending.request.head) == READ);
+                let length = reads
+                    .filter(|_| word(4) == 0)
+                    .map_or(0, |pending| RawRequest::length(&pending.request.head));
                 let whole = REPLY_HEADER_LEN + length as usize;
                 if engine.inbox.rest().len() >= whole {
-                    self.deliver(head, Payload::Bytes(&engine.inbox.rest()[REPLY_HEADER_LEN..whole]));
+                    self.deliver(
+                        head,
+                        Payload::Bytes(&engine.inbox.rest()[REPLY_HEADER_LEN..whole]),
+                    );
                     engine.inbox.skip(whole);
                     continue;
                 }

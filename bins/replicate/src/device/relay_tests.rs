@@ -15,7 +15,13 @@ fn request(kind: u16, handle: u64, length: u32, data: &[u8]) -> Vec<u8> {
 }
 
 fn reply(handle: u64, error: u32, data: &[u8]) -> Vec<u8> {
-    [REPLY_MAGIC.to_be_bytes().as_slice(), &error.to_be_bytes(), &handle.to_be_bytes(), data].concat()
+    [
+        REPLY_MAGIC.to_be_bytes().as_slice(),
+        &error.to_be_bytes(),
+        &handle.to_be_bytes(),
+        data,
+    ]
+    .concat()
 }
 
 fn receive(stream: &mut UnixStream, length: usize) -> Vec<u8> {
@@ -37,7 +43,12 @@ impl Fixture {
     fn client(&self, device: bool) -> UnixStream {
         let (client, ours) = UnixStream::pair().unwrap();
         self.open.fetch_add(1, Ordering::AcqRel);
-        self.sender.send(RelayCommand::Socket { socket: ours, device }).unwrap();
+        self.sender
+            .send(RelayCommand::Socket {
+                socket: ours,
+                device,
+            })
+            .unwrap();
         client
     }
 
@@ -67,7 +78,11 @@ impl Fixture {
     fn wait_until_open(&self, count: usize) {
         let since = Instant::now();
         while self.open.load(Ordering::Acquire) != count {
-            assert!(since.elapsed() < Duration::from_secs(10), "{:?} are open", self.open);
+            assert!(
+                since.elapsed() < Duration::from_secs(10),
+                "{:?} are open",
+                self.open
+            );
             std::thread::yield_now();
         }
     }
@@ -80,7 +95,13 @@ fn fixture() -> Fixture {
     let (mut relay, sender) = Relay::new(lost_sender, open.clone()).unwrap();
     let ended = std::thread::spawn(move || relay.run());
     let (unused, _) = UnixStream::pair().unwrap();
-    let mut fixture = Fixture { client: unused, sender, lost, open, ended };
+    let mut fixture = Fixture {
+        client: unused,
+        sender,
+        lost,
+        open,
+        ended,
+    };
     fixture.client = fixture.client(true);
     fixture
 }
@@ -109,7 +130,11 @@ impl FakeEngine {
 fn pending_requests_are_replayed_in_order_and_answered_once() {
     let mut fixture = fixture();
     let mut first = fixture.engine();
-    let header = [request(WRITE, 1, 3, b"one"), request(READ, 2, 4, b""), request(WRITE, 3, 5, b"three")];
+    let header = [
+        request(WRITE, 1, 3, b"one"),
+        request(READ, 2, 4, b""),
+        request(WRITE, 3, 5, b"three"),
+    ];
     let numbers = header.each_ref().map(|one| {
         fixture.client.write_all(one).unwrap();
         first.receive(one)
@@ -120,9 +145,15 @@ fn pending_requests_are_replayed_in_order_and_answered_once() {
     drop(first);
     fixture.lost.recv().unwrap();
     let mut second = fixture.engine();
-    assert_eq!([second.receive(&header[1]), second.receive(&header[2])], numbers[1..]);
+    assert_eq!(
+        [second.receive(&header[1]), second.receive(&header[2])],
+        numbers[1..]
+    );
     second.send(&[reply(numbers[2], 0, b""), reply(numbers[1], 0, b"read")].concat());
-    assert_eq!(receive(&mut fixture.client, 36), [reply(3, 0, b""), reply(2, 0, b"read")].concat());
+    assert_eq!(
+        receive(&mut fixture.client, 36),
+        [reply(3, 0, b""), reply(2, 0, b"read")].concat()
+    );
     fixture.client.write_all(&header[0]).unwrap(); // the handle is free again
     second.receive(&header[0]);
 }
@@ -134,9 +165,16 @@ fn replay_preserves_the_order_across_clients() {
     let mut first = fixture.engine();
     let mut header = Vec::new();
     // Handles are per client and may collide.
-    for (n, word) in [b"aa", b"bb", b"cc", b"dd", b"ee", b"ff", b"gg"].iter().enumerate() {
+    for (n, word) in [b"aa", b"bb", b"cc", b"dd", b"ee", b"ff", b"gg"]
+        .iter()
+        .enumerate()
+    {
         let one = request(WRITE, n as u64 / 3, 2, *word);
-        let client = if n % 3 == 0 { &mut fixture.client } else { &mut others[n % 3 - 1] };
+        let client = if n % 3 == 0 {
+            &mut fixture.client
+        } else {
+            &mut others[n % 3 - 1]
+        };
         client.write_all(&one).unwrap();
         header.push((n, first.receive(&one), one));
     }
@@ -154,9 +192,15 @@ fn replay_preserves_the_order_across_clients() {
     for (_, number, _) in header.iter().rev() {
         again.send(&reply(*number, 0, b""));
     }
-    assert_eq!(receive(&mut fixture.client, 48), [2, 1, 0].map(|handle| reply(handle, 0, b"")).concat());
+    assert_eq!(
+        receive(&mut fixture.client, 48),
+        [2, 1, 0].map(|handle| reply(handle, 0, b"")).concat()
+    );
     let mut second = second;
-    assert_eq!(receive(&mut second, 32), [1, 0].map(|handle| reply(handle, 0, b"")).concat());
+    assert_eq!(
+        receive(&mut second, 32),
+        [1, 0].map(|handle| reply(handle, 0, b"")).concat()
+    );
     fixture.wait_until_open(2);
 }
 
@@ -174,7 +218,11 @@ fn disconnected_client_is_counted_until_its_requests_complete() {
     let next = engine.receive(&one);
     engine.send(&reply(next, 0, b""));
     assert_eq!(receive(&mut other, 16), reply(1, 0, b""));
-    assert_eq!(fixture.open.load(Ordering::Acquire), 3, "the device, the disconnected client and the new one");
+    assert_eq!(
+        fixture.open.load(Ordering::Acquire),
+        3,
+        "the device, the disconnected client and the new one"
+    );
     engine.send(&reply(number, 0, b""));
     fixture.wait_until_open(2);
 }
@@ -201,8 +249,15 @@ fn revoked_relay_fails_all_requests_and_drops_late_replies() {
     assert_eq!(receive(&mut fixture.client, 16), reply(1, 5, b""));
     assert_eq!(receive(&mut other, 16), reply(2, 5, b""));
     let _ = engine.0.write_all(&reply(number, 0, b""));
-    fixture.client.write_all(&request(WRITE, 3, 2, b"ho")).unwrap();
-    assert_eq!(receive(&mut fixture.client, 16), reply(3, 5, b""), "the late reply is dropped");
+    fixture
+        .client
+        .write_all(&request(WRITE, 3, 2, b"ho"))
+        .unwrap();
+    assert_eq!(
+        receive(&mut fixture.client, 16),
+        reply(3, 5, b""),
+        "the late reply is dropped"
+    );
     let mut late = fixture.client(false);
     late.write_all(&header[0]).unwrap();
     assert_eq!(receive(&mut late, 16), reply(1, 5, b""));
@@ -218,9 +273,15 @@ fn backpressure_affects_only_the_busy_client() {
     let one = move |handle| request(WRITE, handle, u32::try_from(length).unwrap(), &data);
     let all: Vec<Vec<u8>> = (0..count + 2).map(one).collect();
     let sent = all.clone();
-    let header = std::thread::spawn(move || sent.iter().for_each(|one| (&asking).write_all(one).unwrap()));
+    let header = std::thread::spawn(move || {
+        sent.iter()
+            .for_each(|one| (&asking).write_all(one).unwrap())
+    });
     let mut engine = fixture.engine();
-    let mut numbers: Vec<u64> = all[..usize::try_from(count).unwrap()].iter().map(|one| engine.receive(one)).collect();
+    let mut numbers: Vec<u64> = all[..usize::try_from(count).unwrap()]
+        .iter()
+        .map(|one| engine.receive(one))
+        .collect();
     let mut other = fixture.client(false);
     let small = request(READ, 7, 3, b"");
     other.write_all(&small).unwrap();
@@ -229,7 +290,10 @@ fn backpressure_affects_only_the_busy_client() {
     assert_eq!(receive(&mut other, 19), reply(7, 0, b"yes"));
     for handle in 0..all.len() {
         engine.send(&reply(numbers[handle], 0, b""));
-        assert_eq!(receive(&mut fixture.client, 16), reply(handle as u64, 0, b""));
+        assert_eq!(
+            receive(&mut fixture.client, 16),
+            reply(handle as u64, 0, b"")
+        );
         if handle < 2 {
             numbers.push(engine.receive(&all[numbers.len()]));
         }
@@ -242,9 +306,13 @@ fn client_that_reads_no_replies_does_not_block_others() {
     let mut fixture = fixture();
     let mut engine = fixture.engine();
     let (length, count) = (1 << 20, 2 * (MAX_PENDING_BYTES >> 20));
-    let header: Vec<Vec<u8>> = (0..count).map(|handle| request(READ, handle as u64, length, b"")).collect();
+    let header: Vec<Vec<u8>> = (0..count)
+        .map(|handle| request(READ, handle as u64, length, b""))
+        .collect();
     let data = vec![7; length as usize];
-    header.iter().for_each(|one| fixture.client.write_all(one).unwrap());
+    header
+        .iter()
+        .for_each(|one| fixture.client.write_all(one).unwrap());
     let mut answered = 0;
     let mut other = fixture.client(false);
     let small = request(READ, 7, 3, b"");
@@ -261,12 +329,19 @@ fn client_that_reads_no_replies_does_not_block_others() {
         engine.send(&reply(number, 0, &data));
         answered += 1;
     }
-    assert_eq!(receive(&mut other, 19), reply(7, 0, b"yes"), "the other client is served");
+    assert_eq!(
+        receive(&mut other, 19),
+        reply(7, 0, b"yes"),
+        "the other client is served"
+    );
     assert!(answered <= 66, "{answered} MiB were buffered");
     let mut taken = 0;
     while taken < count {
         if taken < answered {
-            assert!(receive(&mut fixture.client, REPLY_HEADER_LEN + length as usize) == reply(taken as u64, 0, &data));
+            assert!(
+                receive(&mut fixture.client, REPLY_HEADER_LEN + length as usize)
+                    == reply(taken as u64, 0, &data)
+            );
             taken += 1;
         } else {
             let number = engine.receive(&header[answered]);
@@ -327,14 +402,21 @@ fn relay_exits_when_the_kernel_device_disconnects() {
 fn relay_exits_on_an_engine_protocol_error() {
     let fixture = fixture();
     fixture.engine().send(&[7; REPLY_HEADER_LEN]);
-    assert_eq!(fixture.ended.join().unwrap().unwrap_err().kind(), io::ErrorKind::InvalidData);
+    assert_eq!(
+        fixture.ended.join().unwrap().unwrap_err().kind(),
+        io::ErrorKind::InvalidData
+    );
 }
 
 #[test]
 fn lent_clients_pass_to_the_next_engine_and_to_the_relay() {
     let mut fixture = fixture();
     let mut other = fixture.client(false);
-    let all = [request(WRITE, 1, 3, b"one"), request(READ, 2, 4, b""), request(WRITE, 3, 3, b"two")];
+    let all = [
+        request(WRITE, 1, 3, b"one"),
+        request(READ, 2, 4, b""),
+        request(WRITE, 3, 3, b"two"),
+    ];
     fixture.client.write_all(&all[..2].concat()).unwrap();
     other.write_all(&all[2]).unwrap();
     let mut first = fixture.borrow(2);
@@ -347,9 +429,15 @@ fn lent_clients_pass_to_the_next_engine_and_to_the_relay() {
     drop(second);
     fixture.lost.recv().unwrap();
     let mut earlier_release = fixture.engine();
-    let numbers = [earlier_release.receive(&all[2]), earlier_release.receive(&all[1])];
+    let numbers = [
+        earlier_release.receive(&all[2]),
+        earlier_release.receive(&all[1]),
+    ];
     earlier_release.send(&[reply(numbers[0], 0, b""), reply(numbers[1], 0, b"read")].concat());
-    assert_eq!(receive(&mut fixture.client, 36), [reply(1, 0, b""), reply(2, 0, b"read")].concat());
+    assert_eq!(
+        receive(&mut fixture.client, 36),
+        [reply(1, 0, b""), reply(2, 0, b"read")].concat()
+    );
     assert_eq!(receive(&mut other, 16), reply(3, 0, b""));
 }
 
@@ -357,10 +445,17 @@ fn lent_clients_pass_to_the_next_engine_and_to_the_relay() {
 fn revoking_disconnects_lent_clients_although_the_engine_hangs() {
     let mut fixture = fixture();
     let (_channel, mut connections) = fixture.borrow(1);
-    fixture.client.write_all(&request(WRITE, 1, 2, b"hi")).unwrap();
+    fixture
+        .client
+        .write_all(&request(WRITE, 1, 2, b"hi"))
+        .unwrap();
     let id = connections[0].next(true).unwrap().unwrap().id;
     fixture.revoke();
     connections[0].answer(id, 0, Vec::new());
     assert!(connections[0].flush().is_err());
-    assert_eq!(fixture.client.read(&mut [0]).unwrap(), 0, "the late reply does not arrive");
+    assert_eq!(
+        fixture.client.read(&mut [0]).unwrap(),
+        0,
+        "the late reply does not arrive"
+    );
 }

@@ -39,7 +39,11 @@ impl RawRequest {
     /// Returns the memory that the request needs until its reply is sent: the bytes written or read.
     pub fn memory_cost(&self) -> usize {
         let reads = RawRequest::kind(&self.head) == READ;
-        let read = if reads { RawRequest::length(&self.head) as usize } else { 0 };
+        let read = if reads {
+            RawRequest::length(&self.head) as usize
+        } else {
+            0
+        };
         self.data.as_ref().map_or(read, |data| data.bytes().len())
     }
 }
@@ -53,7 +57,11 @@ pub struct PartialMessage<const N: usize> {
 
 impl<const N: usize> PartialMessage<N> {
     pub fn new(head: [u8; N], length: u32) -> PartialMessage<N> {
-        PartialMessage { head, buffer: Buffer::for_overwrite(length as usize), filled: 0 }
+        PartialMessage {
+            head,
+            buffer: Buffer::for_overwrite(length as usize),
+            filled: 0,
+        }
     }
 
     /// Reads more of the payload. Returns whether it is complete.
@@ -64,7 +72,11 @@ impl<const N: usize> PartialMessage<N> {
             place[..length].copy_from_slice(&inbox.rest()[..length]);
             inbox.skip(length);
             // Read the remainder directly into the buffer, avoiding a copy.
-            let read = if length == 0 { read_some(stream, place)? } else { Some(length) };
+            let read = if length == 0 {
+                read_some(stream, place)?
+            } else {
+                Some(length)
+            };
             let Some(read) = read else { return Ok(false) };
             self.filled += read;
         }

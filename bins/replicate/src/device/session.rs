@@ -28,9 +28,20 @@ impl Session {
     ///
     /// # Errors
     /// Returns epoll errors.
-    pub fn new(mut client: Box<dyn Client + Send>, device: bool, poll: &Poll, number: u64) -> io::Result<Session> {
+    pub fn new(
+        mut client: Box<dyn Client + Send>,
+        device: bool,
+        poll: &Poll,
+        number: u64,
+    ) -> io::Result<Session> {
         client.register(poll, number)?;
-        Ok(Session { client: Some(client), device, count: 0, memory_cost: 0, stalled: false })
+        Ok(Session {
+            client: Some(client),
+            device,
+            count: 0,
+            memory_cost: 0,
+            stalled: false,
+        })
     }
 
     /// Returns whether the client has disconnected and has no pending requests.
@@ -50,7 +61,9 @@ impl Session {
     /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     pub fn next(&mut self) -> io::Result<Option<RawRequest>> {
         let room = self.has_room();
-        let Some(client) = &mut self.client else { return Ok(None) };
+        let Some(client) = &mut self.client else {
+            return Ok(None);
+        };
         self.stalled = !room;
         if room { client.next() } else { Ok(None) }
     }
@@ -65,7 +78,13 @@ impl Session {
     }
 
     /// Replies to a tracked request and stops tracking it.
-    pub fn answer(&mut self, request: &RawRequest, handle: u64, mut head: [u8; REPLY_HEADER_LEN], data: Payload<'_>) {
+    pub fn answer(
+        &mut self,
+        request: &RawRequest,
+        handle: u64,
+        mut head: [u8; REPLY_HEADER_LEN],
+        data: Payload<'_>,
+    ) {
         (self.count, self.memory_cost) = (self.count - 1, self.memory_cost - request.memory_cost());
         set_handle(&mut head, handle);
         if let Some(client) = &mut self.client {
@@ -86,7 +105,9 @@ impl Session {
     /// Fails if the connection is lost.
     pub fn flush(&mut self) -> io::Result<()> {
         let room = self.has_room();
-        let Some(client) = &mut self.client else { return Ok(()) };
+        let Some(client) = &mut self.client else {
+            return Ok(());
+        };
         client.flush(room)
     }
 

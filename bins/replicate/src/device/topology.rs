@@ -22,8 +22,14 @@ pub struct BlockDevice {
 
 impl BlockDevice {
     pub fn new(name: &str) -> BlockDevice {
-        let device = BlockDevice { name: name.to_owned(), number: None };
-        BlockDevice { number: device.attribute("dev").as_deref().and_then(parse_number), ..device }
+        let device = BlockDevice {
+            name: name.to_owned(),
+            number: None,
+        };
+        BlockDevice {
+            number: device.attribute("dev").as_deref().and_then(parse_number),
+            ..device
+        }
     }
 
     pub fn node(&self) -> PathBuf {
@@ -35,18 +41,26 @@ impl BlockDevice {
     }
 
     pub fn attribute(&self, name: &str) -> Option<String> {
-        Some(fs::read_to_string(self.sysfs().join(name)).ok()?.trim().to_owned())
+        Some(
+            fs::read_to_string(self.sysfs().join(name))
+                .ok()?
+                .trim()
+                .to_owned(),
+        )
     }
 
     /// Returns whether `name` is this device or one of its partitions.
     fn contains(&self, name: &str) -> bool {
-        name.strip_prefix(&self.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('p'))
+        name.strip_prefix(&self.name)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('p'))
     }
 
     /// Returns whether `mount` is a file system on this device. Btrfs has anonymous device numbers, so the source is
     /// compared as well.
     pub fn backs(&self, mount: &MountEntry) -> bool {
-        let Some(source) = mount.source.strip_prefix("/dev/") else { return self.number == Some(mount.number) };
+        let Some(source) = mount.source.strip_prefix("/dev/") else {
+            return self.number == Some(mount.number);
+        };
         self.number == Some(mount.number)
             || self.contains(source)
             || fs::metadata(&mount.source).is_ok_and(|node| self.number == Some(node.rdev()))
@@ -62,7 +76,9 @@ pub fn parse_number(text: &str) -> Option<u64> {
 /// Lists the names in a directory, or none if it is missing.
 pub fn entries(directory: impl AsRef<Path>) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .collect()
 }
 
 /// A device and what it is built on.
@@ -77,9 +93,18 @@ struct Dependencies {
 pub fn top_down(root: &BlockDevice) -> Vec<BlockDevice> {
     let read = |name: &String| {
         let device = BlockDevice::new(name);
-        let file = device.sysfs().join("loop").exists().then(|| File::open(device.node()).ok()).flatten();
+        let file = device
+            .sysfs()
+            .join("loop")
+            .exists()
+            .then(|| File::open(device.node()).ok())
+            .flatten();
         let loop_backing = file.and_then(|file| ioctl::loop_backing(&file).ok());
-        Dependencies { slaves: entries(device.sysfs().join("slaves")), loop_backing, device }
+        Dependencies {
+            slaves: entries(device.sysfs().join("slaves")),
+            loop_backing,
+            device,
+        }
     };
     let all: Vec<Dependencies> = entries("/sys/class/block").iter().map(read).collect();
     let mut order = Vec::new();
@@ -87,12 +112,21 @@ pub fn top_down(root: &BlockDevice) -> Vec<BlockDevice> {
     order
 }
 
-fn visit(lower: &BlockDevice, all: &[Dependencies], seen: &mut BTreeSet<String>, order: &mut Vec<BlockDevice>) {
+fn visit(
+    lower: &BlockDevice,
+    all: &[Dependencies],
+    seen: &mut BTreeSet<String>,
+    order: &mut Vec<BlockDevice>,
+) {
     if !seen.insert(lower.name.clone()) {
         return;
     }
     for upper in all {
-        let by_name = upper.slaves.iter().chain([&upper.device.name]).any(|name| lower.contains(name));
+        let by_name = upper
+            .slaves
+            .iter()
+            .chain([&upper.device.name])
+            .any(|name| lower.contains(name));
         if by_name || (lower.number.is_some() && upper.loop_backing == lower.number) {
             visit(&upper.device, all, seen, order);
         }
@@ -111,12 +145,19 @@ pub struct MountEntry {
 /// Lists the mounts in the namespace of a process, newest first. `pid` may be "self".
 pub fn mounts(pid: &str) -> Vec<MountEntry> {
     let table = fs::read(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-    table.rsplit(|byte| *byte == b'\n').filter_map(parse_mount).collect()
+    table
+        .rsplit(|byte| *byte == b'\n')
+        .filter_map(parse_mount)
+        .collect()
 }
 
 fn parse_mount(line: &[u8]) -> Option<MountEntry> {
     let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    let text = |index: usize| fields.get(index).map(|field| String::from_utf8_lossy(field).into_owned());
+    let text = |index: usize| {
+        fields
+            .get(index)
+            .map(|field| String::from_utf8_lossy(field).into_owned())
+    };
     let separator = fields.iter().position(|field| *field == b"-")?;
     // The kernel writes spaces, tabs, newlines and backslashes as octal escapes.
     let mut parts = fields.get(4)?.split(|byte| *byte == b'\\');
@@ -127,7 +168,12 @@ fn parse_mount(line: &[u8]) -> Option<MountEntry> {
         target.extend(rest);
     }
     let target = OsString::from_vec(target).into();
-    Some(MountEntry { id: text(0)?, number: parse_number(&text(2)?)?, target, source: text(separator + 2)? })
+    Some(MountEntry {
+        id: text(0)?,
+        number: parse_number(&text(2)?)?,
+        target,
+        source: text(separator + 2)?,
+    })
 }
 
 #[cfg(test)]
@@ -135,14 +181,22 @@ mod tests {
     use super::*;
 
     fn device(name: &str, number: Option<u64>) -> BlockDevice {
-        BlockDevice { name: name.into(), number }
+        BlockDevice {
+            name: name.into(),
+            number,
+        }
     }
 
     #[test]
     fn mounts_are_matched_by_number_or_source() {
-        let mount = parse_mount(br"90 22 259:7 /sub /srv/my\040data rw shared:9 - ext4 /dev/ublkb10p1 rw").unwrap();
+        let mount =
+            parse_mount(br"90 22 259:7 /sub /srv/my\040data rw shared:9 - ext4 /dev/ublkb10p1 rw")
+                .unwrap();
         assert_eq!(mount.target, Path::new("/srv/my data"));
-        assert!(device("ublkb10", None).backs(&mount) && device("dm-0", parse_number("259:7")).backs(&mount));
+        assert!(
+            device("ublkb10", None).backs(&mount)
+                && device("dm-0", parse_number("259:7")).backs(&mount)
+        );
         assert!(!device("ublkb1", None).backs(&mount));
     }
 
@@ -162,7 +216,12 @@ mod tests {
             upper("loop1", 6, &[], Some(4)),
         ];
         let mut order = Vec::new();
-        visit(&device("nbd1", None), &all, &mut BTreeSet::new(), &mut order);
+        visit(
+            &device("nbd1", None),
+            &all,
+            &mut BTreeSet::new(),
+            &mut order,
+        );
         let names: Vec<&str> = order.iter().map(|device| device.name.as_str()).collect();
         assert_eq!(names, ["loop0", "dm-2", "dm-0", "dm-1", "nbd1"]);
     }

@@ -84,24 +84,47 @@ const CACHE_AND_FUA: u32 = 4 | 8;
 const MAX_DISCARD_SECTORS: u32 = (1 << 30) >> 9;
 
 /// Runs a control command. `bytes` is its input or output buffer.
-fn control_command(command: u32, index: u32, bytes: Option<&mut [u8]>, data: u64) -> io::Result<()> {
-    let control = OpenOptions::new().read(true).write(true).open("/dev/ublk-control")?;
+fn control_command(
+    command: u32,
+    index: u32,
+    bytes: Option<&mut [u8]>,
+    data: u64,
+) -> io::Result<()> {
+    let control = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open("/dev/ublk-control")?;
     let mut ring: IoUring<squeue::Entry128, cqueue::Entry> = IoUring::builder().build(2)?;
     let mut buffer = bytes.as_deref().unwrap_or_default().to_vec();
     let length = u16::try_from(buffer.len()).expect("short");
-    let address = if buffer.is_empty() { 0 } else { buffer.as_mut_ptr().expose_provenance() as u64 };
+    let address = if buffer.is_empty() {
+        0
+    } else {
+        buffer.as_mut_ptr().expose_provenance() as u64
+    };
     let mut payload = [0; 80];
     payload[..4].copy_from_slice(&index.to_ne_bytes());
     payload[4..6].copy_from_slice(&u16::MAX.to_ne_bytes()); // no queue
     payload[6..8].copy_from_slice(&length.to_ne_bytes());
     payload[8..16].copy_from_slice(&address.to_ne_bytes());
     payload[16..24].copy_from_slice(&data.to_ne_bytes());
-    let entry = opcode::UringCmd80::new(Fd(control.as_raw_fd()), command).cmd(payload).build();
+    let entry = opcode::UringCmd80::new(Fd(control.as_raw_fd()), command)
+        .cmd(payload)
+        .build();
     push(&mut ring, &entry);
-    let time = Timespec::new().sec(if command == DELETE { DELETE_TIMEOUT } else { TIMEOUT });
+    let time = Timespec::new().sec(if command == DELETE {
+        DELETE_TIMEOUT
+    } else {
+        TIMEOUT
+    });
     let mut waited = Err(io::ErrorKind::Interrupted.into());
-    while waited.as_ref().is_err_and(|error: &io::Error| error.kind() == io::ErrorKind::Interrupted) {
-        waited = ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&time));
+    while waited
+        .as_ref()
+        .is_err_and(|error: &io::Error| error.kind() == io::ErrorKind::Interrupted)
+    {
+        waited = ring
+            .submitter()
+            .submit_with_args(1, &SubmitArgs::new().timespec(&time));
     }
     let done = ring.completion().next();
     let Some(done) = done else {
@@ -133,7 +156,10 @@ fn features() -> io::Result<u64> {
     let mut bytes = [0; 8];
     match control_command(GET_FEATURES, 0, Some(&mut bytes), 0) {
         Ok(()) => Ok(u64::from_ne_bytes(bytes)),
-        Err(error) => Err(io::Error::new(error.kind(), format!("the kernel has no ublk driver (ublk_drv): {error}"))),
+        Err(error) => Err(io::Error::new(
+            error.kind(),
+            format!("the kernel has no ublk driver (ublk_drv): {error}"),
+        )),
     }
 }
 
@@ -144,13 +170,17 @@ pub fn is_supported() -> bool {
 
 /// Lists the devices of the volume `id`, in any state.
 pub fn find_stale(id: u64) -> Vec<u32> {
-    let entries = fs::read_dir("/sys/class/ublk-char").into_iter().flatten().flatten();
+    let entries = fs::read_dir("/sys/class/ublk-char")
+        .into_iter()
+        .flatten()
+        .flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let indices = names.filter_map(|name| name.trim_start_matches("ublkc").parse().ok());
     indices
         .filter(|index| {
             let mut info = DeviceInfo::zeroed();
-            control_command(GET_INFO, *index, Some(bytemuck::bytes_of_mut(&mut info)), 0).is_ok() && info.owner_id == id
+            control_command(GET_INFO, *index, Some(bytemuck::bytes_of_mut(&mut info)), 0).is_ok()
+                && info.owner_id == id
         })
         .collect()
 }
@@ -161,7 +191,10 @@ pub fn find_stale(id: u64) -> Vec<u32> {
 /// Fails if the driver is missing or rejects the device.
 pub fn create(id: u64, export: Export) -> io::Result<(u32, Queue)> {
     if features()? & F_IOCTL_ENCODE == 0 {
-        return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel's ublk driver is too old"));
+        return Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "the kernel's ublk driver is too old",
+        ));
     }
     let (index, buffer) = (u32::MAX, BUFFER); // let the kernel pick the index
     let mut info = DeviceInfo {
@@ -175,7 +208,9 @@ pub fn create(id: u64, export: Export) -> io::Result<(u32, Queue)> {
     };
     control_command(ADD, u32::MAX, Some(bytemuck::bytes_of_mut(&mut info)), 0)?;
     let index = info.index;
-    queue(index, export).map(|queue| (index, queue)).inspect_err(|_| drop(control_command(DELETE, index, None, 0)))
+    queue(index, export)
+        .map(|queue| (index, queue))
+        .inspect_err(|_| drop(control_command(DELETE, index, None, 0)))
 }
 
 fn queue(index: u32, export: Export) -> io::Result<Queue> {
@@ -193,12 +228,20 @@ fn queue(index: u32, export: Export) -> io::Result<Queue> {
         discard_segments: 1,
         ..Zeroable::zeroed()
     };
-    control_command(SET_PARAMETERS, index, Some(bytemuck::bytes_of_mut(&mut parameters)), 0)?;
+    control_command(
+        SET_PARAMETERS,
+        index,
+        Some(bytemuck::bytes_of_mut(&mut parameters)),
+        0,
+    )?;
     Queue::new(open(index)?)
 }
 
 fn open(index: u32) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).open(PathBuf::from(format!("/dev/ublkc{index}")))
+    OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open(PathBuf::from(format!("/dev/ublkc{index}")))
 }
 
 /// Starts the device. Its requests must already be served, because the kernel scans for partitions.
@@ -224,7 +267,10 @@ pub fn resize(index: u32, size: u64) -> io::Result<()> {
 pub fn remove(index: u32) -> io::Result<()> {
     control_command(STOP, index, None, 0)?;
     control_command(DELETE, index, None, 0).map_err(|error| match error.raw_os_error() {
-        Some(nix::libc::ETIME) => io::Error::new(io::ErrorKind::ResourceBusy, "the device is still open or mounted"),
+        Some(nix::libc::ETIME) => io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "the device is still open or mounted",
+        ),
         _ => error,
     })
 }
@@ -238,7 +284,10 @@ mod tests {
     fn layouts_match_the_kernel_abi() {
         assert_eq!(size_of::<DeviceInfo>(), 64);
         assert_eq!(size_of::<Parameters>(), 64);
-        assert_eq!([ADD, START, GET_FEATURES], [0xc020_7504, 0xc020_7506, 0x8020_7513]);
+        assert_eq!(
+            [ADD, START, GET_FEATURES],
+            [0xc020_7504, 0xc020_7506, 0x8020_7513]
+        );
     }
 
     #[test]
@@ -246,7 +295,14 @@ mod tests {
         if !std::path::Path::new("/dev/ublk-control").exists() {
             assert!(!is_supported());
             assert_eq!(find_stale(7), Vec::<u32>::new());
-            let Err(error) = create(7, Export { size: 1 << 20, trims: true, sectors: Default::default() }) else {
+            let Err(error) = create(
+                7,
+                Export {
+                    size: 1 << 20,
+                    trims: true,
+                    sectors: Default::default(),
+                },
+            ) else {
                 panic!("created a device without a driver")
             };
             assert!(error.to_string().contains("ublk_drv"), "{error}");

@@ -22,9 +22,15 @@ impl Buffers {
     /// Returns the data that `source` refers to.
     pub fn get(&self, source: BufferId) -> Option<Shared> {
         match source {
-            BufferId::Request(tag) => self.segments.get(&RequestTag(tag)).and_then(|segment| segment.bytes.clone()),
+            BufferId::Request(tag) => self
+                .segments
+                .get(&RequestTag(tag))
+                .and_then(|segment| segment.bytes.clone()),
             BufferId::Read(id) => self.reads.get(&TaskId(id)).cloned(),
-            BufferId::Work(work) => self.payloads.get(&PayloadId(work)).map(|(_, bytes)| bytes.clone()),
+            BufferId::Work(work) => self
+                .payloads
+                .get(&PayloadId(work))
+                .map(|(_, bytes)| bytes.clone()),
         }
     }
 
@@ -32,13 +38,17 @@ impl Buffers {
     pub fn add_payload(&mut self, session: SessionId, bytes: Option<Shared>) -> PayloadId {
         self.last_payload.0 += 1;
         let id = self.last_payload;
-        self.payloads.extend(bytes.map(|bytes| (id, (session, bytes))));
+        self.payloads
+            .extend(bytes.map(|bytes| (id, (session, bytes))));
         id
     }
 
     /// Stores the data that a disk task has read.
     pub fn store_result(&mut self, task: TaskId, bytes: Option<Shared>) {
-        let segment = self.read_tags.remove(&task).and_then(|tag| self.segments.get_mut(&tag));
+        let segment = self
+            .read_tags
+            .remove(&task)
+            .and_then(|tag| self.segments.get_mut(&tag));
         match (segment, bytes) {
             // Its completion may be held back until the lease is renewed.
             (Some(segment), bytes) => segment.bytes = bytes,

@@ -13,7 +13,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub fn properties(status: &Status) -> Replicate1 {
     let copies = status.copies.iter().map(|copy| {
         let rate = copy.resync.map_or(0, |resync| resync.bytes_per_second);
-        (copy.node.clone(), copy.connected, copy.joined, copy.differs, rate)
+        (
+            copy.node.clone(),
+            copy.connected,
+            copy.joined,
+            copy.differs,
+            rate,
+        )
     });
     Replicate1 {
         role: status.role.clone(),
@@ -31,12 +37,17 @@ pub fn properties(status: &Status) -> Replicate1 {
 pub fn start(volume: &str) -> io::Result<Sender<Replicate1>> {
     let (sender, events) = channel(Replicate1::default());
     let volume = volume.to_owned();
-    std::thread::Builder::new().name("bus".into()).spawn(
-        move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(publish(&volume, events)),
-            Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
-        },
-    )?;
+    std::thread::Builder::new()
+        .name("bus".into())
+        .spawn(move || {
+            match tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+            {
+                Ok(runtime) => runtime.block_on(publish(&volume, events)),
+                Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
+            }
+        })?;
     Ok(sender)
 }
 
@@ -56,15 +67,27 @@ async fn publish(volume: &str, mut events: Receiver<Replicate1>) {
 async fn publish_once(volume: &str, events: &mut Receiver<Replicate1>) -> zbus::Result<()> {
     let connection = zbus::Connection::system().await?;
     let first = events.borrow_and_update().clone();
-    connection.object_server().at(replicate1::path(volume), first).await?;
+    connection
+        .object_server()
+        .at(replicate1::path(volume), first)
+        .await?;
     for name in [replicate1::name(volume), replicate1::ALL.into()] {
-        let refused = move |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name, retrying: {error}");
+        let refused = move |error: &zbus::Error| {
+            tracing::warn!("cannot acquire the D-Bus name, retrying: {error}")
+        };
         tokio::spawn(hotspare_bus::own(connection.clone(), name, refused));
     }
-    let interface = connection.object_server().interface::<_, Replicate1>(replicate1::path(volume)).await?;
+    let interface = connection
+        .object_server()
+        .interface::<_, Replicate1>(replicate1::path(volume))
+        .await?;
     while events.changed().await.is_ok() {
         let newer = events.borrow_and_update().clone();
-        interface.get_mut().await.update(newer, interface.signal_emitter()).await?;
+        interface
+            .get_mut()
+            .await
+            .update(newer, interface.signal_emitter())
+            .await?;
     }
     Ok(())
 }
@@ -76,7 +99,11 @@ mod tests {
 
     #[test]
     fn resync_rate_is_published() {
-        let resync = Some(ResyncProgress { bytes_left: 10, bytes_per_second: 5, seconds_left: Some(2) });
+        let resync = Some(ResyncProgress {
+            bytes_left: 10,
+            bytes_per_second: 5,
+            seconds_left: Some(2),
+        });
         let copy = |node: &str, resync| ReplicaStatus {
             link: None,
             write_usec: None,
@@ -110,9 +137,16 @@ mod tests {
             waits: None,
         };
         let publisher = properties(&status);
-        let copies = [("beta".into(), true, false, 4096, 5), ("gamma".into(), true, true, 4096, 0)];
+        let copies = [
+            ("beta".into(), true, false, 4096, 5),
+            ("gamma".into(), true, true, 4096, 0),
+        ];
         assert_eq!(
-            (publisher.role.as_str(), publisher.epoch, publisher.copies.as_slice()),
+            (
+                publisher.role.as_str(),
+                publisher.epoch,
+                publisher.copies.as_slice()
+            ),
             ("primary", 7, copies.as_slice())
         );
     }

@@ -12,10 +12,20 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
 /// after each reconnect.
-pub fn follow(group: &str, volume: &str, lease_requests: &Receiver<ControlRequest>, events: &EventSender<EngineEvent>) {
+pub fn follow(
+    group: &str,
+    volume: &str,
+    lease_requests: &Receiver<ControlRequest>,
+    events: &EventSender<EngineEvent>,
+) {
     let group = group.to_owned();
     let volume = volume.to_owned();
-    let mut replica_state = ControlRequest::Volume { group, volume, born: false, fit: false };
+    let mut replica_state = ControlRequest::Volume {
+        group,
+        volume,
+        born: false,
+        fit: false,
+    };
     loop {
         let Ok(mut client) = Client::leased() else {
             match lease_requests.recv_timeout(RETRY_DELAY) {
@@ -47,35 +57,60 @@ fn run_connection(
     lease_requests: &Receiver<ControlRequest>,
     events: &EventSender<EngineEvent>,
 ) -> Option<()> {
-    let Ok(socket) = client.socket().try_clone() else { return Some(()) };
+    let Ok(socket) = client.socket().try_clone() else {
+        return Some(());
+    };
     let incoming = client.send(replica_state);
     let events = events.clone();
     let mut reader = Client::over(socket);
-    let listening = std::thread::Builder::new().name("from-leased".into()).spawn(move || {
-        while let Ok(reply) = reader.receive() {
-            match reply {
-                ControlReply::Copies { epoch, set_request, generation, acks, chosen, noted } => {
-                    let Ok(generation) = generation.parse() else { continue };
-                    if events
-                        .send(EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted })
-                        .is_err()
-                    {
-                        return;
+    let listening = std::thread::Builder::new()
+        .name("from-leased".into())
+        .spawn(move || {
+            while let Ok(reply) = reader.receive() {
+                match reply {
+                    ControlReply::Copies {
+                        epoch,
+                        set_request,
+                        generation,
+                        acks,
+                        chosen,
+                        noted,
+                    } => {
+                        let Ok(generation) = generation.parse() else {
+                            continue;
+                        };
+                        if events
+                            .send(EngineEvent::InSyncSet {
+                                epoch,
+                                set_request,
+                                generation,
+                                acks,
+                                chosen,
+                                noted,
+                            })
+                            .is_err()
+                        {
+                            return;
+                        }
                     }
+                    ControlReply::Error { reason, .. } => {
+                        tracing::warn!("error from hotspare-leased: {reason}")
+                    }
+                    _ => {}
                 }
-                ControlReply::Error { reason, .. } => tracing::warn!("error from hotspare-leased: {reason}"),
-                _ => {}
             }
-        }
-    });
-    let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}")) else {
+        });
+    let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}"))
+    else {
         return Some(());
     };
     let mut good = incoming.is_ok();
     let mut findings = None;
     while good && !listening.is_finished() {
         match lease_requests.recv_timeout(RETRY_DELAY) {
-            Ok(request @ ControlRequest::Reasons { .. }) => findings = send_findings(findings, &request),
+            Ok(request @ ControlRequest::Reasons { .. }) => {
+                findings = send_findings(findings, &request)
+            }
             Ok(request) => {
                 if matches!(request, ControlRequest::Volume { .. }) {
                     *replica_state = request.clone();

@@ -11,7 +11,9 @@ use std::io;
 /// # Errors
 /// Fails if the socket or the thread cannot be created.
 pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     let mut calls = {
         let _inside = runtime.enter();
         calls::listen(&path(volume), 0o600)?
@@ -19,7 +21,16 @@ pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> 
     let pass_on = async move {
         while let Some(call) = calls.recv().await {
             let passed = events.send(match call {
-                Call::Request { caller, ask, answer, .. } => EngineEvent::Call { caller, ask, answer },
+                Call::Request {
+                    caller,
+                    ask,
+                    answer,
+                    ..
+                } => EngineEvent::Call {
+                    caller,
+                    ask,
+                    answer,
+                },
                 Call::HungUp { caller } => EngineEvent::CallerClosed { caller },
             });
             if passed.is_err() {
@@ -27,5 +38,8 @@ pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> 
             }
         }
     };
-    std::thread::Builder::new().name("callers".into()).spawn(move || runtime.block_on(pass_on)).map(drop)
+    std::thread::Builder::new()
+        .name("callers".into())
+        .spawn(move || runtime.block_on(pass_on))
+        .map(drop)
 }

@@ -8,26 +8,42 @@ use hotspare_volume::{Event, PromotionError, ResizeError, SessionRefusal};
 /// Logs `event` and returns the message.
 pub fn log_event(config: &Config, group: &str, volume: &str, event: Event) -> String {
     let (id, priority, peer, message) = describe(config, volume, event);
-    let mut fields = vec![("GROUP", group.to_owned()), ("VOLUME", volume.to_owned()), ("REASON", message.clone())];
+    let mut fields = vec![
+        ("GROUP", group.to_owned()),
+        ("VOLUME", volume.to_owned()),
+        ("REASON", message.clone()),
+    ];
     fields.extend(peer.map(|peer| ("PEER", config.node_name(peer).to_owned())));
     record(id, priority, format!("volume {volume}: {message}"), &fields);
     message
 }
 
-fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Priority, Option<NodeId>, String) {
+fn describe(
+    config: &Config,
+    volume: &str,
+    event: Event,
+) -> (&'static str, Priority, Option<NodeId>, String) {
     use Priority::{Error, Info, Notice, Warning};
     let name = |node| config.node_name(node);
     match event {
-        Event::Promoted { epoch } => {
-            (message_id::VOLUME_PROMOTED, Info, None, format!("promoted to primary, epoch {epoch}"))
-        }
+        Event::Promoted { epoch } => (
+            message_id::VOLUME_PROMOTED,
+            Info,
+            None,
+            format!("promoted to primary, epoch {epoch}"),
+        ),
         Event::Serving { epoch, after } => {
-            let text = format!("serving, epoch {epoch}: in-sync replicas were reconciled in {} ms", after.as_millis());
+            let text = format!(
+                "serving, epoch {epoch}: in-sync replicas were reconciled in {} ms",
+                after.as_millis()
+            );
             (message_id::VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
-            let text =
-                format!("cannot promote this replica in epoch {epoch}: {}", describe_promotion_error(volume, why));
+            let text = format!(
+                "cannot promote this replica in epoch {epoch}: {}",
+                describe_promotion_error(volume, why)
+            );
             (message_id::VOLUME_REFUSED, Error, None, text)
         }
         Event::Frozen { peer } => (
@@ -36,26 +52,49 @@ fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Prior
             Some(peer),
             format!("writes are waiting for the replica on {}", name(peer)),
         ),
-        Event::Thawed { after } => {
-            (message_id::VOLUME_THAWED, Notice, None, format!("writes resumed after {} ms", after.as_millis()))
-        }
+        Event::Thawed { after } => (
+            message_id::VOLUME_THAWED,
+            Notice,
+            None,
+            format!("writes resumed after {} ms", after.as_millis()),
+        ),
         Event::Dropped { peer } => {
-            let text = format!("the replica on {} is out of sync; continuing without it", name(peer));
+            let text = format!(
+                "the replica on {} is out of sync; continuing without it",
+                name(peer)
+            );
             (message_id::REPLICA_DROPPED, Warning, Some(peer), text)
         }
-        Event::ResyncBegins { peer, blocks, bytes } => {
-            let text = format!("resyncing {blocks} blocks (up to {bytes} bytes) to {}", name(peer));
+        Event::ResyncBegins {
+            peer,
+            blocks,
+            bytes,
+        } => {
+            let text = format!(
+                "resyncing {blocks} blocks (up to {bytes} bytes) to {}",
+                name(peer)
+            );
             (message_id::REPLICA_RESYNC, Info, Some(peer), text)
         }
-        Event::Joined { peer } => {
-            (message_id::REPLICA_JOINED, Notice, Some(peer), format!("the replica on {} is up to date", name(peer)))
-        }
+        Event::Joined { peer } => (
+            message_id::REPLICA_JOINED,
+            Notice,
+            Some(peer),
+            format!("the replica on {} is up to date", name(peer)),
+        ),
         Event::Refused { peer, why } => {
-            let text = format!("the replica on {} refused replication: {}", name(peer), describe_refusal(volume, why));
+            let text = format!(
+                "the replica on {} refused replication: {}",
+                name(peer),
+                describe_refusal(volume, why)
+            );
             (message_id::REPLICA_REFUSED, Error, Some(peer), text)
         }
         Event::TooSlow { peer } => {
-            let text = format!("the replica on {} is not responding; disconnected", name(peer));
+            let text = format!(
+                "the replica on {} is not responding; disconnected",
+                name(peer)
+            );
             (message_id::REPLICA_SLOW, Warning, Some(peer), text)
         }
         Event::LagExceeded { peer, lag } => {
@@ -67,45 +106,92 @@ fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Prior
             );
             (message_id::REPLICA_SLOW, Warning, Some(peer), text)
         }
-        Event::Deposed { by } => (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}")),
+        Event::Deposed { by } => (
+            message_id::VOLUME_ENDED,
+            Warning,
+            None,
+            format!("superseded by epoch {by}"),
+        ),
         Event::IoShutDown { requests } => {
-            let text = format!("stopped serving I/O: failing {requests} pending requests and all further ones");
+            let text = format!(
+                "stopped serving I/O: failing {requests} pending requests and all further ones"
+            );
             (message_id::VOLUME_ENDED, Info, None, text)
         }
-        Event::Demoted { epoch } => {
-            (message_id::VOLUME_ENDED, Info, None, format!("demoted to standby after epoch {epoch}"))
-        }
-        Event::DiskFailed => (message_id::VOLUME_DISK, Error, None, "I/O error on the backing disk".into()),
+        Event::Demoted { epoch } => (
+            message_id::VOLUME_ENDED,
+            Info,
+            None,
+            format!("demoted to standby after epoch {epoch}"),
+        ),
+        Event::DiskFailed => (
+            message_id::VOLUME_DISK,
+            Error,
+            None,
+            "I/O error on the backing disk".into(),
+        ),
         Event::DiskHangs { after, sealed } => {
-            let then =
-                if sealed { "failing over to another replica" } else { "waiting, because no other replica is in sync" };
-            let text = format!("the backing disk has not responded for {} ms: {then}", after.as_millis());
+            let then = if sealed {
+                "failing over to another replica"
+            } else {
+                "waiting, because no other replica is in sync"
+            };
+            let text = format!(
+                "the backing disk has not responded for {} ms: {then}",
+                after.as_millis()
+            );
             (message_id::VOLUME_DISK, Error, None, text)
         }
-        Event::MetaFailed => (message_id::VOLUME_DISK, Error, None, "cannot write the metadata; retrying".into()),
+        Event::MetaFailed => (
+            message_id::VOLUME_DISK,
+            Error,
+            None,
+            "cannot write the metadata; retrying".into(),
+        ),
         Event::GrowthBegins { from, to } => {
-            let text = format!("growing from {from} to {to} bytes: zeroing the new space on all replicas");
+            let text =
+                format!("growing from {from} to {to} bytes: zeroing the new space on all replicas");
             (message_id::VOLUME_GROWN, Info, None, text)
         }
-        Event::Grown { size } => {
-            (message_id::VOLUME_GROWN, Notice, None, format!("resized to {size} bytes on all replicas"))
-        }
-        Event::NotGrown { why } => {
-            (message_id::VOLUME_GROWN, Warning, None, format!("cannot resize: {}", describe_resize_error(config, why)))
-        }
-        Event::VerifyBegins => (message_id::REPLICAS_VERIFIED, Info, None, "verifying all up-to-date replicas".into()),
+        Event::Grown { size } => (
+            message_id::VOLUME_GROWN,
+            Notice,
+            None,
+            format!("resized to {size} bytes on all replicas"),
+        ),
+        Event::NotGrown { why } => (
+            message_id::VOLUME_GROWN,
+            Warning,
+            None,
+            format!("cannot resize: {}", describe_resize_error(config, why)),
+        ),
+        Event::VerifyBegins => (
+            message_id::REPLICAS_VERIFIED,
+            Info,
+            None,
+            "verifying all up-to-date replicas".into(),
+        ),
         Event::Differs { peer, at, len } => {
             let text = format!("{len} bytes at offset {at} differ on {}", name(peer));
             (message_id::REPLICA_DIFFERS, Error, Some(peer), text)
         }
-        Event::Verified { compared, differ, missed } => {
+        Event::Verified {
+            compared,
+            differ,
+            missed,
+        } => {
             let missed: Vec<&str> = missed.iter().map(name).collect();
             let priority = match (differ, missed.is_empty()) {
                 (0, true) => Notice,
                 (0, false) => Warning,
                 _ => Error,
             };
-            (message_id::REPLICAS_VERIFIED, priority, None, describe_verification(compared, differ, &missed))
+            (
+                message_id::REPLICAS_VERIFIED,
+                priority,
+                None,
+                describe_verification(compared, differ, &missed),
+            )
         }
         Event::RolledBack { by } => {
             let text = format!(
@@ -116,7 +202,10 @@ fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Prior
             (message_id::REPLICA_RESYNC, Error, Some(by), text)
         }
         Event::Inconsistent { peer } => {
-            let text = format!("inconsistent until the resync from {} has finished", name(peer));
+            let text = format!(
+                "inconsistent until the resync from {} has finished",
+                name(peer)
+            );
             (message_id::REPLICA_RESYNC, Notice, Some(peer), text)
         }
     }
@@ -125,7 +214,10 @@ fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Prior
 /// Describes the result of a verification. `missed` lists the replicas that were unavailable for part of it.
 pub fn describe_verification(compared: u64, differ: u64, missed: &[impl AsRef<str>]) -> String {
     let missed: Vec<&str> = missed.iter().map(AsRef::as_ref).collect();
-    let absent = format!("the replica on {} was disconnected or out of date", missed.join(" and on "));
+    let absent = format!(
+        "the replica on {} was disconnected or out of date",
+        missed.join(" and on ")
+    );
     match (compared, differ, missed.is_empty()) {
         (0, 0, true) => "there is no other replica to compare with".into(),
         (0, 0, false) => format!("nothing was compared: {absent}"),
@@ -153,9 +245,13 @@ fn describe_resize_error(config: &Config, why: ResizeError) -> String {
 
 fn describe_promotion_error(volume: &str, why: PromotionError) -> String {
     match why {
-        PromotionError::Inconsistent => "it is inconsistent, because its last resync did not finish".into(),
+        PromotionError::Inconsistent => {
+            "it is inconsistent, because its last resync did not finish".into()
+        }
         PromotionError::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
-        PromotionError::OtherGeneration(generation) => format!("it holds unrelated data (generation {generation:x})"),
+        PromotionError::OtherGeneration(generation) => {
+            format!("it holds unrelated data (generation {generation:x})")
+        }
         PromotionError::RolledBack => rollback_advice(volume),
     }
 }
@@ -180,13 +276,17 @@ fn describe_refusal(volume: &str, why: SessionRefusal) -> String {
         }
         SessionRefusal::OtherVolume => "it belongs to another volume".into(),
         SessionRefusal::NoCapacity(room) => {
-            format!("its capacity is only {room} bytes; enlarge its backing and restart its replication daemon")
+            format!(
+                "its capacity is only {room} bytes; enlarge its backing and restart its replication daemon"
+            )
         }
         SessionRefusal::Inconsistent => {
             "it is in the in-sync set but inconsistent; check its journal and its disk first".into()
         }
         SessionRefusal::RolledBack => "its disk was rolled back and needs a full resync".into(),
-        SessionRefusal::PrimaryRolledBack => "the local disk was rolled back, and the peer has newer data".into(),
+        SessionRefusal::PrimaryRolledBack => {
+            "the local disk was rolled back, and the peer has newer data".into()
+        }
         SessionRefusal::Busy => "it has not finished its own demotion".into(),
     }
 }

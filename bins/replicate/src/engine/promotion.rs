@@ -19,10 +19,18 @@ const LINKS_TIMEOUT: Duration = Duration::from_millis(50);
 /// be booting, and is not among them.
 fn silent_peers(links: &[LinkStatus], limit: Duration) -> Vec<NodeId> {
     let is_silent = |peer: &str| {
-        let silence = links.iter().filter(|link| link.peer == peer).filter_map(|link| link.silent_ms).min();
+        let silence = links
+            .iter()
+            .filter(|link| link.peer == peer)
+            .filter_map(|link| link.silent_ms)
+            .min();
         silence.is_some_and(|silence| Duration::from_millis(silence) > limit)
     };
-    links.iter().filter(|link| is_silent(&link.peer)).map(|link| NodeId::from_name(&link.peer)).collect()
+    links
+        .iter()
+        .filter(|link| is_silent(&link.peer))
+        .map(|link| NodeId::from_name(&link.peer))
+        .collect()
 }
 
 /// Returns the time by which the engine follows the lease. It is slightly ahead, so that its errors reach the clients
@@ -35,7 +43,9 @@ impl Engine {
     /// Promotes the replica once the in-sync set for the current epoch is known.
     pub(super) fn try_promote(&mut self) {
         let now = self.now();
-        let Some(serving) = self.serving.as_mut().filter(|serving| !serving.promoted) else { return };
+        let Some(serving) = self.serving.as_mut().filter(|serving| !serving.promoted) else {
+            return;
+        };
         let epoch = serving.lease.epoch();
         if let Some(copies) = self.copies.as_ref().filter(|copies| copies.epoch == epoch) {
             serving.promoted = true;
@@ -43,7 +53,12 @@ impl Engine {
             let alone = copies.chosen == NodeSet::only(self.me);
             let noted = copies.noted.unwrap_or_default();
             self.handle(Input::Unreachable(self.unreachable_peers()));
-            self.handle(Input::Promote { epoch, generation, alone, noted });
+            self.handle(Input::Promote {
+                epoch,
+                generation,
+                alone,
+                noted,
+            });
         } else if now > serving.since + IN_SYNC_TIMEOUT {
             let reason =
                 "hotspare-leased has not reported the in-sync replicas. Check that it is running with the same \
@@ -58,10 +73,15 @@ impl Engine {
     /// is unknown, or after a switchover, every peer keeps its grace period.
     fn unreachable_peers(&self) -> NodeSet {
         let limit = MIN_SILENCE.max(self.config.heartbeat.interval * 2);
-        if self.last_contact.is_none_or(|contact| self.now().saturating_sub(contact) <= limit) {
+        if self
+            .last_contact
+            .is_none_or(|contact| self.now().saturating_sub(contact) <= limit)
+        {
             return NodeSet::default();
         }
-        let Ok(links) = links::query(LINKS_TIMEOUT) else { return NodeSet::default() };
+        let Ok(links) = links::query(LINKS_TIMEOUT) else {
+            return NodeSet::default();
+        };
         let silent = silent_peers(&links, limit);
         let replicas = self.copies.iter().flat_map(|copies| copies.chosen.iter());
         NodeSet::from_nodes(replicas.filter(|node| silent.contains(node))).unwrap_or_default()
@@ -69,7 +89,11 @@ impl Engine {
 
     /// Gives a new primary the in-sync set at once. It greets no peer without it, and a standby does not keep it.
     pub(super) fn finish_promotion(&mut self) {
-        if self.serving.as_mut().is_some_and(|serving| std::mem::take(&mut serving.needs_in_sync_set)) {
+        if self
+            .serving
+            .as_mut()
+            .is_some_and(|serving| std::mem::take(&mut serving.needs_in_sync_set))
+        {
             self.apply_in_sync_set();
         }
     }
@@ -77,7 +101,9 @@ impl Engine {
     /// Finishes a planned demotion once the replicas have recorded their position, so that any earlier disk image is
     /// detected as a rollback.
     pub(super) fn finish_demotion(&mut self) {
-        let Some(demote_by) = self.serving.as_ref().and_then(|serving| serving.demote_by) else { return };
+        let Some(demote_by) = self.serving.as_ref().and_then(|serving| serving.demote_by) else {
+            return;
+        };
         if self.volume.is_checkpoint_complete() || self.now() >= demote_by {
             self.demote("its unit was stopped");
         }
@@ -85,20 +111,27 @@ impl Engine {
 
     /// Returns the time until the next lease deadline.
     pub(super) fn until_step(&self) -> Duration {
-        self.serving
-            .as_ref()
-            .map_or(TICK, |serving| serving.lease.until_step(ahead(serving, self.time), true).min(TICK))
+        self.serving.as_ref().map_or(TICK, |serving| {
+            serving
+                .lease
+                .until_step(ahead(serving, self.time), true)
+                .min(TICK)
+        })
     }
 
     /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
     /// 9/12.
     pub(super) fn watch_lease(&mut self) {
         self.time = clock::now();
-        let Some(serving) = &mut self.serving else { return };
+        let Some(serving) = &mut self.serving else {
+            return;
+        };
         let standing = serving.lease.check(ahead(serving, self.time));
         if standing == LeaseState::Expired {
             self.clients.fail_lent(); // before the refusal makes the device server shut the sockets down
-            let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
+            let _ = serving.answer.try_send(EngineReply::Refused {
+                reason: "the lease expired".into(),
+            });
             return self.demote("the lease expired");
         }
         let hold = standing == LeaseState::Expiring;

@@ -35,7 +35,10 @@ impl Engine {
     /// Starts timing a disk task if it is one that every replica performs alike.
     pub(super) fn time_disk_task(&mut self, id: TaskId, task: &DiskTask) {
         let operation = match task {
-            DiskTask::Write { what: WriteKind::Data, .. } => Operation::Write,
+            DiskTask::Write {
+                what: WriteKind::Data,
+                ..
+            } => Operation::Write,
             DiskTask::Flush => Operation::Flush,
             _ => return,
         };
@@ -49,15 +52,28 @@ impl Engine {
 
     /// Ends the session with `peer` as for a restart of the standby, so that the next one needs no resync.
     pub(super) fn on_changing_link(&mut self, peer: NodeId, reason: Option<String>) {
-        let notice = reason.map(|reason| format!("volume {} changed links because {reason}", self.name));
+        let notice =
+            reason.map(|reason| format!("volume {} changed links because {reason}", self.name));
         match notice {
-            Some(text) => self.quality.link_changes.insert(peer, (self.now(), Reason::new(Cause::Notice, text))),
+            Some(text) => self
+                .quality
+                .link_changes
+                .insert(peer, (self.now(), Reason::new(Cause::Notice, text))),
             None => self.quality.link_changes.remove(&peer),
         };
-        let found = self.connections.iter_mut().find(|((node, _), _)| *node == peer);
-        let Some((&(_, SessionId(session)), (_, connection))) = found else { return };
+        let found = self
+            .connections
+            .iter_mut()
+            .find(|((node, _), _)| *node == peer);
+        let Some((&(_, SessionId(session)), (_, connection))) = found else {
+            return;
+        };
         if self.serving.is_some() {
-            self.handle(Input::FromReplica { peer, session, message: ToPrimary::Restarting });
+            self.handle(Input::FromReplica {
+                peer,
+                session,
+                message: ToPrimary::Restarting,
+            });
         } else {
             connection.send_to_primary(&ToPrimary::Restarting);
         }
@@ -69,37 +85,71 @@ impl Engine {
         let sample = self.quality.timer.take_sample();
         let mut samples = std::mem::take(&mut self.quality.reports);
         // A resync gives a disk more work than the others have.
-        samples.retain(|node, _| peers.iter().any(|peer| peer.joined && peer.node == self.config.node_name(*node)));
+        samples.retain(|node, _| {
+            peers
+                .iter()
+                .any(|peer| peer.joined && peer.node == self.config.node_name(*node))
+        });
         samples.extend(sample.map(|latency| (self.me, latency)));
         for (node, latency) in samples {
-            self.quality.disks.entry(node).or_default().record(now, latency);
+            self.quality
+                .disks
+                .entry(node)
+                .or_default()
+                .record(now, latency);
         }
         for (_, connection) in self.connections.values_mut() {
             connection.report_traffic();
             if let Some(latency) = sample.filter(|_| self.serving.is_none()) {
-                connection.send_to_primary(&ToPrimary::Grown { size: LATENCY_REPORT + latency.as_micros() as u64 });
+                connection.send_to_primary(&ToPrimary::Grown {
+                    size: LATENCY_REPORT + latency.as_micros() as u64,
+                });
             }
         }
-        self.quality.disks.retain(|node, _| *node == self.me || self.serving.is_some());
+        self.quality
+            .disks
+            .retain(|node, _| *node == self.me || self.serving.is_some());
         self.quality.slow_disks = self.find_slow_disks();
-        let Quality { slow_disks, link_changes, has_reported, .. } = &mut self.quality;
+        let Quality {
+            slow_disks,
+            link_changes,
+            has_reported,
+            ..
+        } = &mut self.quality;
         link_changes.retain(|_, (at, _)| now < *at + MEMORY);
-        let reasons: Vec<Reason> =
-            slow_disks.values().chain(link_changes.values().map(|(_, reason)| reason)).cloned().collect();
+        let reasons: Vec<Reason> = slow_disks
+            .values()
+            .chain(link_changes.values().map(|(_, reason)| reason))
+            .cloned()
+            .collect();
         // Findings are repeated, because a restarted lease client has lost them.
         if std::mem::replace(has_reported, !reasons.is_empty()) || !reasons.is_empty() {
-            let _ = self.lease_requests.send(ControlRequest::Reasons { group: self.group.clone(), reasons });
+            let _ = self.lease_requests.send(ControlRequest::Reasons {
+                group: self.group.clone(),
+                reasons,
+            });
         }
     }
 
     /// Compares the disks that writes wait for.
     fn find_slow_disks(&self) -> BTreeMap<NodeId, Reason> {
-        let asynchronous = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous.nodes);
-        let is_synchronous =
-            |node: &NodeId| !asynchronous.into_iter().flatten().any(|name| name == self.config.node_name(*node));
+        let asynchronous = self
+            .config
+            .volume(&self.name)
+            .map(|(_, volume)| &volume.asynchronous.nodes);
+        let is_synchronous = |node: &NodeId| {
+            !asynchronous
+                .into_iter()
+                .flatten()
+                .any(|name| name == self.config.node_name(*node))
+        };
         let nodes = self.quality.disks.keys().copied().filter(is_synchronous);
-        let disks: Vec<(Duration, NodeId)> = nodes.filter_map(|node| Some((self.write_latency(node)?, node))).collect();
-        let Some(&(fastest, fastest_node)) = disks.iter().min() else { return BTreeMap::new() };
+        let disks: Vec<(Duration, NodeId)> = nodes
+            .filter_map(|node| Some((self.write_latency(node)?, node)))
+            .collect();
+        let Some(&(fastest, fastest_node)) = disks.iter().min() else {
+            return BTreeMap::new();
+        };
         let describe = |latency: Duration, node| {
             let text = format!(
                 "the disk of volume {} is slow on {}: a write takes {} ms there, and {} ms on {}",

@@ -7,15 +7,24 @@ use hotspare_volume::Input;
 use std::time::Duration;
 
 impl Engine {
-    pub(super) fn on_request(&mut self, caller: u64, request: &EngineRequest, answer: ReplySender<EngineReply>) {
+    pub(super) fn on_request(
+        &mut self,
+        caller: u64,
+        request: &EngineRequest,
+        answer: ReplySender<EngineReply>,
+    ) {
         match request {
-            EngineRequest::Status => drop(answer.try_send(EngineReply::Status(Box::new(self.status())))),
+            EngineRequest::Status => {
+                drop(answer.try_send(EngineReply::Status(Box::new(self.status()))))
+            }
             EngineRequest::Verify if self.volume.status().serving => {
                 self.verifiers.push(answer);
                 self.handle(Input::Verify);
             }
             EngineRequest::Resize if !self.resizers.is_empty() => {
-                let _ = answer.try_send(EngineReply::Refused { reason: "a resize is already in progress".into() });
+                let _ = answer.try_send(EngineReply::Refused {
+                    reason: "a resize is already in progress".into(),
+                });
             }
             EngineRequest::Resize => {
                 self.resizers.push(answer);
@@ -32,7 +41,12 @@ impl Engine {
                         .into();
                 let _ = answer.try_send(EngineReply::Refused { reason });
             }
-            EngineRequest::Serve if self.serving.as_ref().is_some_and(|serving| serving.demote_by.is_some()) => {
+            EngineRequest::Serve
+                if self
+                    .serving
+                    .as_ref()
+                    .is_some_and(|serving| serving.demote_by.is_some()) =>
+            {
                 self.demote("its unit was stopped");
                 self.on_request(caller, request, answer);
             }
@@ -55,7 +69,9 @@ impl Engine {
                     });
                     self.try_promote();
                 }
-                Err(why) => drop(answer.try_send(EngineReply::Refused { reason: why.to_string() })),
+                Err(why) => drop(answer.try_send(EngineReply::Refused {
+                    reason: why.to_string(),
+                })),
             },
         }
     }

@@ -56,7 +56,12 @@ mod tests {
     use std::cell::Cell;
 
     /// Spins with a probe that takes `each` and succeeds on call number `limit`. Returns the call count and the result.
-    fn count_probes(busy_poll: &mut BusyPoll, time: &Cell<Instant>, each: Duration, limit: usize) -> (usize, bool) {
+    fn count_probes(
+        busy_poll: &mut BusyPoll,
+        time: &Cell<Instant>,
+        each: Duration,
+        limit: usize,
+    ) -> (usize, bool) {
         let mut count = 0;
         let found = busy_poll.spin(
             || time.get(),
@@ -71,11 +76,23 @@ mod tests {
 
     #[test]
     fn spins_briefly_and_only_under_load() {
-        let (mut busy_poll, time, each) = (BusyPoll::default(), Cell::new(Instant::now()), MAX_SPIN / 10);
-        assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (0, false), "idle so far");
+        let (mut busy_poll, time, each) = (
+            BusyPoll::default(),
+            Cell::new(Instant::now()),
+            MAX_SPIN / 10,
+        );
+        assert_eq!(
+            count_probes(&mut busy_poll, &time, each, 3),
+            (0, false),
+            "idle so far"
+        );
         busy_poll.record_wait(SHORT_WAIT / 2);
         assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (3, true));
-        assert_eq!(count_probes(&mut busy_poll, &time, each, 100), (10, false), "spinning is bounded");
+        assert_eq!(
+            count_probes(&mut busy_poll, &time, each, 100),
+            (10, false),
+            "spinning is bounded"
+        );
         busy_poll.record_wait(SHORT_WAIT);
         assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (0, false));
     }
@@ -84,9 +101,18 @@ mod tests {
     fn backs_off_under_cpu_contention() {
         let (mut busy_poll, time) = (BusyPoll::default(), Cell::new(Instant::now()));
         busy_poll.record_wait(Duration::ZERO);
-        assert_eq!(count_probes(&mut busy_poll, &time, 2 * CONTENDED_YIELD, 3), (1, false));
-        assert_eq!(count_probes(&mut busy_poll, &time, Duration::ZERO, 3), (0, false));
+        assert_eq!(
+            count_probes(&mut busy_poll, &time, 2 * CONTENDED_YIELD, 3),
+            (1, false)
+        );
+        assert_eq!(
+            count_probes(&mut busy_poll, &time, Duration::ZERO, 3),
+            (0, false)
+        );
         time.set(time.get() + COOLDOWN);
-        assert_eq!(count_probes(&mut busy_poll, &time, Duration::ZERO, 3), (3, true));
+        assert_eq!(
+            count_probes(&mut busy_poll, &time, Duration::ZERO, 3),
+            (3, true)
+        );
     }
 }

@@ -68,7 +68,10 @@ impl Client {
         if why.kind() != io::ErrorKind::UnexpectedEof {
             tracing::info!("NBD connection closed: {why}");
         }
-        self.connection.take().into_iter().for_each(Connection::close);
+        self.connection
+            .take()
+            .into_iter()
+            .for_each(Connection::close);
         self.stalled = false;
     }
 }
@@ -94,7 +97,10 @@ pub struct Clients {
 impl Clients {
     /// Creates an empty client set for a volume of `size` bytes.
     pub fn new(size: Arc<AtomicU64>) -> Clients {
-        Clients { size, ..Clients::default() }
+        Clients {
+            size,
+            ..Clients::default()
+        }
     }
 
     fn new_token(&mut self) -> u64 {
@@ -112,14 +118,27 @@ impl Clients {
 
     fn insert(&mut self, mut connection: Connection, lent: bool, poll: &Poll) -> io::Result<u64> {
         let number = self.new_token();
-        let full = || protocol_error(format!("too many NBD connections (limit {CONNECTIONS_MAX})"));
-        let registered =
-            if self.open.len() < CONNECTIONS_MAX { connection.register(poll, number) } else { Err(full()) };
+        let full = || {
+            protocol_error(format!(
+                "too many NBD connections (limit {CONNECTIONS_MAX})"
+            ))
+        };
+        let registered = if self.open.len() < CONNECTIONS_MAX {
+            connection.register(poll, number)
+        } else {
+            Err(full())
+        };
         if let Err(error) = registered {
             connection.close();
             return Err(error);
         }
-        let client = Client { connection: Some(connection), lent, in_flight: 0, memory_cost: 0, stalled: false };
+        let client = Client {
+            connection: Some(connection),
+            lent,
+            in_flight: 0,
+            memory_cost: 0,
+            stalled: false,
+        };
         self.open.insert(number, client);
         Ok(number)
     }
@@ -144,7 +163,12 @@ impl Clients {
 
     /// Resumes the connections that the device server has sent. Their reads start last, because they must not see the
     /// disk before the writes that the previous engine left unfinished (R1).
-    fn borrow(&mut self, channel: &UnixStream, poll: &Poll, segments: &mut Vec<Segment>) -> io::Result<()> {
+    fn borrow(
+        &mut self,
+        channel: &UnixStream,
+        poll: &Poll,
+        segments: &mut Vec<Segment>,
+    ) -> io::Result<()> {
         for connection in lending::borrow(channel)? {
             match self.insert(connection, true, poll) {
                 Ok(number) => self.read(number, poll, segments),
@@ -158,7 +182,8 @@ impl Clients {
     /// Fails the requests of the lent clients, which would otherwise see only a disconnect.
     pub fn fail_lent(&mut self) {
         let lent = self.open.values_mut().filter(|client| client.lent);
-        lent.filter_map(|client| client.connection.as_mut()).for_each(Connection::fail_all);
+        lent.filter_map(|client| client.connection.as_mut())
+            .for_each(Connection::fail_all);
     }
 
     /// Drops all clients without answering their requests. The device server decides what becomes of the lent ones.
@@ -191,7 +216,10 @@ impl Clients {
             && let Some(segment) = self.zeroing.pop_front()
         {
             // A disconnected client's request must not overwrite what others have written since.
-            let client = self.requests.get(&segment.parent).and_then(|parent| self.open.get(&parent.client));
+            let client = self
+                .requests
+                .get(&segment.parent)
+                .and_then(|parent| self.open.get(&parent.client));
             self.zeroing_in_flight += 1;
             if client.is_some_and(|client| client.connection.is_some()) {
                 segments.push(segment);
@@ -205,21 +233,37 @@ impl Clients {
     pub fn resumable(&self) -> Vec<u64> {
         let waits = |client: &Client| client.stalled && client.has_room();
         let can_zero = !self.zeroing.is_empty() && self.zeroing_in_flight < MAX_ZEROING_SEGMENTS;
-        let resumable =
-            self.open.iter().enumerate().filter(|(at, (_, client))| waits(client) || (can_zero && *at == 0));
+        let resumable = self
+            .open
+            .iter()
+            .enumerate()
+            .filter(|(at, (_, client))| waits(client) || (can_zero && *at == 0));
         resumable.map(|(_, (number, _))| *number).collect()
     }
 
     fn read_requests(&mut self, number: u64, segments: &mut Vec<Segment>) -> io::Result<()> {
-        let Some(client) = self.open.get_mut(&number) else { return Ok(()) };
+        let Some(client) = self.open.get_mut(&number) else {
+            return Ok(());
+        };
         loop {
             let room = client.has_room();
-            let Some(connection) = &mut client.connection else { return Ok(()) };
-            let Some(Incoming { id, header, payload, .. }) = connection.next(room)? else {
+            let Some(connection) = &mut client.connection else {
+                return Ok(());
+            };
+            let Some(Incoming {
+                id,
+                header,
+                payload,
+                ..
+            }) = connection.next(room)?
+            else {
                 client.stalled = !room;
                 return Ok(());
             };
-            let (ranges, failure) = (header.segments(), header.failure(self.size.load(Ordering::Acquire)));
+            let (ranges, failure) = (
+                header.segments(),
+                header.failure(self.size.load(Ordering::Acquire)),
+            );
             let Some(op) = header.op.filter(|_| !ranges.is_empty()) else {
                 connection.answer(id, nbd::INVALID, Vec::new()); // unsupported or empty
                 continue;
@@ -232,14 +276,29 @@ impl Clients {
                 connection.answer(id, 0, Vec::new());
                 continue;
             }
-            (client.in_flight, client.memory_cost) = (client.in_flight + 1, client.memory_cost + header.memory_cost());
+            (client.in_flight, client.memory_cost) = (
+                client.in_flight + 1,
+                client.memory_cost + header.memory_cost(),
+            );
             self.next += 1;
-            self.requests.insert(self.next, PendingRequest::new(number, id, &header, ranges.len()));
+            self.requests.insert(
+                self.next,
+                PendingRequest::new(number, id, &header, ranges.len()),
+            );
             let (parent, mut rest) = (self.next, payload);
             let new = ranges.into_iter().enumerate().map(|(place, range)| {
-                let part = rest.split_off(..usize::try_from(range.len).expect("segments are small"));
-                let bytes = part.filter(|part| !part.is_empty()).map(|part| Shared::new(Buffer::from(part)));
-                Segment { op, range, bytes, parent, place }
+                let part =
+                    rest.split_off(..usize::try_from(range.len).expect("segments are small"));
+                let bytes = part
+                    .filter(|part| !part.is_empty())
+                    .map(|part| Shared::new(Buffer::from(part)));
+                Segment {
+                    op,
+                    range,
+                    bytes,
+                    parent,
+                    place,
+                }
             });
             if matches!(op, Op::Write { what, .. } if what != WriteKind::Data) {
                 self.zeroing.extend(new);
@@ -254,7 +313,9 @@ impl Clients {
         if matches!(segment.op, Op::Write { what, .. } if what != WriteKind::Data) {
             self.zeroing_in_flight = self.zeroing_in_flight.saturating_sub(1);
         }
-        let Some(parent) = self.requests.get_mut(&segment.parent) else { return };
+        let Some(parent) = self.requests.get_mut(&segment.parent) else {
+            return;
+        };
         parent.failed |= !ok || (parent.reads && segment.bytes.is_none());
         if parent.reads {
             parent.segments[segment.place] = segment.bytes;
@@ -263,14 +324,27 @@ impl Clients {
         if parent.left > 0 {
             return;
         }
-        let Some(parent) = self.requests.remove(&segment.parent) else { return };
-        let Some(client) = self.open.get_mut(&parent.client) else { return };
-        (client.in_flight, client.memory_cost) = (client.in_flight - 1, client.memory_cost - parent.memory_cost);
-        let Some(connection) = &mut client.connection else { return };
+        let Some(parent) = self.requests.remove(&segment.parent) else {
+            return;
+        };
+        let Some(client) = self.open.get_mut(&parent.client) else {
+            return;
+        };
+        (client.in_flight, client.memory_cost) = (
+            client.in_flight - 1,
+            client.memory_cost - parent.memory_cost,
+        );
+        let Some(connection) = &mut client.connection else {
+            return;
+        };
         if parent.failed {
             connection.answer(parent.id, nbd::FAILED, Vec::new()); // the client would parse a payload as the next reply
         } else {
-            connection.answer(parent.id, 0, parent.segments.into_iter().flatten().collect());
+            connection.answer(
+                parent.id,
+                0,
+                parent.segments.into_iter().flatten().collect(),
+            );
         }
     }
 
@@ -279,7 +353,10 @@ impl Clients {
         self.open.retain(|_, client| {
             let flushed = client.connection.as_mut().map_or(Ok(()), Connection::flush);
             let reads = client.has_room();
-            let polled = client.connection.as_mut().map_or(Ok(()), |connection| connection.update_interest(reads));
+            let polled = client
+                .connection
+                .as_mut()
+                .map_or(Ok(()), |connection| connection.update_interest(reads));
             if let Err(error) = flushed.and(polled) {
                 client.disconnect(&error);
             }
@@ -292,7 +369,15 @@ impl PendingRequest {
     fn new(client: u64, id: u64, header: &RequestHeader, count: usize) -> PendingRequest {
         let (reads, memory_cost) = (header.op == Some(Op::Read), header.memory_cost());
         let segments = if reads { vec![None; count] } else { Vec::new() };
-        PendingRequest { client, id, memory_cost, reads, left: count, failed: false, segments }
+        PendingRequest {
+            client,
+            id,
+            memory_cost,
+            reads,
+            left: count,
+            failed: false,
+            segments,
+        }
     }
 }
 

@@ -68,7 +68,10 @@ fn length(data: &[Shared]) -> usize {
 }
 
 fn is_transient(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
+    matches!(
+        error.kind(),
+        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+    )
 }
 
 impl Connection {
@@ -126,14 +129,22 @@ impl Connection {
     /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     pub fn next(&mut self, room: bool) -> io::Result<Option<Incoming<'_>>> {
         loop {
-            let Positions { area, admitted, received, .. } = self.log.positions();
+            let Positions {
+                area,
+                admitted,
+                received,
+                ..
+            } = self.log.positions();
             let (at, started) = (self.parsed, self.parsed < admitted);
             if !room && !started {
                 self.more = true;
                 return Ok(None);
             }
             let mut end = at + HEADER_LEN;
-            if let Some(mut head) = self.log.input(area)[at..received].first_chunk::<HEADER_LEN>().copied() {
+            if let Some(mut head) = self.log.input(area)[at..received]
+                .first_chunk::<HEADER_LEN>()
+                .copied()
+            {
                 let answered = started && head[0] == ANSWERED;
                 if answered {
                     head[0] = REQUEST_MAGIC.to_be_bytes()[0];
@@ -156,12 +167,29 @@ impl Connection {
 
     fn admit(&mut self, header: RequestHeader, span: Range<usize>) -> Incoming<'_> {
         let positions = self.log.positions();
-        self.log.commit(Positions { admitted: positions.admitted.max(span.end), ..positions });
+        self.log.commit(Positions {
+            admitted: positions.admitted.max(span.end),
+            ..positions
+        });
         let kept = if self.resumable { span.clone() } else { 0..0 };
-        (self.parsed, self.retained, self.next_id) = (span.end, self.retained + kept.len(), self.next_id + 1);
-        self.unanswered.insert(self.next_id, Unanswered { handle: header.handle, span: kept });
-        let (head, payload) = self.log.input(positions.area)[span].split_first_chunk().expect("it has a header");
-        Incoming { id: self.next_id, header, head, payload }
+        (self.parsed, self.retained, self.next_id) =
+            (span.end, self.retained + kept.len(), self.next_id + 1);
+        self.unanswered.insert(
+            self.next_id,
+            Unanswered {
+                handle: header.handle,
+                span: kept,
+            },
+        );
+        let (head, payload) = self.log.input(positions.area)[span]
+            .split_first_chunk()
+            .expect("it has a header");
+        Incoming {
+            id: self.next_id,
+            header,
+            head,
+            payload,
+        }
     }
 
     /// Reads once, unless the last read has drained the socket. Returns whether anything arrived.
@@ -184,11 +212,21 @@ impl Connection {
     /// Moves the input that is still needed to the other area, if that is worthwhile.
     fn compact(&mut self) {
         let positions = self.log.positions();
-        let Positions { area, admitted, received, .. } = positions;
+        let Positions {
+            area,
+            admitted,
+            received,
+            ..
+        } = positions;
         let needed = self.retained + (received - admitted);
         if needed == 0 {
             self.parsed = 0;
-            return self.log.commit(Positions { admitted: 0, received: 0, answered: 0, ..positions });
+            return self.log.commit(Positions {
+                admitted: 0,
+                received: 0,
+                answered: 0,
+                ..positions
+            });
         }
         if received - needed < (3 * needed).clamp(GARBAGE.start, GARBAGE.end) {
             return;
@@ -201,12 +239,20 @@ impl Connection {
         }
         self.log.copy_input(area, admitted..received, to);
         self.parsed = to;
-        self.log.commit(Positions { area: area ^ 1, admitted: to, received: needed, answered: 0, ..positions });
+        self.log.commit(Positions {
+            area: area ^ 1,
+            admitted: to,
+            received: needed,
+            answered: 0,
+            ..positions
+        });
     }
 
     /// Queues the reply to request `id`. `error` is 0 on success. A write is never repeated after this.
     pub fn answer(&mut self, id: u64, error: u32, data: Vec<Shared>) {
-        if data.is_empty() || (self.backlog.is_empty() && self.log.positions().queued < OUTPUT_BATCH) {
+        if data.is_empty()
+            || (self.backlog.is_empty() && self.log.positions().queued < OUTPUT_BATCH)
+        {
             return self.append_reply(id, error, &data);
         }
         self.backlog_bytes += length(&data);
@@ -214,15 +260,23 @@ impl Connection {
     }
 
     fn append_reply(&mut self, id: u64, error: u32, data: &[Shared]) {
-        let Some(Unanswered { handle, span }) = self.unanswered.remove(&id) else { return };
+        let Some(Unanswered { handle, span }) = self.unanswered.remove(&id) else {
+            return;
+        };
         let mut positions = self.log.positions();
         let head = nbd::answer(handle, error);
-        for part in [head.as_slice()].into_iter().chain(data.iter().map(|part| part.bytes())) {
+        for part in [head.as_slice()]
+            .into_iter()
+            .chain(data.iter().map(|part| part.bytes()))
+        {
             self.log.output_mut()[positions.queued..][..part.len()].copy_from_slice(part);
             positions.queued += part.len();
         }
         self.retained -= span.len();
-        self.log.commit(Positions { answered: if span.is_empty() { 0 } else { span.start + 1 }, ..positions });
+        self.log.commit(Positions {
+            answered: if span.is_empty() { 0 } else { span.start + 1 },
+            ..positions
+        });
         self.mark_answered();
     }
 
@@ -237,7 +291,9 @@ impl Connection {
     /// Fails the unanswered requests and those that have arrived since, on a best-effort basis.
     pub fn fail_all(&mut self) {
         for _ in 0..FAILED_MAX {
-            let Ok(Some(_)) = self.next(self.retained < GARBAGE.end) else { break };
+            let Ok(Some(_)) = self.next(self.retained < GARBAGE.end) else {
+                break;
+            };
         }
         while let Some((&id, _)) = self.unanswered.first_key_value() {
             self.append_reply(id, nbd::FAILED, &[]);
@@ -264,7 +320,11 @@ impl Connection {
                 }
                 continue;
             }
-            self.log.commit(Positions { sent: 0, queued: 0, ..positions });
+            self.log.commit(Positions {
+                sent: 0,
+                queued: 0,
+                ..positions
+            });
             while self.log.positions().queued < OUTPUT_BATCH
                 && let Some((id, data)) = self.backlog.pop_front()
             {
@@ -280,8 +340,13 @@ impl Connection {
     /// # Errors
     /// Returns epoll errors.
     pub fn update_interest(&mut self, reads: bool) -> io::Result<()> {
-        let interest = Interest { reads, writes: self.waiting() > 0 };
-        self.registration.as_mut().map_or(Ok(()), |registration| registration.change(interest))
+        let interest = Interest {
+            reads,
+            writes: self.waiting() > 0,
+        };
+        self.registration
+            .as_mut()
+            .map_or(Ok(()), |registration| registration.change(interest))
     }
 
     /// Ends the connection for the client too. Merely dropping it leaves it to any other owner of the socket.

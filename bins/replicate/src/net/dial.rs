@@ -63,30 +63,44 @@ impl PendingHandshakes {
 
 pub(super) fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
     let origins = PeerOrigins::default();
-    let (pending, last) = (PendingHandshakes::default(), Arc::new(Mutex::new(String::new())));
+    let (pending, last) = (
+        PendingHandshakes::default(),
+        Arc::new(Mutex::new(String::new())),
+    );
     for (number, socket) in (0..).zip(accepted(listener.incoming())) {
         if pending.insert(number, &socket).is_err() {
             continue;
         }
         let origins = origins.clone();
         let (network, last, all) = (network.clone(), last.clone(), pending.clone());
-        let spawned = std::thread::Builder::new().name("peer".into()).spawn(move || {
-            let handshake = accept(&network, &origins, &socket);
-            let stayed = all.remove(number);
-            match handshake {
-                Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
-                Ok(_) => {}
-                // The port test of `hotspare push` only connects. A peer that gives up logs its own reason.
-                Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+        let spawned = std::thread::Builder::new()
+            .name("peer".into())
+            .spawn(move || {
+                let handshake = accept(&network, &origins, &socket);
+                let stayed = all.remove(number);
+                match handshake {
+                    Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
+                    Ok(_) => {}
+                    // The port test of `hotspare push` only connects. A peer that gives up logs its own reason.
+                    Err(error)
+                        if matches!(
+                            error.kind(),
+                            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+                        ) => {}
+                    Err(error) => {
+                        let from = socket
+                            .peer_addr()
+                            .map_or("an unknown address".into(), |address| {
+                                address.ip().to_string()
+                            });
+                        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+                        warn_once(
+                            &mut last,
+                            format!("rejected a connection from {from}: {error}"),
+                        );
+                    }
                 }
-                Err(error) => {
-                    let from =
-                        socket.peer_addr().map_or("an unknown address".into(), |address| address.ip().to_string());
-                    let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-                    warn_once(&mut last, format!("rejected a connection from {from}: {error}"));
-                }
-            }
-        });
+            });
         if spawned.is_err() {
             pending.remove(number);
         }
@@ -107,15 +121,25 @@ fn configure_socket(socket: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(TIMEOUT))?;
     // Keepalive timers have a resolution of one second.
     let second = Duration::from_secs(1);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second).with_retries(2))
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new()
+            .with_time(second)
+            .with_interval(second)
+            .with_retries(2),
+    )
 }
 
 /// Performs the handshake and hands the session to the engine. The returned channel closes when the session ends.
-pub(super) fn initiate(network: &PeerNetwork, peer: &Node, socket: TcpStream) -> io::Result<Receiver<SessionEvent>> {
+pub(super) fn initiate(
+    network: &PeerNetwork,
+    peer: &Node,
+    socket: TcpStream,
+) -> io::Result<Receiver<SessionEvent>> {
     configure_socket(&socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let (call, first): (Initiator, _) =
-        stream::initiate(&network.key, &network.cluster, &peer.key, network.volume).map_err(io::Error::other)?;
+        stream::initiate(&network.key, &network.cluster, &peer.key, network.volume)
+            .map_err(io::Error::other)?;
     (&socket).write_all(&first)?;
     let noise = read_frame(&mut &socket)?;
     let (mut seal, unseal, protocol_features) = call.finish(&noise).map_err(io::Error::other)?;
@@ -123,34 +147,52 @@ pub(super) fn initiate(network: &PeerNetwork, peer: &Node, socket: TcpStream) ->
     seal.encrypt(&PeerFeatures::local().first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
     let (call, events) = channel();
-    hand_over(network, socket, (peer.id, seal, unseal, protocol_features), Some(call))?;
+    hand_over(
+        network,
+        socket,
+        (peer.id, seal, unseal, protocol_features),
+        Some(call),
+    )?;
     Ok(events)
 }
 
 /// The result of a handshake: the peer, the session keys and the peer's features.
 type Handshake = (NodeId, Encryptor, Decryptor, PeerFeatures);
 
-fn accept(network: &PeerNetwork, origins: &PeerOrigins, socket: &TcpStream) -> io::Result<Handshake> {
+fn accept(
+    network: &PeerNetwork,
+    origins: &PeerOrigins,
+    socket: &TcpStream,
+) -> io::Result<Handshake> {
     configure_socket(socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let mut head = [0; HEADER_BYTES];
     (&*socket).read_exact(&mut head)?;
-    let (volume, length) = stream::parse_header(&network.cluster, &head).map_err(io::Error::other)?;
+    let (volume, length) =
+        stream::parse_header(&network.cluster, &head).map_err(io::Error::other)?;
     if volume != network.volume || length > 256 {
         return Err(io::Error::other("the handshake is for another volume"));
     }
     let mut noise = vec![0; length];
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
-        stream::respond(&network.key, &network.cluster, volume, &noise).map_err(io::Error::other)?;
+        stream::respond(&network.key, &network.cluster, volume, &noise)
+            .map_err(io::Error::other)?;
     let peer = network.peers.iter().find(|peer| peer.key == key);
     let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
     let first = read_frame(&mut &*socket)?;
     let mut seen = vec![0; first.len()];
-    let length = unseal.decrypt(&first, &mut seen).map_err(io::Error::other)?;
+    let length = unseal
+        .decrypt(&first, &mut seen)
+        .map_err(io::Error::other)?;
     origins.admit(peer, socket.peer_addr()?.ip())?;
-    Ok((peer.id, seal, unseal, PeerFeatures::from_record(&seen[..length])))
+    Ok((
+        peer.id,
+        seal,
+        unseal,
+        PeerFeatures::from_record(&seen[..length]),
+    ))
 }
 
 /// Reads a frame with a two-byte length prefix.
@@ -175,7 +217,12 @@ fn hand_over(
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
     let connection = PeerConnection::new(socket, seal, unseal, protocol_features, call);
     let counts = protocol_features.has_history();
-    network.sender.send(EngineEvent::Connected { peer, session, counts, connection: Box::new(connection) })
+    network.sender.send(EngineEvent::Connected {
+        peer,
+        session,
+        counts,
+        connection: Box::new(connection),
+    })
 }
 
 #[cfg(test)]
@@ -197,6 +244,9 @@ mod tests {
         let _others: Vec<_> = (1..MAX_PENDING_HANDSHAKES as u64).map(&mut meet).collect();
         let _expected = meet(99);
         assert_eq!(silent.read(&mut [0]).unwrap(), 0, "the oldest is evicted");
-        assert_eq!([pending.remove(0), pending.remove(99), pending.remove(99)], [false, true, false]);
+        assert_eq!(
+            [pending.remove(0), pending.remove(99), pending.remove(99)],
+            [false, true, false]
+        );
     }
 }

@@ -37,7 +37,12 @@ pub struct Dialer {
 
 impl Dialer {
     pub fn new(network: Arc<PeerNetwork>, peer: Node) -> Dialer {
-        Dialer { network, peer, chooser: LinkChooser::default(), started: Instant::now() }
+        Dialer {
+            network,
+            peer,
+            chooser: LinkChooser::default(),
+            started: Instant::now(),
+        }
     }
 
     /// Tries the links in turn, for the life of the process.
@@ -51,13 +56,20 @@ impl Dialer {
             for address in addresses {
                 let to = SocketAddr::new(address, self.network.port);
                 let began = Instant::now();
-                match self.connect(address).and_then(|socket| self.run_sessions(socket, &mut link)) {
+                match self
+                    .connect(address)
+                    .and_then(|socket| self.run_sessions(socket, &mut link))
+                {
                     Ok(synced) => {
                         seen.clear();
                         if synced {
                             fast_until = Instant::now() + FAST_RECONNECT_PERIOD;
                         }
-                        failures = if synced { Backoff::default() } else { failures.after(began.elapsed()) };
+                        failures = if synced {
+                            Backoff::default()
+                        } else {
+                            failures.after(began.elapsed())
+                        };
                         let pause = failures.pause(MAX_RECONNECT_DELAY);
                         if !pause.is_zero() {
                             tracing::warn!(
@@ -81,7 +93,11 @@ impl Dialer {
             }
             link = (link + 1) % self.peer.links.len();
             if link == 0 {
-                std::thread::sleep(if Instant::now() < fast_until { FAST_RECONNECT_DELAY } else { RECONNECT_DELAY });
+                std::thread::sleep(if Instant::now() < fast_until {
+                    FAST_RECONNECT_DELAY
+                } else {
+                    RECONNECT_DELAY
+                });
             }
         }
     }
@@ -104,13 +120,20 @@ impl Dialer {
             if self.peer.links.len() < 2 || self.chooser.is_busy(now, bytes) {
                 continue;
             }
-            let Some(links) = self.measurements() else { continue };
+            let Some(links) = self.measurements() else {
+                continue;
+            };
             self.chooser.record_skipped(now, &links[..*link]);
-            let Some(next) = self.chooser.choose(now, *link, &links) else { continue };
+            let Some(next) = self.chooser.choose(now, *link, &links) else {
+                continue;
+            };
             let moved = self.connect_link(next).and_then(|socket| {
                 self.announce_move(&links[*link], &links[next])?;
                 let deadline = Instant::now() + DRAIN_TIMEOUT;
-                while session.recv_timeout(deadline.saturating_duration_since(Instant::now())).is_ok() {}
+                while session
+                    .recv_timeout(deadline.saturating_duration_since(Instant::now()))
+                    .is_ok()
+                {}
                 initiate(&self.network, &self.peer, socket)
             });
             match moved {
@@ -121,12 +144,16 @@ impl Dialer {
                     synced = false;
                 }
                 Err(error) => {
-                    tracing::warn!("cannot move replication to link {}: {error}", links[next].link);
+                    tracing::warn!(
+                        "cannot move replication to link {}: {error}",
+                        links[next].link
+                    );
                     self.chooser.record_failure(now, &links[next]);
                 }
             }
         }
-        self.chooser.record_disconnect(self.started.elapsed(), self.peer.links[*link].to_string());
+        self.chooser
+            .record_disconnect(self.started.elapsed(), self.peer.links[*link].to_string());
         Ok(synced)
     }
 
@@ -141,14 +168,30 @@ impl Dialer {
     /// Returns the state of each configured link, unless the heartbeat daemon does not know them all.
     fn measurements(&self) -> Option<Vec<LinkStatus>> {
         let all = links::query(QUERY_TIMEOUT).ok()?;
-        let find = |name: String| all.iter().find(|link| link.peer == self.peer.name && link.link == name).cloned();
-        self.peer.links.iter().map(|link| find(link.to_string())).collect()
+        let find = |name: String| {
+            all.iter()
+                .find(|link| link.peer == self.peer.name && link.link == name)
+                .cloned()
+        };
+        self.peer
+            .links
+            .iter()
+            .map(|link| find(link.to_string()))
+            .collect()
     }
 
     fn announce_move(&self, from: &LinkStatus, to: &LinkStatus) -> io::Result<()> {
         let problem = from.quality.and_then(|quality| quality.problem());
-        let reason = problem.map(|problem| format!("link {} to {} {problem}", from.link, from.peer));
-        tracing::info!("moving replication to link {}: {}", to.link, reason.as_deref().unwrap_or("it is listed first"));
-        self.network.sender.send(EngineEvent::ChangingLink { peer: self.peer.id, reason })
+        let reason =
+            problem.map(|problem| format!("link {} to {} {problem}", from.link, from.peer));
+        tracing::info!(
+            "moving replication to link {}: {}",
+            to.link,
+            reason.as_deref().unwrap_or("it is listed first")
+        );
+        self.network.sender.send(EngineEvent::ChangingLink {
+            peer: self.peer.id,
+            reason,
+        })
     }
 }

@@ -35,18 +35,24 @@ pub struct ExportListener {
 pub fn listen(listener: UnixListener, state: Arc<ExportListener>) {
     for stream in accepted(listener.incoming()) {
         let state = state.clone();
-        let spawned = std::thread::Builder::new().name("nbd".into()).spawn(move || {
-            let _ = stream.set_read_timeout(Some(TIMEOUT));
-            let served = state.serving.get();
-            let sectors = served.unwrap_or_default();
-            let export = Export { size: state.size.load(Ordering::Acquire), trims: state.trims, sectors };
-            match server_handshake(&mut &stream, export, served.is_some(), Mode::Lending) {
-                Ok(Some(mode)) => drop(state.sender.send(EngineEvent::Client { stream, mode })),
-                Ok(None) => {}
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-                Err(error) => tracing::info!("NBD connection closed: {error}"),
-            }
-        });
+        let spawned = std::thread::Builder::new()
+            .name("nbd".into())
+            .spawn(move || {
+                let _ = stream.set_read_timeout(Some(TIMEOUT));
+                let served = state.serving.get();
+                let sectors = served.unwrap_or_default();
+                let export = Export {
+                    size: state.size.load(Ordering::Acquire),
+                    trims: state.trims,
+                    sectors,
+                };
+                match server_handshake(&mut &stream, export, served.is_some(), Mode::Lending) {
+                    Ok(Some(mode)) => drop(state.sender.send(EngineEvent::Client { stream, mode })),
+                    Ok(None) => {}
+                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+                    Err(error) => tracing::info!("NBD connection closed: {error}"),
+                }
+            });
         if let Err(error) = spawned {
             tracing::warn!("cannot start a thread for an NBD connection: {error}");
         }

@@ -25,12 +25,24 @@ pub fn lend<'a>(
     clients: impl Iterator<Item = (&'a UnixStream, &'a File)>,
     device: Option<usize>,
 ) -> io::Result<()> {
-    let position = device.and_then(|index| u8::try_from(index + 1).ok()).unwrap_or(0);
-    let descriptors: Vec<RawFd> = clients.flat_map(|(socket, log)| [socket.as_raw_fd(), log.as_raw_fd()]).collect();
+    let position = device
+        .and_then(|index| u8::try_from(index + 1).ok())
+        .unwrap_or(0);
+    let descriptors: Vec<RawFd> = clients
+        .flat_map(|(socket, log)| [socket.as_raw_fd(), log.as_raw_fd()])
+        .collect();
     if !descriptors.is_empty() {
-        let (rights, flags) =
-            ([ControlMessage::ScmRights(&descriptors)], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
-        sendmsg::<()>(channel.as_raw_fd(), &[IoSlice::new(&[position])], &rights, flags, None)?;
+        let (rights, flags) = (
+            [ControlMessage::ScmRights(&descriptors)],
+            MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL,
+        );
+        sendmsg::<()>(
+            channel.as_raw_fd(),
+            &[IoSlice::new(&[position])],
+            &rights,
+            flags,
+            None,
+        )?;
     }
     Ok(())
 }
@@ -42,7 +54,10 @@ pub fn lend<'a>(
 #[allow(unsafe_code)]
 pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
     let (mut byte, mut space) = ([0], nix::cmsg_space!([RawFd; 2 * (CONNECTIONS_MAX + 1)]));
-    let (mut data, flags) = ([IoSliceMut::new(&mut byte)], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC);
+    let (mut data, flags) = (
+        [IoSliceMut::new(&mut byte)],
+        MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC,
+    );
     let message = match recvmsg::<()>(channel.as_raw_fd(), &mut data, Some(&mut space), flags) {
         Err(Errno::EAGAIN | Errno::EINTR) => return Ok(Vec::new()),
         Ok(message) if message.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -52,7 +67,10 @@ pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
         return Err(protocol_error("the device server sent no socket"));
     };
     // SAFETY: the kernel has just created these descriptors for this process.
-    let descriptors: Vec<OwnedFd> = descriptors.into_iter().map(|raw| unsafe { OwnedFd::from_raw_fd(raw) }).collect();
+    let descriptors: Vec<OwnedFd> = descriptors
+        .into_iter()
+        .map(|raw| unsafe { OwnedFd::from_raw_fd(raw) })
+        .collect();
     let (mut descriptors, mut connections) = (descriptors.into_iter(), Vec::new());
     while let (Some(socket), Some(log)) = (descriptors.next(), descriptors.next()) {
         let connection = Connection::resume(socket.into(), &log.into())?;

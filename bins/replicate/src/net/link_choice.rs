@@ -36,7 +36,10 @@ fn cost(quality: LinkQuality) -> u64 {
 fn is_good(link: &LinkStatus) -> bool {
     // The raw loss shows a shared fault before this link is declared lossy as well.
     let works = link.state == Health::Alive && link.hears_us && link.loss_percent <= 1;
-    works && link.quality.is_some_and(|quality| quality.problem().is_none())
+    works
+        && link
+            .quality
+            .is_some_and(|quality| quality.problem().is_none())
 }
 
 impl LinkChooser {
@@ -59,7 +62,9 @@ impl LinkChooser {
             Some((_, then)) if *index < current => is_bad && *then <= cost(quality) * 2,
             Some((_, then)) => is_bad && *then < cost(quality) / 4,
         };
-        (0..links.len()).filter(|index| *index != current && is_good(&links[*index])).find(is_better)
+        (0..links.len())
+            .filter(|index| *index != current && is_good(&links[*index]))
+            .find(is_better)
     }
 
     /// Records the links that a reconnect has passed over, so that replication returns to them too.
@@ -70,7 +75,8 @@ impl LinkChooser {
     }
 
     pub fn record_move(&mut self, now: Duration, from: &LinkStatus) {
-        self.left.insert(from.link.clone(), (now, from.quality.map_or(0, cost)));
+        self.left
+            .insert(from.link.clone(), (now, from.quality.map_or(0, cost)));
         self.trial_left = TRIAL_SECONDS;
     }
 
@@ -78,7 +84,8 @@ impl LinkChooser {
     /// are bad, because heartbeats do not show every fault, such as a path that drops large packets.
     pub fn record_disconnect(&mut self, now: Duration, link: String) {
         let is_on_trial = std::mem::take(&mut self.trial_left) > 0;
-        self.left.insert(link, (now, if is_on_trial { u64::MAX } else { 0 }));
+        self.left
+            .insert(link, (now, if is_on_trial { u64::MAX } else { 0 }));
     }
 
     /// Records that a link carries heartbeats but accepts no connection, as behind a firewall.
@@ -91,11 +98,22 @@ impl LinkChooser {
 mod tests {
     use super::*;
 
-    const GOOD: LinkQuality = LinkQuality { loss_percent: None, round_trip_usec: Some(200), slow: false };
-    const LOSSY: LinkQuality = LinkQuality { loss_percent: Some(20), ..GOOD };
+    const GOOD: LinkQuality = LinkQuality {
+        loss_percent: None,
+        round_trip_usec: Some(200),
+        slow: false,
+    };
+    const LOSSY: LinkQuality = LinkQuality {
+        loss_percent: Some(20),
+        ..GOOD
+    };
 
     fn slow(milliseconds: u64) -> LinkQuality {
-        LinkQuality { round_trip_usec: Some(milliseconds * 1000), slow: true, ..GOOD }
+        LinkQuality {
+            round_trip_usec: Some(milliseconds * 1000),
+            slow: true,
+            ..GOOD
+        }
     }
 
     fn links(qualities: [LinkQuality; 2]) -> [LinkStatus; 2] {
@@ -112,7 +130,13 @@ mod tests {
         let mut moves = Vec::new();
         for now in (0..minutes).map(|minute| Duration::from_secs(minute * 60)) {
             let current = moves.last().copied().unwrap_or(0);
-            let links = links([0, 1].map(|index| if index == current { in_use[index] } else { GOOD }));
+            let links = links([0, 1].map(|index| {
+                if index == current {
+                    in_use[index]
+                } else {
+                    GOOD
+                }
+            }));
             if let Some(next) = chooser.choose(now, current, &links) {
                 chooser.record_move(now, &links[current]);
                 moves.push(next);
@@ -127,7 +151,11 @@ mod tests {
         assert_eq!(moves([LOSSY, GOOD], 59), [1]);
         assert_eq!(moves([slow(500), slow(20)], 59), [1]);
         assert_eq!(moves([slow(50), slow(40)], 59), [1, 0]);
-        assert_eq!(moves([slow(50), GOOD], 119), [1, 0, 1], "the first link is tried again after an hour");
+        assert_eq!(
+            moves([slow(50), GOOD], 119),
+            [1, 0, 1],
+            "the first link is tried again after an hour"
+        );
     }
 
     #[test]
@@ -147,7 +175,10 @@ mod tests {
         }
         let links = links([LOSSY, GOOD]);
         chooser.record_failure(Duration::ZERO, &links[1]);
-        assert_eq!([MEMORY / 2, MEMORY].map(|now| chooser.choose(now, 0, &links)), [None, Some(1)]);
+        assert_eq!(
+            [MEMORY / 2, MEMORY].map(|now| chooser.choose(now, 0, &links)),
+            [None, Some(1)]
+        );
     }
 
     #[test]
@@ -198,7 +229,8 @@ mod tests {
     fn a_saturated_fast_link_is_busy() {
         let mut chooser = LinkChooser::default();
         let traffic = [(0, 1_000_000), (1, 110_000_000), (20, 4096), (40, 4096)];
-        let busy = traffic.map(|(seconds, bytes)| chooser.is_busy(Duration::from_secs(seconds), bytes));
+        let busy =
+            traffic.map(|(seconds, bytes)| chooser.is_busy(Duration::from_secs(seconds), bytes));
         assert_eq!(busy, [false, true, true, false]);
     }
 }

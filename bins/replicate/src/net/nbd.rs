@@ -81,18 +81,27 @@ pub fn server_handshake(
     offered: Mode,
 ) -> io::Result<Option<Mode>> {
     let mut mode = Mode::Requests;
-    let info = [export.size.to_be_bytes().as_slice(), &export.flags().to_be_bytes()].concat();
+    let info = [
+        export.size.to_be_bytes().as_slice(),
+        &export.flags().to_be_bytes(),
+    ]
+    .concat();
     wire.write_all(b"NBDMAGICIHAVEOPT")?;
     wire.write_all(&(1_u16 | 2).to_be_bytes())?;
     let client = u32::from_be_bytes(read_array(wire)?);
     if client & 1 == 0 {
-        return Err(protocol_error("the NBD client does not support fixed newstyle negotiation"));
+        return Err(protocol_error(
+            "the NBD client does not support fixed newstyle negotiation",
+        ));
     }
     loop {
         if read_array::<8>(wire)? != *b"IHAVEOPT" {
             return Err(protocol_error("bad magic in an NBD option"));
         }
-        let [option, length] = [u32::from_be_bytes(read_array(wire)?), u32::from_be_bytes(read_array(wire)?)];
+        let [option, length] = [
+            u32::from_be_bytes(read_array(wire)?),
+            u32::from_be_bytes(read_array(wire)?),
+        ];
         if length > 4096 {
             return Err(protocol_error("an NBD option is too long"));
         }
@@ -119,13 +128,24 @@ pub fn server_handshake(
                 option_reply(wire, option, 2, &[0; 4])?;
                 option_reply(wire, option, 1, &[])?;
             }
-            6 | 7 if !serving => option_reply(wire, option, 0x8000_0006, b"the volume is not served on this node")?,
+            6 | 7 if !serving => option_reply(
+                wire,
+                option,
+                0x8000_0006,
+                b"the volume is not served on this node",
+            )?,
             6 | 7 => {
                 option_reply(wire, option, 3, &[[0, 0].as_slice(), &info].concat())?;
                 // Minimum, preferred and maximum block size.
-                let sizes = [export.sectors.logical(), export.sectors.physical(), DATA_MAX];
-                let sizes: Vec<u8> =
-                    [0, 3].into_iter().chain(sizes.iter().flat_map(|size| size.to_be_bytes())).collect();
+                let sizes = [
+                    export.sectors.logical(),
+                    export.sectors.physical(),
+                    DATA_MAX,
+                ];
+                let sizes: Vec<u8> = [0, 3]
+                    .into_iter()
+                    .chain(sizes.iter().flat_map(|size| size.to_be_bytes()))
+                    .collect();
                 option_reply(wire, option, 3, &sizes)?;
                 option_reply(wire, option, 1, &[])?;
                 if option == 7 {
@@ -148,7 +168,11 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
     }
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
     let [flags, lend, go, length] = [flags, LEND_OPTION, 7, 6].map(u32::to_be_bytes);
-    let lend = if wanted == Mode::Lending { [b"IHAVEOPT".as_slice(), &lend, &[0; 4]].concat() } else { Vec::new() };
+    let lend = if wanted == Mode::Lending {
+        [b"IHAVEOPT".as_slice(), &lend, &[0; 4]].concat()
+    } else {
+        Vec::new()
+    };
     wire.write_all(&[flags.as_slice(), &lend, b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
     let (mut export, mut sectors, mut mode) = (None, SectorSizes::default(), Mode::Requests);
     loop {
@@ -162,15 +186,31 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
         match (word(12), export) {
             (1, _) if word(8) == LEND_OPTION => mode = Mode::Lending,
             _ if word(8) == LEND_OPTION => {} // an earlier release
-            (1, Some((size, trims))) => return Ok((Export { size, trims, sectors }, mode)),
+            (1, Some((size, trims))) => {
+                return Ok((
+                    Export {
+                        size,
+                        trims,
+                        sectors,
+                    },
+                    mode,
+                ));
+            }
             (3, _) if data.starts_with(&[0, 0]) => {
-                let Some((size, flags)) = data[2..].split_first_chunk() else { continue };
-                let trims = flags.first_chunk().is_some_and(|flags| u16::from_be_bytes(*flags) & TRIM != 0);
+                let Some((size, flags)) = data[2..].split_first_chunk() else {
+                    continue;
+                };
+                let trims = flags
+                    .first_chunk()
+                    .is_some_and(|flags| u16::from_be_bytes(*flags) & TRIM != 0);
                 export = Some((u64::from_be_bytes(*size), trims));
             }
             (3, _) if data.starts_with(&[0, 3]) => {
-                let [logical, physical, _] = data[2..].as_chunks().0 else { continue };
-                let info = SectorSizes::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
+                let [logical, physical, _] = data[2..].as_chunks().0 else {
+                    continue;
+                };
+                let info =
+                    SectorSizes::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
                 sectors = info.unwrap_or_default(); // the first release reports its block size here
             }
             (3, _) => {}
@@ -199,18 +239,36 @@ pub struct RequestHeader {
 impl RequestHeader {
     /// Returns the payload length.
     pub fn data(&self) -> u64 {
-        if matches!(self.op, Some(Op::Write { what: WriteKind::Data, .. })) { self.range.len } else { 0 }
+        if matches!(
+            self.op,
+            Some(Op::Write {
+                what: WriteKind::Data,
+                ..
+            })
+        ) {
+            self.range.len
+        } else {
+            0
+        }
     }
 
     /// Returns the memory that the request needs until it is answered.
     pub fn memory_cost(&self) -> u64 {
-        if self.op == Some(Op::Read) { self.range.len } else { self.data() }
+        if self.op == Some(Op::Read) {
+            self.range.len
+        } else {
+            self.data()
+        }
     }
 
     /// Returns the error code to report if the request fails on a volume of `size` bytes.
     pub fn failure(&self, size: u64) -> u32 {
         let aligned = self.range.at.is_multiple_of(SECTOR) && self.range.len.is_multiple_of(SECTOR);
-        let past = self.range.at.checked_add(self.range.len).is_none_or(|end| end > size);
+        let past = self
+            .range
+            .at
+            .checked_add(self.range.len)
+            .is_none_or(|end| end > size);
         match self.op {
             Some(Op::Flush) => FAILED,
             Some(_) if self.range.len > 0 && aligned && !past => FAILED,
@@ -221,8 +279,16 @@ impl RequestHeader {
 
     /// Splits the request into ranges for the engine.
     pub fn segments(&self) -> Vec<Range> {
-        let limit = if self.data() > 0 { DATA_SEGMENT_LEN } else { SEGMENT_LEN };
-        if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { split(self.range, limit) }
+        let limit = if self.data() > 0 {
+            DATA_SEGMENT_LEN
+        } else {
+            SEGMENT_LEN
+        };
+        if self.op == Some(Op::Flush) {
+            vec![Range { at: 0, len: 0 }]
+        } else {
+            split(self.range, limit)
+        }
     }
 }
 
@@ -236,7 +302,11 @@ pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader
         return Err(protocol_error("bad magic in an NBD request"));
     }
     let [flags, kind] = [4, 6].map(|at| u16::from_be_bytes([head[at], head[at + 1]]));
-    let (handle, at, length) = (word(8), word(16), u32::from_be_bytes(head[24..].try_into().expect("four")));
+    let (handle, at, length) = (
+        word(8),
+        word(16),
+        u32::from_be_bytes(head[24..].try_into().expect("four")),
+    );
     let (durable, keeps_space) = (flags & 1 != 0, flags & NO_HOLE != 0);
     let write = |what| Some(Op::Write { what, durable });
     let op = match kind {
@@ -249,9 +319,19 @@ pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader
         6 => write(WriteKind::Discard), // discarded ranges read as zeros
         _ => None,
     };
-    let header = RequestHeader { handle, op, range: Range { at, len: u64::from(length) }, trims: kind == 4 };
+    let header = RequestHeader {
+        handle,
+        op,
+        range: Range {
+            at,
+            len: u64::from(length),
+        },
+        trims: kind == 4,
+    };
     if header.memory_cost() > u64::from(DATA_MAX) {
-        return Err(protocol_error(format!("NBD request of {length} bytes exceeds the limit of {DATA_MAX}")));
+        return Err(protocol_error(format!(
+            "NBD request of {length} bytes exceeds the limit of {DATA_MAX}"
+        )));
     }
     Ok(Some(header))
 }
@@ -267,9 +347,16 @@ pub fn answer(handle: u64, error: u32) -> [u8; 16] {
 
 /// Splits a range into segments of at most `limit` bytes.
 fn split(range: Range, limit: u64) -> Vec<Range> {
-    let Some(end) = range.at.checked_add(range.len) else { return vec![range] }; // the engine rejects it
+    let Some(end) = range.at.checked_add(range.len) else {
+        return vec![range];
+    }; // the engine rejects it
     let starts = (range.at..end).step_by(usize::try_from(limit).expect("small"));
-    starts.map(|at| Range { at, len: limit.min(end - at) }).collect()
+    starts
+        .map(|at| Range {
+            at,
+            len: limit.min(end - at),
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -277,8 +364,19 @@ pub mod testing {
     /// Encodes a request without flags.
     pub fn request(kind: u16, handle: u64, at: u64, length: u32, data: &[u8]) -> Vec<u8> {
         let magic = super::REQUEST_MAGIC.to_be_bytes();
-        let head = [magic.as_slice(), &[0, 0], &kind.to_be_bytes(), &handle.to_be_bytes()];
-        [head.concat().as_slice(), &at.to_be_bytes(), &length.to_be_bytes(), data].concat()
+        let head = [
+            magic.as_slice(),
+            &[0, 0],
+            &kind.to_be_bytes(),
+            &handle.to_be_bytes(),
+        ];
+        [
+            head.concat().as_slice(),
+            &at.to_be_bytes(),
+            &length.to_be_bytes(),
+            data,
+        ]
+        .concat()
     }
 }
 
@@ -288,10 +386,16 @@ mod tests {
 
     #[test]
     fn handshake_returns_the_export_or_an_error() {
-        let export = Export { size: 12345, trims: false, sectors: SectorSizes::new(4096, 16384).unwrap() };
+        let export = Export {
+            size: 12345,
+            trims: false,
+            sectors: SectorSizes::new(4096, 16384).unwrap(),
+        };
         let meet = |serving, offered, wanted| {
             let (client, server) = UnixStream::pair().unwrap();
-            let greeting = std::thread::spawn(move || server_handshake(&mut &server, export, serving, offered));
+            let greeting = std::thread::spawn(move || {
+                server_handshake(&mut &server, export, serving, offered)
+            });
             let joined = client_handshake(&mut &client, wanted);
             drop(client);
             (joined, greeting.join().unwrap())
@@ -302,39 +406,89 @@ mod tests {
             (Mode::Requests, Mode::Lending, Mode::Requests),
         ] {
             let (joined, greeted) = meet(true, offered, wanted);
-            assert_eq!((joined.unwrap(), greeted.unwrap()), ((export, mode), Some(mode)));
+            assert_eq!(
+                (joined.unwrap(), greeted.unwrap()),
+                ((export, mode), Some(mode))
+            );
         }
         let (joined, greeted) = meet(false, Mode::Lending, Mode::Lending);
-        assert_eq!(joined.unwrap_err().to_string(), "the volume is not served on this node");
-        assert!(greeted.is_err(), "the client disconnected during negotiation");
+        assert_eq!(
+            joined.unwrap_err().to_string(),
+            "the volume is not served on this node"
+        );
+        assert!(
+            greeted.is_err(),
+            "the client disconnected during negotiation"
+        );
     }
 
     #[test]
     fn failed_requests_get_the_right_error_code() {
         let request = |flags: u16, kind: u16, at: u64, length: u32| {
             let words = [flags.to_be_bytes(), kind.to_be_bytes()].concat();
-            let head =
-                [&REQUEST_MAGIC.to_be_bytes(), words.as_slice(), &[0; 8], &at.to_be_bytes(), &length.to_be_bytes()];
-            parse_request(head.concat().first_chunk().unwrap()).unwrap().unwrap()
+            let head = [
+                &REQUEST_MAGIC.to_be_bytes(),
+                words.as_slice(),
+                &[0; 8],
+                &at.to_be_bytes(),
+                &length.to_be_bytes(),
+            ];
+            parse_request(head.concat().first_chunk().unwrap())
+                .unwrap()
+                .unwrap()
         };
         let failure = |kind, at, length| request(0, kind, at, length).failure(8192);
-        assert_eq!([failure(0, 0, 512), failure(1, 4096, 4096), failure(3, 0, 0)], [FAILED; 3], "valid requests");
-        assert_eq!([failure(1, 8192, 512), failure(6, 4096, 8192), failure(1, u64::MAX - 511, 1024)], [NO_SPACE; 3]);
-        assert_eq!([failure(0, 8192, 512), failure(4, 8192, 512)], [INVALID; 2], "read or trim past the end");
-        assert_eq!([failure(1, 1, 512), failure(0, 0, 7), failure(1, 0, 0), failure(9, 0, 512)], [INVALID; 4]);
+        assert_eq!(
+            [failure(0, 0, 512), failure(1, 4096, 4096), failure(3, 0, 0)],
+            [FAILED; 3],
+            "valid requests"
+        );
+        assert_eq!(
+            [
+                failure(1, 8192, 512),
+                failure(6, 4096, 8192),
+                failure(1, u64::MAX - 511, 1024)
+            ],
+            [NO_SPACE; 3]
+        );
+        assert_eq!(
+            [failure(0, 8192, 512), failure(4, 8192, 512)],
+            [INVALID; 2],
+            "read or trim past the end"
+        );
+        assert_eq!(
+            [
+                failure(1, 1, 512),
+                failure(0, 0, 7),
+                failure(1, 0, 0),
+                failure(9, 0, 512)
+            ],
+            [INVALID; 4]
+        );
         let what = |flags, kind| request(flags, kind, 0, 512).op;
         let write = |what, durable| Some(Op::Write { what, durable });
         assert_eq!(what(NO_HOLE | 1, 6), write(WriteKind::Zeroes, true));
-        assert_eq!([what(0, 6), what(0, 4)], [write(WriteKind::Discard, false); 2]);
+        assert_eq!(
+            [what(0, 6), what(0, 4)],
+            [write(WriteKind::Discard, false); 2]
+        );
     }
 
     #[test]
     fn only_writes_with_data_get_short_segments() {
         let count = |kind| {
             let request = testing::request(kind, 1, 0, 4 << 20, &[]);
-            parse_request(request.first_chunk().unwrap()).unwrap().unwrap().segments().len()
+            parse_request(request.first_chunk().unwrap())
+                .unwrap()
+                .unwrap()
+                .segments()
+                .len()
         };
-        assert_eq!([0, 1, 4, 6].map(count), [1, 32, 1, 1], "read, write, trim and zeroing");
+        assert_eq!(
+            [0, 1, 4, 6].map(count),
+            [1, 32, 1, 1],
+            "read, write, trim and zeroing"
+        );
     }
 
     #[test]
@@ -342,7 +496,10 @@ mod tests {
         let range = |at, len| Range { at, len };
         let split = |range| split(range, SEGMENT_LEN);
         assert_eq!(split(range(512, 1024)), [range(512, 1024)]);
-        assert_eq!(split(range(4096, SEGMENT_LEN + 512)), [range(4096, SEGMENT_LEN), range(4096 + SEGMENT_LEN, 512)]);
+        assert_eq!(
+            split(range(4096, SEGMENT_LEN + 512)),
+            [range(4096, SEGMENT_LEN), range(4096 + SEGMENT_LEN, 512)]
+        );
         assert_eq!(split(range(0, 0)), []);
         assert_eq!(split(range(u64::MAX - 5, 100)), [range(u64::MAX - 5, 100)]);
     }

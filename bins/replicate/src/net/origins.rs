@@ -17,7 +17,12 @@ impl PeerOrigins {
     pub fn admit(&self, peer: &Node, source: IpAddr) -> io::Result<()> {
         let source = source.to_canonical();
         let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if peer.links.iter().flat_map(resolver::cached).any(|link| link == source) {
+        if peer
+            .links
+            .iter()
+            .flat_map(resolver::cached)
+            .any(|link| link == source)
+        {
             origins.insert(peer.id, source);
         } else if let Some(original) = origins.get(&peer.id) {
             let name = &peer.name;
@@ -37,11 +42,18 @@ mod tests {
 
     #[test]
     fn another_address_is_refused_once_the_peer_has_used_its_link() {
-        let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
+        let config = Config::parse(
+            "volume.kdl",
+            include_str!("../../../../kdl-examples/volume.kdl"),
+        )
+        .unwrap();
         let peer = &config.nodes[0];
         let link = resolver::cached(&peer.links[0])[0];
         let other = IpAddr::from([203, 0, 113, 99]);
         let origins = PeerOrigins::default();
-        assert_eq!([other, link, other, link].map(|it| origins.admit(peer, it).is_ok()), [true, true, false, true]);
+        assert_eq!(
+            [other, link, other, link].map(|it| origins.admit(peer, it).is_ok()),
+            [true, true, false, true]
+        );
     }
 }

@@ -4,7 +4,9 @@ use crate::buffer::Shared;
 use crate::net::inbox::Inbox;
 use crate::net::sockets::{Interest, Poll, SendQueue};
 use hotspare_core::Checkpoint;
-use hotspare_volume::codec::{Message, decode, encode_to_primary, encode_to_replica, encode_without_checksums};
+use hotspare_volume::codec::{
+    Message, decode, encode_to_primary, encode_to_replica, encode_without_checksums,
+};
 use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::{HOLE, SectorSizes, ToPrimary, ToReplica};
 use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
@@ -81,30 +83,42 @@ impl PeerConnection {
             );
         }
         // An older release would hash the whole range. One sector is enough for it to report a mismatch.
-        if let ToReplica::Check { range, digest: HOLE, .. } = &mut message
+        if let ToReplica::Check {
+            range,
+            digest: HOLE,
+            ..
+        } = &mut message
             && !self.protocol_features.finds_holes()
         {
             range.len = SECTOR;
         }
         // Flush progress only lets the peer clear bits, so it shares a packet with the next message.
         self.urgent |= match &message {
-            ToReplica::Durable(progress) => std::mem::replace(&mut self.checkpoint, progress.noted) != progress.noted,
+            ToReplica::Durable(progress) => {
+                std::mem::replace(&mut self.checkpoint, progress.noted) != progress.noted
+            }
             _ => true,
         };
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         self.traffic += bytes.len() as u64;
-        let encode =
-            if self.protocol_features.needs_checksums() { encode_to_replica } else { encode_without_checksums };
+        let encode = if self.protocol_features.needs_checksums() {
+            encode_to_replica
+        } else {
+            encode_without_checksums
+        };
         let head = encode(&message, bytes);
         self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
-        if matches!(message, ToPrimary::Retained { .. }) && !self.protocol_features.accepts_retained_report() {
+        if matches!(message, ToPrimary::Retained { .. })
+            && !self.protocol_features.accepts_retained_report()
+        {
             return; // an older release would close the connection, and compares all dirty blocks anyway
         }
-        self.seal.encrypt(&encode_to_primary(message), self.out.tail());
+        self.seal
+            .encrypt(&encode_to_primary(message), self.out.tail());
         self.urgent = true;
     }
 
@@ -142,7 +156,10 @@ impl PeerConnection {
 
     /// Returns the peer's address.
     pub fn address(&self) -> Option<IpAddr> {
-        self.socket.peer_addr().ok().map(|address| address.ip().to_canonical())
+        self.socket
+            .peer_addr()
+            .ok()
+            .map(|address| address.ip().to_canonical())
     }
 
     /// Sends queued messages on a best-effort basis before closing.
@@ -162,7 +179,14 @@ impl PeerConnection {
         let writes = !self.out.is_empty();
         self.urgent = writes;
         if std::mem::replace(&mut self.writes, writes) != writes {
-            poll.change(&self.socket, number, Interest { reads: true, writes })?;
+            poll.change(
+                &self.socket,
+                number,
+                Interest {
+                    reads: true,
+                    writes,
+                },
+            )?;
         }
         Ok(())
     }

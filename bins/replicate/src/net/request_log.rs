@@ -88,7 +88,9 @@ impl RequestLog {
         }
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: this creates a new mapping, which aliases nothing that is in use.
-        Ok(RequestLog(unsafe { mmap(ptr::null_mut(), LENGTH, access, MapFlags::SHARED, file, 0) }?.cast()))
+        Ok(RequestLog(
+            unsafe { mmap(ptr::null_mut(), LENGTH, access, MapFlags::SHARED, file, 0) }?.cast(),
+        ))
     }
 
     /// Allocates the first bytes of each area without changing them, so that requests never wait for memory.
@@ -98,7 +100,13 @@ impl RequestLog {
     pub fn reserve(&self, input: usize, output: usize) -> io::Result<()> {
         for (area, length) in [input, input, output].into_iter().enumerate() {
             // SAFETY: the range is within the mapping, and its content is not accessed.
-            unsafe { madvise(self.start_of(area).cast(), length.min(AREA), Advice::LinuxPopulateWrite) }?;
+            unsafe {
+                madvise(
+                    self.start_of(area).cast(),
+                    length.min(AREA),
+                    Advice::LinuxPopulateWrite,
+                )
+            }?;
         }
         Ok(())
     }
@@ -106,7 +114,9 @@ impl RequestLog {
     /// Reserves what a kernel device uses. The engine repeats this for its own mapping, whose page tables need memory too.
     pub fn reserve_for_device(&self) {
         if let Err(error) = self.reserve(2 * LENT_BYTES + KERNEL_REQUEST, KERNEL_REQUEST) {
-            tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
+            tracing::warn!(
+                "cannot preallocate memory, so writes may stall under memory pressure: {error}"
+            );
         }
     }
 
@@ -130,9 +140,20 @@ impl RequestLog {
     }
 
     pub fn positions(&self) -> Positions {
-        let Slot { positions, receive, send } = &self.header().slots[self.current()];
-        let (received, sent) = (positions.received + receive.msg_len as usize, positions.sent + send.msg_len as usize);
-        Positions { received, sent, ..*positions }
+        let Slot {
+            positions,
+            receive,
+            send,
+        } = &self.header().slots[self.current()];
+        let (received, sent) = (
+            positions.received + receive.msg_len as usize,
+            positions.sent + send.msg_len as usize,
+        );
+        Positions {
+            received,
+            sent,
+            ..*positions
+        }
     }
 
     /// Replaces the positions atomically, after all earlier changes to the log and before all later ones.
@@ -162,7 +183,10 @@ impl RequestLog {
     pub fn copy_input(&mut self, area: usize, span: Range<usize>, to: usize) {
         // SAFETY: both areas are within the mapping, and `self` is borrowed exclusively.
         let both = unsafe { std::slice::from_raw_parts_mut(self.start_of(0), 2 * AREA) };
-        both.copy_within(area * AREA + span.start..area * AREA + span.end, (area ^ 1) * AREA + to);
+        both.copy_within(
+            area * AREA + span.start..area * AREA + span.end,
+            (area ^ 1) * AREA + to,
+        );
     }
 
     /// Appends up to `most` bytes from `socket` to the input, and returns their number.
@@ -172,7 +196,10 @@ impl RequestLog {
     pub fn receive(&mut self, socket: &UnixStream, most: usize) -> io::Result<usize> {
         let Positions { area, received, .. } = self.positions();
         self.transfer(area, received..received + most, |slot, place| {
-            (slot.receive.msg_hdr.msg_iov, slot.receive.msg_hdr.msg_iovlen) = (place, 1);
+            (
+                slot.receive.msg_hdr.msg_iov,
+                slot.receive.msg_hdr.msg_iovlen,
+            ) = (place, 1);
             let (call, flags) = (&raw mut slot.receive, libc::MSG_DONTWAIT as _);
             // SAFETY: the message names one buffer within the mapping, and its other fields are zero.
             unsafe { libc::recvmmsg(socket.as_raw_fd(), call, 1, flags, ptr::null_mut()) }
@@ -202,8 +229,15 @@ impl RequestLog {
     ) -> io::Result<()> {
         self.commit(self.positions()); // the call overwrites the length of the previous one
         let place = &mut self.input_mut(area)[span];
-        let mut place = libc::iovec { iov_base: place.as_mut_ptr().cast(), iov_len: place.len() };
-        if call(self.slot_mut(self.current()), &raw mut place) < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+        let mut place = libc::iovec {
+            iov_base: place.as_mut_ptr().cast(),
+            iov_len: place.len(),
+        };
+        if call(self.slot_mut(self.current()), &raw mut place) < 0 {
+            Err(io::Error::last_os_error())
+        } else {
+            Ok(())
+        }
     }
 }
 

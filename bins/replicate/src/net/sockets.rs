@@ -35,7 +35,11 @@ pub struct RecvBuffer {
 
 impl RecvBuffer {
     pub fn new() -> RecvBuffer {
-        RecvBuffer { bytes: vec![0; RECV_BUFFER_LEN], start: 0, end: 0 }
+        RecvBuffer {
+            bytes: vec![0; RECV_BUFFER_LEN],
+            start: 0,
+            end: 0,
+        }
     }
 
     pub fn rest(&self) -> &[u8] {
@@ -66,7 +70,10 @@ impl RecvBuffer {
     /// Marks `length` bytes of the free space as received.
     pub fn commit(&mut self, length: usize) {
         self.end += length;
-        assert!(self.end <= self.bytes.len(), "committed more than was reserved");
+        assert!(
+            self.end <= self.bytes.len(),
+            "committed more than was reserved"
+        );
     }
 
     /// Reads once. Returns whether more data may be available.
@@ -74,7 +81,9 @@ impl RecvBuffer {
     /// # Errors
     /// Returns socket errors, and [`io::ErrorKind::UnexpectedEof`] if the peer has closed the connection.
     pub fn fill(&mut self, from: &mut impl Read) -> io::Result<bool> {
-        let Some(length) = read_some(from, self.reserve(RECORD))? else { return Ok(false) };
+        let Some(length) = read_some(from, self.reserve(RECORD))? else {
+            return Ok(false);
+        };
         self.commit(length);
         Ok(self.end == self.bytes.len()) // a short read has drained the socket
     }
@@ -136,9 +145,11 @@ impl SendQueue {
 
     /// Returns a buffer at the end of the queue to append to.
     pub fn tail(&mut self) -> &mut Vec<u8> {
-        let fits = matches!(self.chunks.back(), Some(Chunk::Owned(bytes)) if bytes.len() < COALESCE_MAX);
+        let fits =
+            matches!(self.chunks.back(), Some(Chunk::Owned(bytes)) if bytes.len() < COALESCE_MAX);
         if !fits {
-            self.chunks.push_back(Chunk::Owned(std::mem::take(&mut self.spare)));
+            self.chunks
+                .push_back(Chunk::Owned(std::mem::take(&mut self.spare)));
         }
         match self.chunks.back_mut() {
             Some(Chunk::Owned(bytes)) => bytes,
@@ -158,8 +169,12 @@ impl SendQueue {
     pub fn flush(&mut self, to: &mut impl Write) -> io::Result<()> {
         self.unflushed = 0;
         while !self.chunks.is_empty() {
-            let mut slices: Vec<IoSlice<'_>> =
-                self.chunks.iter().take(SLICES).map(|chunk| IoSlice::new(chunk.bytes())).collect();
+            let mut slices: Vec<IoSlice<'_>> = self
+                .chunks
+                .iter()
+                .take(SLICES)
+                .map(|chunk| IoSlice::new(chunk.bytes()))
+                .collect();
             let mut slices = slices.as_mut_slice();
             IoSlice::advance_slices(&mut slices, self.sent);
             match to.write_vectored(slices) {
@@ -184,7 +199,11 @@ impl SendQueue {
 
     fn advance(&mut self, length: usize) {
         self.sent += length;
-        while let Some(first) = self.chunks.front().map(|chunk| chunk.bytes().len()).filter(|first| *first <= self.sent)
+        while let Some(first) = self
+            .chunks
+            .front()
+            .map(|chunk| chunk.bytes().len())
+            .filter(|first| *first <= self.sent)
         {
             self.sent -= first;
             if let Some(Chunk::Owned(mut bytes)) = self.chunks.pop_front()
@@ -205,7 +224,10 @@ pub struct EventSender<T> {
 
 impl<T> Clone for EventSender<T> {
     fn clone(&self) -> EventSender<T> {
-        EventSender { events: self.events.clone(), waker: self.waker.clone() }
+        EventSender {
+            events: self.events.clone(),
+            waker: self.waker.clone(),
+        }
     }
 }
 
@@ -213,7 +235,9 @@ impl<T> EventSender<T> {
     /// # Errors
     /// Fails if the loop has exited.
     pub fn send(&self, events: T) -> io::Result<()> {
-        self.events.send(events).map_err(|_| io::Error::other("the event loop has exited"))?;
+        self.events
+            .send(events)
+            .map_err(|_| io::Error::other("the event loop has exited"))?;
         self.waker.write(1).map_err(io::Error::from)?;
         Ok(())
     }
@@ -240,7 +264,8 @@ impl Registration {
     /// Returns epoll errors.
     pub fn change(&mut self, interest: Interest) -> io::Result<()> {
         if std::mem::replace(&mut self.interest, interest) != interest {
-            self.epoll.modify(&self.socket, &mut interest.event(self.number))?;
+            self.epoll
+                .modify(&self.socket, &mut interest.event(self.number))?;
         }
         Ok(())
     }
@@ -260,7 +285,10 @@ pub struct Interest {
 }
 
 impl Interest {
-    pub const READ: Interest = Interest { reads: true, writes: false };
+    pub const READ: Interest = Interest {
+        reads: true,
+        writes: false,
+    };
 
     fn event(self, number: u64) -> EpollEvent {
         let mut flags = EpollFlags::empty();
@@ -279,13 +307,27 @@ impl Poll {
     /// # Errors
     /// Fails if no file descriptor is available.
     pub fn new<T>() -> io::Result<(Poll, EventSender<T>, Receiver<T>)> {
-        let waker = Arc::new(EventFd::from_value_and_flags(0, EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
+        let waker = Arc::new(EventFd::from_value_and_flags(
+            0,
+            EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC,
+        )?);
         let epoll = Arc::new(Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?);
         let spins = std::thread::available_parallelism().is_ok_and(|count| count.get() > 1);
-        let poll = Poll { epoll, waker: waker.clone(), busy_poll: spins.then(Cell::default) };
+        let poll = Poll {
+            epoll,
+            waker: waker.clone(),
+            busy_poll: spins.then(Cell::default),
+        };
         poll.add(&*waker, WAKER)?;
         let (sender, events) = channel();
-        Ok((poll, EventSender { events: sender, waker }, events))
+        Ok((
+            poll,
+            EventSender {
+                events: sender,
+                waker,
+            },
+            events,
+        ))
     }
 
     /// Registers `what` for readability under the token `number`.
@@ -293,7 +335,9 @@ impl Poll {
     /// # Errors
     /// Returns epoll errors.
     pub fn add(&self, what: impl AsFd, number: u64) -> io::Result<()> {
-        Ok(self.epoll.add(what, EpollEvent::new(EpollFlags::EPOLLIN, number))?)
+        Ok(self
+            .epoll
+            .add(what, EpollEvent::new(EpollFlags::EPOLLIN, number))?)
     }
 
     /// Changes the events that `what` is polled for.
@@ -308,17 +352,30 @@ impl Poll {
     ///
     /// # Errors
     /// Returns epoll errors.
-    pub fn register(&self, socket: impl AsFd, number: u64, interest: Interest) -> io::Result<Registration> {
+    pub fn register(
+        &self,
+        socket: impl AsFd,
+        number: u64,
+        interest: Interest,
+    ) -> io::Result<Registration> {
         let socket = socket.as_fd().try_clone_to_owned()?;
         self.epoll.add(&socket, interest.event(number))?;
-        Ok(Registration { epoll: self.epoll.clone(), socket, number, interest })
+        Ok(Registration {
+            epoll: self.epoll.clone(),
+            socket,
+            number,
+            interest,
+        })
     }
 
     /// Waits up to `limit` and stores the tokens of the ready descriptors in `ready`.
     pub fn wait(&self, limit: Duration, ready: &mut Vec<u64>) {
         ready.clear();
         let least = Duration::from_millis(u64::from(!limit.is_zero()));
-        let (waits, limit) = (!limit.is_zero(), EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO));
+        let (waits, limit) = (
+            !limit.is_zero(),
+            EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO),
+        );
         let mut events = [EpollEvent::empty(); 32];
         let mut count = 0;
         let mut wait = |limit| {
@@ -351,7 +408,9 @@ mod tests {
     #[test]
     fn data_survives_partial_reads_and_writes() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
-        [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
+        [&ours, &theirs]
+            .iter()
+            .for_each(|end| end.set_nonblocking(true).unwrap());
         let (mut out, mut inbox) = (SendQueue::default(), RecvBuffer::new());
         let mut sent: Vec<u8> = Vec::new();
         for n in 0..200_u32 {
@@ -373,7 +432,10 @@ mod tests {
         }
         assert!(out.is_empty() && came == sent);
         drop(ours);
-        assert_eq!(inbox.fill(&mut theirs).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert_eq!(
+            inbox.fill(&mut theirs).unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
     }
 
     #[test]

@@ -20,8 +20,13 @@ pub fn follow_rename(
     content: &mut Superblock,
 ) -> io::Result<u64> {
     let former = Some(&*content).filter(|content| content.volume != volume.id);
-    let Some(former) = former.and_then(|content| former_name(config, content)) else { return Ok(sequence) };
-    tracing::warn!("{}: adopting the replica of \"{former}\", which is no longer configured", volume.name);
+    let Some(former) = former.and_then(|content| former_name(config, content)) else {
+        return Ok(sequence);
+    };
+    tracing::warn!(
+        "{}: adopting the replica of \"{former}\", which is no longer configured",
+        volume.name
+    );
     let sequence = rename(backing, sequence, content, volume.id)?;
     let _ = length::forget(&length::directory(), &former); // a stale record is harmless until the name is reused
     Ok(sequence)
@@ -29,18 +34,33 @@ pub fn follow_rename(
 
 /// Returns the replica's old volume name, if it belonged to this cluster and is no longer configured.
 fn former_name(config: &Config, content: &Superblock) -> Option<String> {
-    let names = [length::directory(), control::RUNTIME_DIR.into()].into_iter().flat_map(|dir| file_stems(&dir));
+    let names = [length::directory(), control::RUNTIME_DIR.into()]
+        .into_iter()
+        .flat_map(|dir| file_stems(&dir));
     find_old_name(config, content.volume, names)
 }
 
-fn find_old_name(config: &Config, id: u64, mut names: impl Iterator<Item = String>) -> Option<String> {
+fn find_old_name(
+    config: &Config,
+    id: u64,
+    mut names: impl Iterator<Item = String>,
+) -> Option<String> {
     names.find(|name| Volume::id_of(&config.cluster, name) == id && config.volume(name).is_none())
 }
 
 /// Lists the file stems in a directory.
 fn file_stems(dir: &Path) -> Vec<String> {
     let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    files.filter_map(|file| Some(Path::new(&file.file_name()).file_stem()?.to_str()?.to_owned())).collect()
+    files
+        .filter_map(|file| {
+            Some(
+                Path::new(&file.file_name())
+                    .file_stem()?
+                    .to_str()?
+                    .to_owned(),
+            )
+        })
+        .collect()
 }
 
 /// Reassigns the replica to the volume `id` and returns the new sequence number. After a power loss in between, it
@@ -64,19 +84,37 @@ mod tests {
     fn renaming_preserves_the_bitmap() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let backing = Backing::open(&crate::storage::backing::internal_metadata(file.path())).unwrap();
+        let backing =
+            Backing::open(&crate::storage::backing::internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); layout::PEERS_MAX];
         peers[0] = NodeId(7);
-        let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
+        let config = Config::parse(
+            "volume.kdl",
+            include_str!("../../../../kdl-examples/volume.kdl"),
+        )
+        .unwrap();
         let volume = config.volume("data").unwrap().1;
-        let (page, id) = (std::iter::once(6).chain(std::iter::repeat_n(0, PAGE_WORDS - 1)), volume.id);
+        let (page, id) = (
+            std::iter::once(6).chain(std::iter::repeat_n(0, PAGE_WORDS - 1)),
+            volume.id,
+        );
         let first = layout::page(1, 0, 0, page);
-        let mut content = crate::storage::create::new_superblock(&backing, 1, NodeId(3), peers, true);
-        backing.write_meta(layout::page_at(&content.geometry(backing.capacity), 0, 0), &first).unwrap();
+        let mut content =
+            crate::storage::create::new_superblock(&backing, 1, NodeId(3), peers, true);
+        backing
+            .write_meta(
+                layout::page_at(&content.geometry(backing.capacity), 0, 0),
+                &first,
+            )
+            .unwrap();
         assert_eq!(backing.bits(&content).count(0), 2);
         let sequence = rename(&backing, 4, &mut content, id).unwrap();
         assert_eq!(backing.superblock().unwrap(), Ok((sequence, content)));
-        assert_eq!((content.volume, backing.bits(&content).count(0)), (id, 2), "no full resync");
+        assert_eq!(
+            (content.volume, backing.bits(&content).count(0)),
+            (id, 2),
+            "no full resync"
+        );
     }
 
     #[test]
@@ -84,11 +122,27 @@ mod tests {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let config = Config::parse("volume.kdl", text).unwrap();
         let id = Volume::id_of(&config.cluster, "old");
-        let find_old_name =
-            |id, names: &[&str]| find_old_name(&config, id, names.iter().map(|name| (*name).to_owned()));
-        assert_eq!(find_old_name(id, &["data", "older", "old"]), Some("old".into()));
-        assert_eq!(find_old_name(id, &["data"]), None, "no state file has that name");
-        assert_eq!(find_old_name(Volume::id_of("elsewhere", "old"), &["old"]), None, "another cluster's");
-        assert_eq!(find_old_name(config.volume("data").unwrap().1.id, &["data"]), None, "still configured");
+        let find_old_name = |id, names: &[&str]| {
+            find_old_name(&config, id, names.iter().map(|name| (*name).to_owned()))
+        };
+        assert_eq!(
+            find_old_name(id, &["data", "older", "old"]),
+            Some("old".into())
+        );
+        assert_eq!(
+            find_old_name(id, &["data"]),
+            None,
+            "no state file has that name"
+        );
+        assert_eq!(
+            find_old_name(Volume::id_of("elsewhere", "old"), &["old"]),
+            None,
+            "another cluster's"
+        );
+        assert_eq!(
+            find_old_name(config.volume("data").unwrap().1.id, &["data"]),
+            None,
+            "still configured"
+        );
     }
 }

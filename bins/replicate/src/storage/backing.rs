@@ -14,7 +14,9 @@ use hotspare_config::BackingConfig;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_volume::bitmap::DirtyBitmaps;
 use hotspare_volume::geometry::BLOCK;
-use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PAGE_WORDS, PEERS_MAX, Superblock};
+use hotspare_volume::layout::{
+    self, METADATA_BLOCK, MetadataError, PAGE_WORDS, PEERS_MAX, Superblock,
+};
 use hotspare_volume::{Geometry, Range};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -41,7 +43,11 @@ pub fn data_bytes(total: u64) -> u64 {
 }
 
 fn geometry(size: u64) -> Geometry {
-    Geometry { size, block: BLOCK, page_extents: PAGE_WORDS }
+    Geometry {
+        size,
+        block: BLOCK,
+        page_extents: PAGE_WORDS,
+    }
 }
 
 impl Backing {
@@ -53,14 +59,29 @@ impl Backing {
         let path = place.path.as_path();
         let shown = path.display();
         let disk = DirectFile::open(path)?;
-        let total = disk.length().map_err(Exit::IoErr.context(format!("cannot determine the size of {shown}")))?;
-        let external = place.metadata.as_ref().map(|file| ExternalMetadata::open(file, path)).transpose();
+        let total = disk
+            .length()
+            .map_err(Exit::IoErr.context(format!("cannot determine the size of {shown}")))?;
+        let external = place
+            .metadata
+            .as_ref()
+            .map(|file| ExternalMetadata::open(file, path))
+            .transpose();
         let external = external.map_err(|why| Failure::new(Exit::DataErr, why))?;
-        let mut backing = Backing { path: path.to_owned(), disk, total, capacity: 0, external };
+        let mut backing = Backing {
+            path: path.to_owned(),
+            disk,
+            total,
+            capacity: 0,
+            external,
+        };
         backing.capacity = backing.capacity_of(total);
         if backing.capacity < BLOCK {
-            let metadata =
-                if backing.external.is_some() { 0 } else { layout::metadata_bytes(&geometry(BLOCK), PEERS_MAX) };
+            let metadata = if backing.external.is_some() {
+                0
+            } else {
+                layout::metadata_bytes(&geometry(BLOCK), PEERS_MAX)
+            };
             let least = BLOCK + metadata;
             return Err(Failure::new(
                 Exit::DataErr,
@@ -72,7 +93,11 @@ impl Backing {
 
     /// Returns the data capacity for a backing of `total` bytes.
     pub fn capacity_of(&self, total: u64) -> u64 {
-        if self.external.is_some() { total - total % ALIGN as u64 } else { data_bytes(total) }
+        if self.external.is_some() {
+            total - total % ALIGN as u64
+        } else {
+            data_bytes(total)
+        }
     }
 
     /// Returns the external metadata file, if one is configured.
@@ -82,7 +107,9 @@ impl Backing {
 
     /// Returns the backing's size when its metadata was written. For internal metadata, that is `noted`.
     pub fn length(&self, noted: Option<u64>) -> Option<u64> {
-        self.external.as_ref().map_or(noted, ExternalMetadata::length)
+        self.external
+            .as_ref()
+            .map_or(noted, ExternalMetadata::length)
     }
 
     /// Reads metadata.
@@ -91,10 +118,15 @@ impl Backing {
     /// Returns I/O errors from the disk.
     pub fn read_meta(&self, at: u64, length: usize) -> io::Result<Buffer> {
         let Some(external) = &self.external else {
-            return self.disk.read(Range { at: self.capacity + at, len: length as u64 });
+            return self.disk.read(Range {
+                at: self.capacity + at,
+                len: length as u64,
+            });
         };
         let mut sheets = Buffer::for_overwrite(length);
-        external.file().read_exact_at(sheets.bytes_mut(), ExternalMetadata::BASE + at)?;
+        external
+            .file()
+            .read_exact_at(sheets.bytes_mut(), ExternalMetadata::BASE + at)?;
         Ok(sheets)
     }
 
@@ -104,7 +136,9 @@ impl Backing {
     /// Returns I/O errors from the file system.
     pub fn begin(&mut self) -> io::Result<()> {
         self.capacity = self.capacity_of(self.total);
-        self.external.as_mut().map_or(Ok(()), |external| external.begin(self.total))
+        self.external
+            .as_mut()
+            .map_or(Ok(()), |external| external.begin(self.total))
     }
 
     /// Writes fresh metadata that marks every block out of sync on every peer. Continues after the sequence number
@@ -115,9 +149,14 @@ impl Backing {
     pub fn write_all(&self, last: u64, content: &Superblock) -> io::Result<u64> {
         let geometry = content.geometry(self.capacity);
         // An invalid bitmap page counts as entirely dirty.
-        let (zeros, end) = (Buffer::zeros(1 << 20), layout::metadata_bytes(&geometry, content.peer_count()));
+        let (zeros, end) = (
+            Buffer::zeros(1 << 20),
+            layout::metadata_bytes(&geometry, content.peer_count()),
+        );
         for at in (layout::page_at(&geometry, 0, 0)..end).step_by(zeros.bytes().len()) {
-            let length = usize::try_from(end - at).unwrap_or(usize::MAX).min(zeros.bytes().len());
+            let length = usize::try_from(end - at)
+                .unwrap_or(usize::MAX)
+                .min(zeros.bytes().len());
             self.write_meta(at, &zeros.bytes()[..length])?;
         }
         for sequence in [last + 1, last + 2] {
@@ -133,7 +172,9 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
-        self.external.as_ref().map_or(Ok(()), ExternalMetadata::finish)
+        self.external
+            .as_ref()
+            .map_or(Ok(()), ExternalMetadata::finish)
     }
 
     /// Erases internal metadata after a switch to an external file, so that it is not trusted if that file is removed.
@@ -142,7 +183,10 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn erase_internal_metadata(&self) -> io::Result<()> {
-        let sheets = Range { at: data_bytes(self.total), len: 2 * METADATA_BLOCK as u64 };
+        let sheets = Range {
+            at: data_bytes(self.total),
+            len: 2 * METADATA_BLOCK as u64,
+        };
         if layout::read_superblocks(self.disk.read(sheets)?.bytes()).is_ok() {
             self.disk.write(sheets, &[0; 2 * METADATA_BLOCK], true)?;
         }
@@ -163,10 +207,16 @@ impl Backing {
     /// # Errors
     /// The outer error is an I/O error, and the inner one means invalid metadata.
     pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), MetadataError>> {
-        if self.external.as_ref().is_some_and(|external| !external.exists()) {
+        if self
+            .external
+            .as_ref()
+            .is_some_and(|external| !external.exists())
+        {
             return Ok(Err(MetadataError::Absent));
         }
-        Ok(layout::read_superblocks(self.read_meta(0, 2 * METADATA_BLOCK)?.bytes()))
+        Ok(layout::read_superblocks(
+            self.read_meta(0, 2 * METADATA_BLOCK)?.bytes(),
+        ))
     }
 
     /// Reads the superblock of a backing that may have grown from `noted` bytes. Returns the newer of those at the old
@@ -174,9 +224,14 @@ impl Backing {
     ///
     /// # Errors
     /// Fails if the backing cannot be read.
-    pub fn find(&mut self, noted: Option<u64>) -> io::Result<Result<(u64, Superblock), MetadataError>> {
+    pub fn find(
+        &mut self,
+        noted: Option<u64>,
+    ) -> io::Result<Result<(u64, Superblock), MetadataError>> {
         let (at_end, end) = (self.superblock()?, self.capacity);
-        let former = noted.filter(|noted| *noted < self.total).map(|noted| self.capacity_of(noted));
+        let former = noted
+            .filter(|noted| *noted < self.total)
+            .map(|noted| self.capacity_of(noted));
         let Some(former) = former.filter(|capacity| *capacity >= BLOCK) else {
             return Ok(at_end);
         };
@@ -198,10 +253,16 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn move_to_end(&mut self, sequence: u64, content: &Superblock, noted: Option<u64>) -> io::Result<(u64, bool)> {
+    pub fn move_to_end(
+        &mut self,
+        sequence: u64,
+        content: &Superblock,
+        noted: Option<u64>,
+    ) -> io::Result<(u64, bool)> {
         let end = self.capacity_of(self.total);
         // The old and new locations must not overlap. External files never do.
-        if self.capacity == end || self.external.is_none() && noted.is_none_or(|noted| end < noted) {
+        if self.capacity == end || self.external.is_none() && noted.is_none_or(|noted| end < noted)
+        {
             return Ok((sequence, false));
         }
         let former = self.bits(content);
@@ -215,14 +276,30 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn rewrite_metadata(&self, sequence: u64, content: &Superblock, former: &DirtyBitmaps) -> io::Result<u64> {
+    pub fn rewrite_metadata(
+        &self,
+        sequence: u64,
+        content: &Superblock,
+        former: &DirtyBitmaps,
+    ) -> io::Result<u64> {
         let geometry = content.geometry(self.capacity);
         for peer in 0..content.peer_count() {
             for page in 0..geometry.pages() {
-                let words = former.for_peer(peer).iter().copied().chain(std::iter::repeat(0)).skip(page * PAGE_WORDS);
+                let words = former
+                    .for_peer(peer)
+                    .iter()
+                    .copied()
+                    .chain(std::iter::repeat(0))
+                    .skip(page * PAGE_WORDS);
                 let sheet = layout::page(content.volume, peer, page, words.take(PAGE_WORDS));
-                let samples = if peer == 0 { former.samples.for_page(page) } else { Vec::new() };
-                let newest = &samples[samples.len().saturating_sub(layout::spare_words(&geometry, page))..];
+                let samples = if peer == 0 {
+                    former.samples.for_page(page)
+                } else {
+                    Vec::new()
+                };
+                let newest = &samples[samples
+                    .len()
+                    .saturating_sub(layout::spare_words(&geometry, page))..];
                 let sheet = layout::with_samples(sheet, &geometry, page, newest);
                 self.write_meta(layout::page_at(&geometry, peer, page), &sheet)?;
             }
@@ -238,11 +315,17 @@ impl Backing {
     pub fn bits(&self, content: &Superblock) -> DirtyBitmaps {
         let geometry = content.geometry(self.capacity);
         let read = |peer, page| {
-            let sheet = self.read_meta(layout::page_at(&geometry, peer, page), METADATA_BLOCK).ok()?;
+            let sheet = self
+                .read_meta(layout::page_at(&geometry, peer, page), METADATA_BLOCK)
+                .ok()?;
             layout::read_page(content.volume, peer, page, sheet.bytes())
         };
         let bits = DirtyBitmaps::new(geometry, content.peer_count(), read);
-        if self.external.is_some() { bits.with_samples(self.samples(content)) } else { bits }
+        if self.external.is_some() {
+            bits.with_samples(self.samples(content))
+        } else {
+            bits
+        }
     }
 
     /// Writes metadata, durably.
@@ -251,8 +334,17 @@ impl Backing {
     /// Returns I/O errors from the disk.
     pub fn write_meta(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         match &self.external {
-            Some(external) => external.file().write_all_at(bytes, ExternalMetadata::BASE + at),
-            None => self.disk.write(Range { at: self.capacity + at, len: bytes.len() as u64 }, bytes, true),
+            Some(external) => external
+                .file()
+                .write_all_at(bytes, ExternalMetadata::BASE + at),
+            None => self.disk.write(
+                Range {
+                    at: self.capacity + at,
+                    len: bytes.len() as u64,
+                },
+                bytes,
+                true,
+            ),
         }
     }
 
@@ -266,7 +358,10 @@ impl Backing {
 /// Returns a backing location with internal metadata.
 #[cfg(test)]
 pub fn internal_metadata(path: &Path) -> BackingConfig {
-    BackingConfig { path: path.to_owned(), metadata: None }
+    BackingConfig {
+        path: path.to_owned(),
+        metadata: None,
+    }
 }
 
 #[cfg(test)]
@@ -280,8 +375,15 @@ mod tests {
         for total in [1 << 20, 100 << 20, (1 << 40) + 12345] {
             let size = data_bytes(total);
             let metadata = layout::metadata_bytes(&geometry(size), PEERS_MAX);
-            assert!(size + metadata <= total && size.is_multiple_of(4096), "{total}");
-            assert!(total - size - metadata < 64 << 10, "{total}: {}", total - size - metadata);
+            assert!(
+                size + metadata <= total && size.is_multiple_of(4096),
+                "{total}"
+            );
+            assert!(
+                total - size - metadata < 64 << 10,
+                "{total}: {}",
+                total - size - metadata
+            );
         }
         assert_eq!(data_bytes(1000), 0);
     }
@@ -292,10 +394,15 @@ mod tests {
         file.as_file().set_len(4 << 20).unwrap();
         let backing = Backing::open(&internal_metadata(file.path())).unwrap();
         assert_eq!(
-            Backing::open(&internal_metadata(file.path())).err().map(|failure| failure.exit),
+            Backing::open(&internal_metadata(file.path()))
+                .err()
+                .map(|failure| failure.exit),
             Some(Exit::TempFail)
         );
-        assert!(matches!(backing.superblock(), Ok(Err(MetadataError::Absent))));
+        assert!(matches!(
+            backing.superblock(),
+            Ok(Err(MetadataError::Absent))
+        ));
         for (range, durable) in [
             (Range { at: 0, len: 8192 }, false),
             (Range { at: 512, len: 1024 }, true),
@@ -305,8 +412,14 @@ mod tests {
             backing.disk.write(range, bytes.bytes(), durable).unwrap();
             assert_eq!(backing.read(range).unwrap().bytes(), bytes.bytes());
         }
-        backing.disk.zero(Range { at: 0, len: 4096 }, true, false).unwrap();
-        assert_eq!(backing.read(Range { at: 0, len: 8192 }).unwrap().bytes(), [[0; 4096], [7; 4096]].concat());
+        backing
+            .disk
+            .zero(Range { at: 0, len: 4096 }, true, false)
+            .unwrap();
+        assert_eq!(
+            backing.read(Range { at: 0, len: 8192 }).unwrap().bytes(),
+            [[0; 4096], [7; 4096]].concat()
+        );
         backing.disk.flush().unwrap();
     }
 
@@ -333,16 +446,27 @@ mod tests {
             sectors: None,
         };
         let geometry = content.geometry(size);
-        let marked = DirtyBitmaps::new(geometry, 2, |peer, _| Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS]));
+        let marked = DirtyBitmaps::new(geometry, 2, |peer, _| {
+            Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS])
+        });
         for peer in [0, 1] {
-            backing.write_meta(layout::page_at(&geometry, peer, 0), &marked.page(1, peer, 0)).unwrap();
+            backing
+                .write_meta(
+                    layout::page_at(&geometry, peer, 0),
+                    &marked.page(1, peer, 0),
+                )
+                .unwrap();
         }
         for sequence in [4, 5] {
             let (at, bytes) = layout::superblock(sequence, &content);
             backing.write_meta(at, &bytes).unwrap();
         }
         assert_eq!(backing.find(Some(small)).unwrap(), Ok((5, content)));
-        assert_eq!(backing.move_to_end(5, &content, Some(small)).unwrap(), (5, false), "already at the end");
+        assert_eq!(
+            backing.move_to_end(5, &content, Some(small)).unwrap(),
+            (5, false),
+            "already at the end"
+        );
         drop(backing);
         file.as_file().set_len(large).unwrap();
         let mut lost = Backing::open(&internal_metadata(file.path())).unwrap();
@@ -351,14 +475,20 @@ mod tests {
         for cut_off in [true, false] {
             let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
             assert_eq!(backing.find(Some(small)).unwrap(), Ok((5, content)));
-            assert_eq!(backing.move_to_end(5, &content, Some(small)).unwrap(), (7, true));
+            assert_eq!(
+                backing.move_to_end(5, &content, Some(small)).unwrap(),
+                (7, true)
+            );
             let end = backing.capacity;
             assert!(end > 590 << 20);
             if cut_off {
                 backing
                     .disk
                     .write(
-                        Range { at: end + METADATA_BLOCK as u64, len: METADATA_BLOCK as u64 },
+                        Range {
+                            at: end + METADATA_BLOCK as u64,
+                            len: METADATA_BLOCK as u64,
+                        },
                         &[0x5a; METADATA_BLOCK],
                         true,
                     )
@@ -367,7 +497,11 @@ mod tests {
         }
         for noted in [small, large] {
             let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
-            assert_eq!(backing.find(Some(noted)).unwrap(), Ok((7, content)), "the newer superblock wins");
+            assert_eq!(
+                backing.find(Some(noted)).unwrap(),
+                Ok((7, content)),
+                "the newer superblock wins"
+            );
             let bits = backing.bits(&content);
             assert_eq!(
                 (bits.count(0), bits.count(1), bits.for_peer(0)[0]),
@@ -378,15 +512,25 @@ mod tests {
         file.as_file().set_len(large + 4096).unwrap();
         let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
         backing.find(Some(large)).unwrap().unwrap();
-        assert_eq!(backing.move_to_end(7, &content, Some(large)).unwrap(), (7, false), "the locations would overlap");
+        assert_eq!(
+            backing.move_to_end(7, &content, Some(large)).unwrap(),
+            (7, false),
+            "the locations would overlap"
+        );
     }
 
     #[test]
     fn small_or_missing_backing_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(1000).unwrap();
-        let failure = Backing::open(&internal_metadata(file.path())).err().unwrap();
-        assert!(failure.message.contains("at least") && failure.exit == Exit::DataErr, "{}", failure.message);
+        let failure = Backing::open(&internal_metadata(file.path()))
+            .err()
+            .unwrap();
+        assert!(
+            failure.message.contains("at least") && failure.exit == Exit::DataErr,
+            "{}",
+            failure.message
+        );
         assert!(
             Backing::open(&internal_metadata(Path::new("/nonexistent/disk")))
                 .err()
@@ -394,14 +538,23 @@ mod tests {
                 .message
                 .contains("cannot open")
         );
-        assert!(Backing::open(&internal_metadata(Path::new("/dev/null"))).err().unwrap().message.contains("neither"));
+        assert!(
+            Backing::open(&internal_metadata(Path::new("/dev/null")))
+                .err()
+                .unwrap()
+                .message
+                .contains("neither")
+        );
     }
 
     #[test]
     fn external_metadata_leaves_the_whole_disk_for_data_and_follows_growth() {
         let dir = tempfile::tempdir().unwrap();
         let (path, metadata) = (dir.path().join("disk"), dir.path().join("data.metadata"));
-        let place = BackingConfig { path: path.clone(), metadata: Some(metadata.clone()) };
+        let place = BackingConfig {
+            path: path.clone(),
+            metadata: Some(metadata.clone()),
+        };
         let (small, large) = (4 << 20, 600 << 20);
         File::create(&path).unwrap().set_len(small).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
@@ -420,26 +573,51 @@ mod tests {
             sectors: None,
         };
         let mut backing = Backing::open(&place).unwrap();
-        assert_eq!(backing.find(backing.length(None)).unwrap(), Err(MetadataError::Absent));
+        assert_eq!(
+            backing.find(backing.length(None)).unwrap(),
+            Err(MetadataError::Absent)
+        );
         assert_eq!(backing.capacity, small, "the whole disk is data");
         let geometry = content.geometry(small);
-        let marked = DirtyBitmaps::new(geometry, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
+        let marked = DirtyBitmaps::new(geometry, 1, |_, _| {
+            Some([vec![6], vec![0; PAGE_WORDS - 1]].concat())
+        });
         backing.begin().unwrap();
-        backing.write_meta(layout::page_at(&geometry, 0, 0), &marked.page(1, 0, 0)).unwrap();
+        backing
+            .write_meta(layout::page_at(&geometry, 0, 0), &marked.page(1, 0, 0))
+            .unwrap();
         for sequence in [1, 2] {
             let (at, bytes) = layout::superblock(sequence, &content);
             backing.write_meta(at, &bytes).unwrap();
         }
         backing.finish().unwrap();
         let bytes = Buffer::from(vec![7; ALIGN].as_slice());
-        backing.disk.write(Range { at: small - ALIGN as u64, len: ALIGN as u64 }, bytes.bytes(), true).unwrap();
+        backing
+            .disk
+            .write(
+                Range {
+                    at: small - ALIGN as u64,
+                    len: ALIGN as u64,
+                },
+                bytes.bytes(),
+                true,
+            )
+            .unwrap();
         drop(backing);
-        OpenOptions::new().write(true).open(&path).unwrap().set_len(large).unwrap();
+        OpenOptions::new()
+            .write(true)
+            .open(&path)
+            .unwrap()
+            .set_len(large)
+            .unwrap();
         let before = std::fs::read(&metadata).unwrap();
         for cut_off in [true, false] {
             let mut backing = Backing::open(&place).unwrap();
             let length = backing.length(None);
-            assert_eq!((length, backing.find(length).unwrap()), (Some(small), Ok((2, content))));
+            assert_eq!(
+                (length, backing.find(length).unwrap()),
+                (Some(small), Ok((2, content)))
+            );
             assert_eq!(backing.bits(&content).for_peer(0)[0], 6);
             assert_eq!(backing.move_to_end(2, &content, length).unwrap(), (4, true));
             if cut_off {
@@ -447,10 +625,16 @@ mod tests {
             }
         }
         let mut backing = Backing::open(&place).unwrap();
-        assert_eq!((backing.length(None), backing.capacity), (Some(large), large));
+        assert_eq!(
+            (backing.length(None), backing.capacity),
+            (Some(large), large)
+        );
         assert_eq!(backing.find(Some(large)).unwrap(), Ok((4, content)));
         assert_eq!(backing.bits(&content).for_peer(0)[0], 6);
-        let last = Range { at: small - ALIGN as u64, len: ALIGN as u64 };
+        let last = Range {
+            at: small - ALIGN as u64,
+            len: ALIGN as u64,
+        };
         assert!(backing.read(last).unwrap().bytes() == [7; ALIGN]);
     }
 
@@ -479,8 +663,27 @@ mod tests {
         assert_eq!(backing.superblock().unwrap(), Ok((2, content)));
         backing.erase_internal_metadata().unwrap();
         assert_eq!(backing.superblock().unwrap(), Err(MetadataError::Absent));
-        backing.disk.write(Range { at: backing.capacity, len: 512 }, &[9; 512], true).unwrap(); // user data
+        backing
+            .disk
+            .write(
+                Range {
+                    at: backing.capacity,
+                    len: 512,
+                },
+                &[9; 512],
+                true,
+            )
+            .unwrap(); // user data
         backing.erase_internal_metadata().unwrap();
-        assert_eq!(backing.read(Range { at: backing.capacity, len: 512 }).unwrap().bytes(), [9; 512]);
+        assert_eq!(
+            backing
+                .read(Range {
+                    at: backing.capacity,
+                    len: 512
+                })
+                .unwrap()
+                .bytes(),
+            [9; 512]
+        );
     }
 }

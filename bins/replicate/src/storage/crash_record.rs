@@ -52,18 +52,39 @@ impl CrashRecord {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(error),
         };
-        let Some(identity) = identity(backing) else { return Ok((CrashRecord::default(), Vec::new())) };
-        let words = former.strip_prefix(identity.as_slice()).unwrap_or_default().chunks_exact(8);
-        let words = words.map(|word| u64::from_ne_bytes(word.try_into().expect("a chunk has eight bytes"))).collect();
-        let mut file = File::options().read(true).write(true).create_new(true).open(path)?;
+        let Some(identity) = identity(backing) else {
+            return Ok((CrashRecord::default(), Vec::new()));
+        };
+        let words = former
+            .strip_prefix(identity.as_slice())
+            .unwrap_or_default()
+            .chunks_exact(8);
+        let words = words
+            .map(|word| u64::from_ne_bytes(word.try_into().expect("a chunk has eight bytes")))
+            .collect();
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .open(path)?;
         let mut content = identity.to_vec();
         content.resize(LENGTH, 0);
         file.write_all(&content)?; // this allocates the pages, so a full file system cannot cause SIGBUS later
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: this creates a new mapping, which aliases nothing that is in use.
-        let start = unsafe { mmap(std::ptr::null_mut(), LENGTH, access, MapFlags::SHARED, &file, 0) }?;
+        let start = unsafe {
+            mmap(
+                std::ptr::null_mut(),
+                LENGTH,
+                access,
+                MapFlags::SHARED,
+                &file,
+                0,
+            )
+        }?;
         // SAFETY: the mapping is aligned and never removed, and any bytes are valid words.
-        let all: &[AtomicU64] = unsafe { std::slice::from_raw_parts(start.cast::<AtomicU64>(), LENGTH / 8) };
+        let all: &[AtomicU64] =
+            unsafe { std::slice::from_raw_parts(start.cast::<AtomicU64>(), LENGTH / 8) };
         Ok((CrashRecord(&all[IDENTITY_BYTES / 8..]), words))
     }
 
@@ -95,7 +116,10 @@ mod tests {
         record.store(RECORD_WORDS - 1, 7);
         let (_, former) = CrashRecord::replace(&path, &disk).unwrap();
         assert_eq!((former.len(), former.last()), (RECORD_WORDS, Some(&7)));
-        assert_eq!(CrashRecord::replace(&path, &disk).unwrap().1, vec![0; RECORD_WORDS]);
+        assert_eq!(
+            CrashRecord::replace(&path, &disk).unwrap().1,
+            vec![0; RECORD_WORDS]
+        );
         assert!(CrashRecord::replace(&path, &other).unwrap().1.is_empty());
     }
 }

@@ -13,7 +13,9 @@ use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::unistd::{Whence, lseek};
-use rustix::fs::{AtFlags, FlockOperation, StatxFlags, flock, ioctl_blkpbszget, ioctl_blksszget, statx};
+use rustix::fs::{
+    AtFlags, FlockOperation, StatxFlags, flock, ioctl_blkpbszget, ioctl_blksszget, statx,
+};
 use rustix::io::{ReadWriteFlags, pwritev2, retry_on_intr};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom};
@@ -59,8 +61,10 @@ fn retry_while_busy<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt() {
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline => {}
+            Err(error)
+                if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {}
+            Err(error)
+                if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline => {}
             other => return other,
         }
         std::thread::sleep(Duration::from_millis(20)); // there is no event to wait for
@@ -78,9 +82,18 @@ impl DirectFile {
         let kind = fs::metadata(path).map_err(failed())?.file_type();
         let is_device = kind.is_block_device();
         if !is_device && !kind.is_file() {
-            return Err(Failure::new(Exit::Config, format!("{shown} is neither a block device nor a file")));
+            return Err(Failure::new(
+                Exit::Config,
+                format!("{shown} is neither a block device nor a file"),
+            ));
         }
-        let open = |flags: OFlag| OpenOptions::new().read(true).write(true).custom_flags(flags.bits()).open(path);
+        let open = |flags: OFlag| {
+            OpenOptions::new()
+                .read(true)
+                .write(true)
+                .custom_flags(flags.bits())
+                .open(path)
+        };
         let opened = if is_device {
             retry_while_busy(|| open(OFlag::O_DIRECT | OFlag::O_EXCL))
         } else {
@@ -90,8 +103,16 @@ impl DirectFile {
             })
         };
         let in_use = |error: &io::Error| {
-            let users = if is_device { block::users(path) } else { Vec::new() };
-            let who = if users.is_empty() { error.to_string() } else { users.join(", ") };
+            let users = if is_device {
+                block::users(path)
+            } else {
+                Vec::new()
+            };
+            let who = if users.is_empty() {
+                error.to_string()
+            } else {
+                users.join(", ")
+            };
             Failure::new(Exit::TempFail, format!("{shown} is in use: {who}"))
         };
         let file = opened.map_err(|error| match error.kind() {
@@ -101,17 +122,32 @@ impl DirectFile {
         // Devices rely on O_EXCL alone, because flock on a whole disk would stop udev from probing it.
         if !is_device {
             hotspare_daemon::permissions::close_to_others(&file);
-            let lock = || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
+            let lock =
+                || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
             retry_while_busy(lock).map_err(|error| in_use(&error))?;
         }
         // For a device, fstatfs would describe /dev rather than the disk.
-        let in_memory = !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
+        let in_memory =
+            !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
         let (busy, free) = (Mutex::default(), Condvar::new());
-        let is_reserved = !is_device && file.metadata().is_ok_and(|file| file.blocks() * SECTOR >= file.len());
-        let mut direct =
-            DirectFile { file, is_device, is_reserved, in_memory, unit: SECTOR, discards: false, busy, free };
+        let is_reserved = !is_device
+            && file
+                .metadata()
+                .is_ok_and(|file| file.blocks() * SECTOR >= file.len());
+        let mut direct = DirectFile {
+            file,
+            is_device,
+            is_reserved,
+            in_memory,
+            unit: SECTOR,
+            discards: false,
+            busy,
+            free,
+        };
         direct.discards = direct.supports_discard();
-        direct.unit = direct.choose_unit().map_err(Exit::IoErr.context(format!("cannot read {shown}")))?;
+        direct.unit = direct
+            .choose_unit()
+            .map_err(Exit::IoErr.context(format!("cannot read {shown}")))?;
         Ok(direct)
     }
 
@@ -125,17 +161,26 @@ impl DirectFile {
         }
         let logical = ioctl_blksszget(&self.file)?.min(LOGICAL_MAX);
         let sectors = SectorSizes::new(logical, ioctl_blkpbszget(&self.file)?);
-        Ok(sectors.or(SectorSizes::new(logical, LOGICAL_MAX)).unwrap_or_default())
+        Ok(sectors
+            .or(SectorSizes::new(logical, LOGICAL_MAX))
+            .unwrap_or_default())
     }
 
     /// Determines the I/O alignment. If a file does not support direct I/O, all access switches to the page cache,
     /// which is equally coherent.
     fn choose_unit(&self) -> io::Result<u64> {
-        let unit = if self.is_device { Some(u64::from(ioctl_blksszget(&self.file)?)) } else { self.unit_of_file()? };
-        if let Some(unit) = unit.filter(|unit| self.is_device || (*unit <= ALIGN as u64 && !self.in_memory)) {
+        let unit = if self.is_device {
+            Some(u64::from(ioctl_blksszget(&self.file)?))
+        } else {
+            self.unit_of_file()?
+        };
+        if let Some(unit) =
+            unit.filter(|unit| self.is_device || (*unit <= ALIGN as u64 && !self.in_memory))
+        {
             let mut probe = Buffer::for_overwrite(usize::try_from(unit).expect("small"));
             match self.file.read_at(probe.bytes_mut(), 0) {
-                Err(error) if !self.is_device && error.raw_os_error() == Some(Errno::EINVAL as i32) => {}
+                Err(error)
+                    if !self.is_device && error.raw_os_error() == Some(Errno::EINVAL as i32) => {}
                 other => return other.map(|_| unit.max(SECTOR)),
             }
         }
@@ -146,27 +191,47 @@ impl DirectFile {
 
     /// Returns a file's direct I/O alignment, or `None` if direct I/O is unsupported.
     fn unit_of_file(&self) -> io::Result<Option<u64>> {
-        let found = statx(&self.file, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS | StatxFlags::DIOALIGN)?;
+        let found = statx(
+            &self.file,
+            "",
+            AtFlags::EMPTY_PATH,
+            StatxFlags::BASIC_STATS | StatxFlags::DIOALIGN,
+        )?;
         let reported = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
         // Fall back to the block size if the file system does not report an alignment.
-        let unit = if reported { found.stx_dio_offset_align } else { found.stx_blksize.min(ALIGN as u32) };
+        let unit = if reported {
+            found.stx_dio_offset_align
+        } else {
+            found.stx_blksize.min(ALIGN as u32)
+        };
         Ok(Some(u64::from(unit)).filter(|unit| *unit > 0))
     }
 
     fn supports_discard(&self) -> bool {
         if !self.is_device {
             let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-            let behind = self.length().unwrap_or(0).next_multiple_of(ALIGN as u64).cast_signed();
+            let behind = self
+                .length()
+                .unwrap_or(0)
+                .next_multiple_of(ALIGN as u64)
+                .cast_signed();
             let modified = self.file.metadata().and_then(|file| file.modified());
             let probe = fallocate(&self.file, hole, behind, ALIGN as i64);
             let _ = modified.and_then(|time| self.file.set_modified(time)); // the probe must not look like a write
             return probe != Err(Errno::EOPNOTSUPP);
         }
-        let Ok(number) = self.file.metadata().map(|device| device.rdev()) else { return false };
-        let device = format!("/sys/dev/block/{}:{}", nix::sys::stat::major(number), nix::sys::stat::minor(number));
+        let Ok(number) = self.file.metadata().map(|device| device.rdev()) else {
+            return false;
+        };
+        let device = format!(
+            "/sys/dev/block/{}:{}",
+            nix::sys::stat::major(number),
+            nix::sys::stat::minor(number)
+        );
         // A partition shares the queue of its disk.
-        let limit =
-            ["", "/.."].iter().find_map(|up| fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok());
+        let limit = ["", "/.."].iter().find_map(|up| {
+            fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok()
+        });
         limit.is_some_and(|limit| limit.trim() != "0")
     }
 
@@ -175,7 +240,11 @@ impl DirectFile {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn length(&self) -> io::Result<u64> {
-        if self.is_device { (&self.file).seek(SeekFrom::End(0)) } else { Ok(self.file.metadata()?.len()) }
+        if self.is_device {
+            (&self.file).seek(SeekFrom::End(0))
+        } else {
+            Ok(self.file.metadata()?.len())
+        }
     }
 
     /// Returns whether `range` is known to be unallocated. A block device cannot tell.
@@ -183,7 +252,9 @@ impl DirectFile {
         !self.is_device
             && match lseek(&self.file, range.at.cast_signed(), Whence::SeekData) {
                 Ok(data) => data.cast_unsigned() >= range.end(),
-                Err(error) => error == Errno::ENXIO && self.length().is_ok_and(|length| length >= range.end()),
+                Err(error) => {
+                    error == Errno::ENXIO && self.length().is_ok_and(|length| length >= range.end())
+                }
             }
     }
 
@@ -200,7 +271,10 @@ impl DirectFile {
     /// Rounds `range` outwards to the alignment.
     fn span(&self, range: Range) -> Range {
         let at = range.at - range.at % self.unit;
-        Range { at, len: range.end().next_multiple_of(self.unit) - at }
+        Range {
+            at,
+            len: range.end().next_multiple_of(self.unit) - at,
+        }
     }
 
     fn writers(&self) -> MutexGuard<'_, Vec<Range>> {
@@ -247,7 +321,9 @@ impl DirectFile {
         if span == range {
             return Ok(whole);
         }
-        Ok(Buffer::from(&whole.bytes()[offset(span, range.at)..][..length(range)]))
+        Ok(Buffer::from(
+            &whole.bytes()[offset(span, range.at)..][..length(range)],
+        ))
     }
 
     /// # Errors
@@ -265,7 +341,8 @@ impl DirectFile {
         }
         let mut whole = Buffer::for_overwrite(length(span));
         for at in [span.at, span.end() - self.unit] {
-            let place = &mut whole.bytes_mut()[offset(span, at)..][..length(Range { at, len: self.unit })];
+            let place =
+                &mut whole.bytes_mut()[offset(span, at)..][..length(Range { at, len: self.unit })];
             self.file.read_exact_at(place, at)?;
         }
         whole.bytes_mut()[offset(span, range.at)..][..bytes.len()].copy_from_slice(bytes);
@@ -276,7 +353,11 @@ impl DirectFile {
         if !bytes.as_ptr().addr().is_multiple_of(ALIGN) {
             return self.write_aligned(at, Buffer::from(bytes).bytes(), durable);
         }
-        let flags = if durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
+        let flags = if durable {
+            ReadWriteFlags::DSYNC
+        } else {
+            ReadWriteFlags::empty()
+        };
         let mut done = 0;
         while done < bytes.len() {
             let rest = [IoSlice::new(&bytes[done..])];
@@ -297,14 +378,27 @@ impl DirectFile {
         let _lock = self.lock(range);
         // Write partial pages explicitly, because a file system would zero them through the page cache.
         let unit = self.unit.max(ALIGN as u64);
-        let (from, to) = (range.at.next_multiple_of(unit), range.end() - range.end() % unit);
-        let parts = if from < to { vec![(range.at, from), (to, range.end())] } else { vec![(range.at, range.end())] };
+        let (from, to) = (
+            range.at.next_multiple_of(unit),
+            range.end() - range.end() % unit,
+        );
+        let parts = if from < to {
+            vec![(range.at, from), (to, range.end())]
+        } else {
+            vec![(range.at, range.end())]
+        };
         for (at, end) in parts.into_iter().filter(|(at, end)| at < end) {
             let part = Range { at, len: end - at };
             self.write_locked(part, Buffer::zeros(length(part)).bytes(), false)?;
         }
         if from < to {
-            self.zero_pages(Range { at: from, len: to - from }, deallocate)?;
+            self.zero_pages(
+                Range {
+                    at: from,
+                    len: to - from,
+                },
+                deallocate,
+            )?;
         }
         if durable { self.flush() } else { Ok(()) }
     }
@@ -319,16 +413,27 @@ impl DirectFile {
             };
         }
         let hole = deallocate && !self.is_device && !self.is_reserved;
-        let how = if hole { FallocateFlags::FALLOC_FL_PUNCH_HOLE } else { FallocateFlags::FALLOC_FL_ZERO_RANGE };
+        let how = if hole {
+            FallocateFlags::FALLOC_FL_PUNCH_HOLE
+        } else {
+            FallocateFlags::FALLOC_FL_ZERO_RANGE
+        };
         match self.allocate(how, range) {
-            Err(Errno::EOPNOTSUPP) => self.write_aligned(range.at, Buffer::zeros(length(range)).bytes(), false),
+            Err(Errno::EOPNOTSUPP) => {
+                self.write_aligned(range.at, Buffer::zeros(length(range)).bytes(), false)
+            }
             other => Ok(other?),
         }
     }
 
     fn allocate(&self, how: FallocateFlags, range: Range) -> nix::Result<()> {
         let (at, length) = (range.at.cast_signed(), range.len.cast_signed());
-        fallocate(&self.file, how | FallocateFlags::FALLOC_FL_KEEP_SIZE, at, length)
+        fallocate(
+            &self.file,
+            how | FallocateFlags::FALLOC_FL_KEEP_SIZE,
+            at,
+            length,
+        )
     }
 
     #[allow(unsafe_code)]
@@ -345,9 +450,15 @@ impl DirectFile {
 
     /// Overwrites the chunks that are not already zero.
     fn clear(&self, range: Range) -> io::Result<()> {
-        let zeros = Buffer::zeros(length(Range { at: 0, len: ZERO_CHUNK.min(range.len) }));
+        let zeros = Buffer::zeros(length(Range {
+            at: 0,
+            len: ZERO_CHUNK.min(range.len),
+        }));
         for at in (range.at..range.end()).step_by(usize::try_from(ZERO_CHUNK).expect("small")) {
-            let segment = Range { at, len: ZERO_CHUNK.min(range.end() - at) };
+            let segment = Range {
+                at,
+                len: ZERO_CHUNK.min(range.end() - at),
+            };
             let zeros = &zeros.bytes()[..length(segment)];
             if self.read(segment)?.bytes() != zeros {
                 self.write_aligned(at, zeros, false)?;

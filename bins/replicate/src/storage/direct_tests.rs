@@ -6,8 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const MIB: u64 = 1 << 20;
 
 fn run(program: &str, args: &[&str]) -> String {
-    let done = Command::new(program).args(args).output().expect("installed by vm-tests/tools.sh");
-    assert!(done.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&done.stderr));
+    let done = Command::new(program)
+        .args(args)
+        .output()
+        .expect("installed by vm-tests/tools.sh");
+    assert!(
+        done.status.success(),
+        "{program} {args:?}: {}",
+        String::from_utf8_lossy(&done.stderr)
+    );
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
@@ -23,10 +30,19 @@ impl Disk {
     pub fn new(bytes: u64, sector: u64) -> Disk {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(bytes).unwrap();
-        let mut disk = Disk { path: file.path().to_owned(), device: None, mounted: None, file };
+        let mut disk = Disk {
+            path: file.path().to_owned(),
+            device: None,
+            mounted: None,
+            file,
+        };
         if rustix::process::geteuid().is_root() {
             let (sector, path) = (sector.to_string(), disk.path.to_str().unwrap().to_owned());
-            disk.path = run("losetup", &["--find", "--show", "--sector-size", &sector, &path]).into();
+            disk.path = run(
+                "losetup",
+                &["--find", "--show", "--sector-size", &sector, &path],
+            )
+            .into();
             disk.device = Some(disk.path.clone());
         }
         disk
@@ -34,7 +50,10 @@ impl Disk {
 
     /// Creates a 16 MiB file on a new file system of this type.
     fn with(kind: &str) -> (Disk, PathBuf) {
-        let (mut disk, dir) = (Disk::new(320 * MIB, 512), tempfile::tempdir().unwrap().keep());
+        let (mut disk, dir) = (
+            Disk::new(320 * MIB, 512),
+            tempfile::tempdir().unwrap().keep(),
+        );
         if let Some(device) = &disk.device {
             let (device, place) = (device.to_str().unwrap(), dir.to_str().unwrap());
             run(&format!("mkfs.{kind}"), &["-q", device]);
@@ -82,13 +101,16 @@ fn count_lost_writes(path: &Path, rounds: u32) -> usize {
             scope.spawn(|| {
                 let (file, mut bytes) = (File::open(path).unwrap(), [0; 4096]);
                 while !done.load(Ordering::Relaxed) {
-                    (0..4 * PAGES).for_each(|page| file.read_exact_at(&mut bytes, page * 4096).unwrap());
+                    (0..4 * PAGES)
+                        .for_each(|page| file.read_exact_at(&mut bytes, page * 4096).unwrap());
                 }
             });
         }
         let write = |first: u64| {
             let mut lost = 0;
-            for (round, page) in (1..=rounds).flat_map(|round| (0..PAGES).map(move |page| (round, page))) {
+            for (round, page) in
+                (1..=rounds).flat_map(|round| (0..PAGES).map(move |page| (round, page)))
+            {
                 let (at, place) = (first + page * 4096, u64::from(round) % 8 * 512);
                 let mut expected = (2 * round).to_le_bytes().repeat(1024);
                 disk.write(range(at, 4096), &expected, false).unwrap();
@@ -99,8 +121,13 @@ fn count_lost_writes(path: &Path, rounds: u32) -> usize {
             }
             lost
         };
-        let writers: Vec<_> = (0..4).map(|writer| scope.spawn(move || write(writer * PAGES * 4096))).collect();
-        let lost = writers.into_iter().map(|writer| writer.join().unwrap()).sum();
+        let writers: Vec<_> = (0..4)
+            .map(|writer| scope.spawn(move || write(writer * PAGES * 4096)))
+            .collect();
+        let lost = writers
+            .into_iter()
+            .map(|writer| writer.join().unwrap())
+            .sum();
         done.store(true, Ordering::Relaxed);
         lost
     })
@@ -110,7 +137,11 @@ fn count_lost_writes(path: &Path, rounds: u32) -> usize {
 fn buffered_readers_cause_no_lost_writes() {
     for sector in [512, 4096] {
         let disk = Disk::new(16 * MIB, sector);
-        assert_eq!(count_lost_writes(&disk.path, 200), 0, "sectors of {sector} bytes");
+        assert_eq!(
+            count_lost_writes(&disk.path, 200),
+            0,
+            "sectors of {sector} bytes"
+        );
     }
 }
 
@@ -124,7 +155,11 @@ fn check_adjacent_writes(path: &Path) {
                 for round in 0..100_u8 {
                     let place = range(8192 + sector * 512, 512);
                     disk.write(place, &[round; 512], round % 8 == 0).unwrap();
-                    assert_eq!(disk.read(place).unwrap().bytes(), [round; 512], "sector {sector}");
+                    assert_eq!(
+                        disk.read(place).unwrap().bytes(),
+                        [round; 512],
+                        "sector {sector}"
+                    );
                 }
             });
         }
@@ -136,20 +171,33 @@ fn check_zeroing(path: &Path, allocated: impl Fn() -> u64) {
     let disk = DirectFile::open(path).unwrap();
     assert!(disk.discards);
     for deallocate in [true, false] {
-        disk.write(range(0, 4 * MIB), &vec![7; 4 << 20], true).unwrap();
+        disk.write(range(0, 4 * MIB), &vec![7; 4 << 20], true)
+            .unwrap();
         let full = allocated();
-        disk.zero(range(512, 4 * MIB - 1024), deallocate, true).unwrap();
+        disk.zero(range(512, 4 * MIB - 1024), deallocate, true)
+            .unwrap();
         let found = disk.read(range(0, 4 * MIB)).unwrap();
         let (first, rest) = found.bytes().split_at(512);
         let (zeros, last) = rest.split_at(rest.len() - 512);
         assert!(first == [7; 512] && last == [7; 512] && zeros.iter().all(|byte| *byte == 0));
         let left = allocated();
-        assert_eq!(left + 3 * MIB < full, deallocate, "{full} bytes before, {left} after");
+        assert_eq!(
+            left + 3 * MIB < full,
+            deallocate,
+            "{full} bytes before, {left} after"
+        );
     }
     // The fallback for disks whose discard does not guarantee zeros.
-    disk.write(range(MIB + 8192, 512), &[7; 512], false).unwrap();
+    disk.write(range(MIB + 8192, 512), &[7; 512], false)
+        .unwrap();
     disk.clear(range(0, 4 * MIB)).unwrap();
-    assert!(disk.read(range(0, 4 * MIB)).unwrap().bytes().iter().all(|byte| *byte == 0));
+    assert!(
+        disk.read(range(0, 4 * MIB))
+            .unwrap()
+            .bytes()
+            .iter()
+            .all(|byte| *byte == 0)
+    );
 }
 
 #[test]
@@ -185,7 +233,10 @@ fn tmpfs_files_use_buffered_io() {
     file.as_file().set_len(16 * MIB).unwrap();
     let disk = DirectFile::open(file.path()).unwrap();
     assert!(disk.in_memory);
-    assert!(!OFlag::from_bits_retain(fcntl(&disk.file, FcntlArg::F_GETFL).unwrap()).contains(OFlag::O_DIRECT));
+    assert!(
+        !OFlag::from_bits_retain(fcntl(&disk.file, FcntlArg::F_GETFL).unwrap())
+            .contains(OFlag::O_DIRECT)
+    );
     drop(disk);
     check_adjacent_writes(file.path());
     assert_eq!(count_lost_writes(file.path(), 20), 0);
@@ -196,13 +247,27 @@ fn open_device_excludes_mounts_but_not_udev() {
     let disk = Disk::new(16 * MIB, 512);
     let open = DirectFile::open(&disk.path).unwrap();
     let other = DirectFile::open(&disk.path).err().unwrap();
-    assert!(other.exit == Exit::TempFail && other.message.contains("in use"), "{}", other.message);
+    assert!(
+        other.exit == Exit::TempFail && other.message.contains("in use"),
+        "{}",
+        other.message
+    );
     if disk.device.is_some() {
         assert!(other.message.contains("pid"), "{}", other.message);
-        let alone = File::options().read(true).custom_flags(nix::libc::O_EXCL).open(&disk.path);
-        assert_eq!(alone.unwrap_err().kind(), io::ErrorKind::ResourceBusy, "mount(8) and LVM use O_EXCL");
-        flock(File::open(&disk.path).unwrap(), FlockOperation::NonBlockingLockShared)
-            .expect("udev takes a shared lock");
+        let alone = File::options()
+            .read(true)
+            .custom_flags(nix::libc::O_EXCL)
+            .open(&disk.path);
+        assert_eq!(
+            alone.unwrap_err().kind(),
+            io::ErrorKind::ResourceBusy,
+            "mount(8) and LVM use O_EXCL"
+        );
+        flock(
+            File::open(&disk.path).unwrap(),
+            FlockOperation::NonBlockingLockShared,
+        )
+        .expect("udev takes a shared lock");
     }
     drop(open);
     DirectFile::open(&disk.path).unwrap();
@@ -215,9 +280,15 @@ fn sector_sizes_come_from_the_device_or_the_defaults() {
         let reported = |path: &Path| DirectFile::open(path).unwrap().sectors().unwrap();
         assert_eq!(reported(disk.file.path()), SectorSizes::default());
         if let Some(device) = &disk.device {
-            let sizes = run("blockdev", &["--getss", "--getpbsz", device.to_str().unwrap()]);
+            let sizes = run(
+                "blockdev",
+                &["--getss", "--getpbsz", device.to_str().unwrap()],
+            );
             assert_eq!(
-                (reported(device).logical(), format!("{sector}\n{}", reported(device).physical())),
+                (
+                    reported(device).logical(),
+                    format!("{sector}\n{}", reported(device).physical())
+                ),
                 (sector, sizes)
             );
         }
@@ -233,7 +304,17 @@ fn a_discard_keeps_the_space_of_a_preallocated_file() {
         let range = Range { at: MIB, len: MIB };
         file.write(range, &vec![7; length(range)], true).unwrap();
         file.zero(range, true, true).unwrap();
-        assert!(file.read(range).unwrap().bytes().iter().all(|byte| *byte == 0), "{kind}");
-        assert!(fs::metadata(&path).unwrap().blocks() * SECTOR >= 16 * MIB, "{kind}");
+        assert!(
+            file.read(range)
+                .unwrap()
+                .bytes()
+                .iter()
+                .all(|byte| *byte == 0),
+            "{kind}"
+        );
+        assert!(
+            fs::metadata(&path).unwrap().blocks() * SECTOR >= 16 * MIB,
+            "{kind}"
+        );
     }
 }

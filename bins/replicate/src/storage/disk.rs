@@ -39,7 +39,11 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
-    pub fn start(backing: Backing, sender: &EventSender<EngineEvent>, poll: &Poll) -> io::Result<Disk> {
+    pub fn start(
+        backing: Backing,
+        sender: &EventSender<EngineEvent>,
+        poll: &Poll,
+    ) -> io::Result<Disk> {
         let backing = Arc::new(backing);
         let ring = Ring::new(backing.clone());
         if let Err(error) = &ring {
@@ -51,7 +55,11 @@ impl Disk {
         }
         let (queue, jobs) = channel();
         let jobs = Arc::new(Mutex::new(jobs));
-        for n in 0..if ring.is_some() { THREADS_WITH_RING } else { THREADS } {
+        for n in 0..if ring.is_some() {
+            THREADS_WITH_RING
+        } else {
+            THREADS
+        } {
             let (jobs, backing, sender) = (jobs.clone(), backing.clone(), sender.clone());
             std::thread::Builder::new()
                 .name(format!("disk-{n}"))
@@ -88,7 +96,15 @@ impl Disk {
         }
         // tmpfs does not block, so run the job inline.
         if self.backing.disk().in_memory
-            && matches!(job, Job::Read(_) | Job::Write { what: WriteKind::Data, .. } | Job::Flush)
+            && matches!(
+                job,
+                Job::Read(_)
+                    | Job::Write {
+                        what: WriteKind::Data,
+                        ..
+                    }
+                    | Job::Flush
+            )
         {
             return self.inline.push((id, job));
         }
@@ -97,7 +113,9 @@ impl Disk {
             None => Some(job),
         };
         if let Some(job) = left {
-            self.jobs.send((id, job)).expect("the disk's threads live as long as this program");
+            self.jobs
+                .send((id, job))
+                .expect("the disk's threads live as long as this program");
         }
     }
 
@@ -115,11 +133,20 @@ impl Disk {
 
     /// Collects the completions of ring and inline jobs.
     pub fn collect_completions(&mut self) -> Vec<EngineEvent> {
-        if self.stalled.take_if(|until| Instant::now() >= *until).is_some() {
-            std::mem::take(&mut self.waiting).into_iter().for_each(|(id, job)| self.enqueue(id, job));
+        if self
+            .stalled
+            .take_if(|until| Instant::now() >= *until)
+            .is_some()
+        {
+            std::mem::take(&mut self.waiting)
+                .into_iter()
+                .for_each(|(id, job)| self.enqueue(id, job));
             self.submit();
         }
-        let inline = self.inline.drain(..).map(|(id, job)| (id, Outcome::Done(run_job(&self.backing, job))));
+        let inline = self
+            .inline
+            .drain(..)
+            .map(|(id, job)| (id, Outcome::Done(run_job(&self.backing, job))));
         self.completions.extend(inline);
         if let Some(ring) = &mut self.ring {
             ring.collect_completions(&mut self.completions);
@@ -129,7 +156,9 @@ impl Disk {
             match end {
                 Outcome::Done(done) => events.push(completion(&self.backing, id, done)),
                 Outcome::Retry(job) => {
-                    self.jobs.send((id, job)).expect("the disk's threads live as long as this program");
+                    self.jobs
+                        .send((id, job))
+                        .expect("the disk's threads live as long as this program");
                 }
             }
         }
@@ -137,14 +166,23 @@ impl Disk {
     }
 }
 
-fn run_worker(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, sender: &EventSender<EngineEvent>) {
+fn run_worker(
+    jobs: &Mutex<Receiver<(u64, Job)>>,
+    backing: &Backing,
+    sender: &EventSender<EngineEvent>,
+) {
     loop {
         let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
         let Ok((id, job)) = next else { return };
         let end = match job {
-            Job::FindHole(range) if backing.disk().is_hole(range) => EngineEvent::Digested { id, digest: HOLE },
+            Job::FindHole(range) if backing.disk().is_hole(range) => {
+                EngineEvent::Digested { id, digest: HOLE }
+            }
             Job::Digest(_) => match run_job(backing, job) {
-                Ok(Some(bytes)) => EngineEvent::Digested { id, digest: digest(bytes.bytes()) },
+                Ok(Some(bytes)) => EngineEvent::Digested {
+                    id,
+                    digest: digest(bytes.bytes()),
+                },
                 other => completion(backing, id, other),
             },
             _ => completion(backing, id, run_job(backing, job)),
@@ -157,24 +195,45 @@ fn run_worker(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, sender: &Ev
 
 fn completion(backing: &Backing, id: u64, done: io::Result<Option<Shared>>) -> EngineEvent {
     let done = done.inspect_err(|error| tracing::error!("{}: {error}", backing.path().display()));
-    EngineEvent::Done { id, ok: done.is_ok(), bytes: done.ok().flatten() }
+    EngineEvent::Done {
+        id,
+        ok: done.is_ok(),
+        bytes: done.ok().flatten(),
+    }
 }
 
 /// Hashes a block. Unused blocks are common, and recognising them is much cheaper.
 fn digest(bytes: &[u8]) -> hotspare_volume::Digest {
     static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
-    static OF_ZEROS: LazyLock<hotspare_volume::Digest> = LazyLock::new(|| Blake2s256::digest(ZEROS).into());
-    if bytes == ZEROS { *OF_ZEROS } else { Blake2s256::digest(bytes).into() }
+    static OF_ZEROS: LazyLock<hotspare_volume::Digest> =
+        LazyLock::new(|| Blake2s256::digest(ZEROS).into());
+    if bytes == ZEROS {
+        *OF_ZEROS
+    } else {
+        Blake2s256::digest(bytes).into()
+    }
 }
 
 fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
     match job {
         Job::Read(range) | Job::Digest(range) => return Ok(Some(Arc::new(backing.read(range)?))),
-        Job::Write { what: WriteKind::Data, range, durable, bytes } => {
+        Job::Write {
+            what: WriteKind::Data,
+            range,
+            durable,
+            bytes,
+        } => {
             let bytes = bytes.ok_or_else(|| io::Error::other("write request without payload"))?;
             backing.disk().write(range, bytes.bytes(), durable)?;
         }
-        Job::Write { what, range, durable, .. } => backing.disk().zero(range, what == WriteKind::Discard, durable)?,
+        Job::Write {
+            what,
+            range,
+            durable,
+            ..
+        } => backing
+            .disk()
+            .zero(range, what == WriteKind::Discard, durable)?,
         Job::FindHole(_) => {}
         Job::Flush => backing.disk().flush()?,
         Job::Meta { at, bytes } => backing.write_meta(at, &bytes)?,

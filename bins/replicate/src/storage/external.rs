@@ -16,7 +16,13 @@ use std::time::UNIX_EPOCH;
 
 const MAGIC: &str = "hotspare metadata 1";
 /// The udev properties that identify a device across renames, most reliable first.
-const ID_PROPERTIES: [&str; 5] = ["DM_UUID", "MD_UUID", "ID_PART_ENTRY_UUID", "ID_WWN_WITH_EXTENSION", "ID_SERIAL"];
+const ID_PROPERTIES: [&str; 5] = [
+    "DM_UUID",
+    "MD_UUID",
+    "ID_PART_ENTRY_UUID",
+    "ID_WWN_WITH_EXTENSION",
+    "ID_SERIAL",
+];
 
 /// The header of the metadata file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +35,12 @@ pub struct Header {
 
 impl Header {
     fn text(&self, backing: &Path) -> Vec<u8> {
-        let lines = format!("{MAGIC}\nbacking {}\ndisk {}\nlength {}\n", backing.display(), self.disk, self.length);
+        let lines = format!(
+            "{MAGIC}\nbacking {}\ndisk {}\nlength {}\n",
+            backing.display(),
+            self.disk,
+            self.length
+        );
         let mut bytes = lines.into_bytes();
         bytes.resize(METADATA_BLOCK, 0);
         bytes
@@ -38,9 +49,14 @@ impl Header {
     fn read(bytes: &[u8]) -> Option<Header> {
         let text = std::str::from_utf8(bytes).ok()?;
         let lines: Vec<&str> = text.trim_end_matches('\0').lines().collect();
-        let [MAGIC, _, disk, length] = lines[..] else { return None };
+        let [MAGIC, _, disk, length] = lines[..] else {
+            return None;
+        };
         let (disk, length) = (disk.strip_prefix("disk ")?, length.strip_prefix("length ")?);
-        Some(Header { disk: disk.to_owned(), length: length.parse().ok()? })
+        Some(Header {
+            disk: disk.to_owned(),
+            length: length.parse().ok()?,
+        })
     }
 }
 
@@ -66,7 +82,8 @@ impl ExternalMetadata {
     /// Fails if the file is not a metadata file or the disk has no stable identity.
     pub fn open(path: &Path, backing: &Path) -> Result<ExternalMetadata, String> {
         let shown = path.display();
-        let disk = disk_identity(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
+        let disk =
+            disk_identity(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
         let disk = disk.ok_or_else(|| {
             format!(
                 "{} has neither serial number nor UUID, so the metadata in {shown} cannot be tied to it\nRemove \
@@ -74,11 +91,18 @@ impl ExternalMetadata {
                 backing.display()
             )
         })?;
-        let open = OpenOptions::new().read(true).write(true).custom_flags(nix::libc::O_DSYNC).open(path);
+        let open = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .custom_flags(nix::libc::O_DSYNC)
+            .open(path);
         let (file, header) = match open {
             Ok(file) => {
                 let mut bytes = [0; METADATA_BLOCK];
-                let header = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Header::read(&bytes));
+                let header = file
+                    .read_exact_at(&mut bytes, 0)
+                    .ok()
+                    .and_then(|()| Header::read(&bytes));
                 let header = header.ok_or_else(|| {
                     format!(
                         "{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
@@ -90,13 +114,21 @@ impl ExternalMetadata {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, None),
             Err(error) => return Err(format!("{shown}: {error}")),
         };
-        Ok(ExternalMetadata { path: path.to_owned(), backing: backing.to_owned(), disk, header, file })
+        Ok(ExternalMetadata {
+            path: path.to_owned(),
+            backing: backing.to_owned(),
+            disk,
+            header,
+            file,
+        })
     }
 
     /// # Panics
     /// Panics if the file does not exist.
     pub fn file(&self) -> &File {
-        self.file.as_ref().expect("the caller checked that the file exists")
+        self.file
+            .as_ref()
+            .expect("the caller checked that the file exists")
     }
 
     pub fn exists(&self) -> bool {
@@ -156,9 +188,17 @@ impl ExternalMetadata {
         let _ = fs::remove_file(&fresh);
         fs::create_dir_all(self.directory())?;
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(0o600).custom_flags(nix::libc::O_DSYNC);
+        options
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .custom_flags(nix::libc::O_DSYNC);
         let mut file = options.open(&fresh)?;
-        let header = Header { disk: self.disk.clone(), length };
+        let header = Header {
+            disk: self.disk.clone(),
+            length,
+        };
         file.write_all(&header.text(&self.backing))?;
         (self.file, self.header) = (Some(file), Some(header));
         Ok(())
@@ -183,17 +223,29 @@ impl ExternalMetadata {
 fn disk_identity(backing: &Path) -> io::Result<Option<String>> {
     let found = fs::metadata(backing)?;
     if !found.file_type().is_block_device() {
-        let born = found.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+        let born = found
+            .created()
+            .ok()
+            .and_then(|born| born.duration_since(UNIX_EPOCH).ok());
         return Ok(born.map(|born| format!("file {} born {}", found.ino(), born.as_nanos())));
     }
     let (major, minor) = (major(found.rdev()), minor(found.rdev()));
-    Ok(udev_identity(&fs::read_to_string(format!("/run/udev/data/b{major}:{minor}")).unwrap_or_default()))
+    Ok(udev_identity(
+        &fs::read_to_string(format!("/run/udev/data/b{major}:{minor}")).unwrap_or_default(),
+    ))
 }
 
 fn udev_identity(known: &str) -> Option<String> {
     ID_PROPERTIES.iter().find_map(|name| {
-        let mut lines = known.lines().filter_map(|line| line.strip_prefix("E:")?.strip_prefix(name)?.strip_prefix('='));
-        lines.next().filter(|value| !value.is_empty()).map(|value| format!("{name}={value}"))
+        let mut lines = known.lines().filter_map(|line| {
+            line.strip_prefix("E:")?
+                .strip_prefix(name)?
+                .strip_prefix('=')
+        });
+        lines
+            .next()
+            .filter(|value| !value.is_empty())
+            .map(|value| format!("{name}={value}"))
     })
 }
 
@@ -203,18 +255,33 @@ mod tests {
 
     #[test]
     fn disk_identity_prefers_the_most_specific_property() {
-        let known = "S:disk/by-id/x\nE:ID_SERIAL=QEMU_1\nE:DM_UUID_OF=no\nE:ID_PART_ENTRY_UUID=ab-cd\n";
-        assert_eq!(udev_identity(known).unwrap(), "ID_PART_ENTRY_UUID=ab-cd", "a partition, and not its disk");
-        assert_eq!(udev_identity("E:DM_UUID=\nE:ID_SERIAL=QEMU_1\n").unwrap(), "ID_SERIAL=QEMU_1");
+        let known =
+            "S:disk/by-id/x\nE:ID_SERIAL=QEMU_1\nE:DM_UUID_OF=no\nE:ID_PART_ENTRY_UUID=ab-cd\n";
+        assert_eq!(
+            udev_identity(known).unwrap(),
+            "ID_PART_ENTRY_UUID=ab-cd",
+            "a partition, and not its disk"
+        );
+        assert_eq!(
+            udev_identity("E:DM_UUID=\nE:ID_SERIAL=QEMU_1\n").unwrap(),
+            "ID_SERIAL=QEMU_1"
+        );
         assert_eq!(udev_identity("E:MAJOR=7\n"), None);
     }
 
     #[test]
     fn header_format_is_stable() {
-        let header = Header { disk: "ID_SERIAL=QEMU_1".into(), length: 1 << 20 };
+        let header = Header {
+            disk: "ID_SERIAL=QEMU_1".into(),
+            length: 1 << 20,
+        };
         let text = header.text(Path::new("/dev/sdb"));
-        let expected = "hotspare metadata 1\nbacking /dev/sdb\ndisk ID_SERIAL=QEMU_1\nlength 1048576\n";
-        assert_eq!(String::from_utf8_lossy(&text).trim_end_matches('\0'), expected);
+        let expected =
+            "hotspare metadata 1\nbacking /dev/sdb\ndisk ID_SERIAL=QEMU_1\nlength 1048576\n";
+        assert_eq!(
+            String::from_utf8_lossy(&text).trim_end_matches('\0'),
+            expected
+        );
         assert_eq!(text.len() as u64, ExternalMetadata::BASE);
     }
 
@@ -226,21 +293,41 @@ mod tests {
         let mut external = ExternalMetadata::open(&path, &disk).unwrap();
         assert!(!external.exists() && external.length().is_none());
         external.begin(1 << 20).unwrap();
-        external.file().write_all_at(b"abc", ExternalMetadata::BASE).unwrap();
-        assert!(!ExternalMetadata::open(&path, &disk).unwrap().exists(), "not before it is finished");
+        external
+            .file()
+            .write_all_at(b"abc", ExternalMetadata::BASE)
+            .unwrap();
+        assert!(
+            !ExternalMetadata::open(&path, &disk).unwrap().exists(),
+            "not before it is finished"
+        );
         external.finish().unwrap();
         let external = ExternalMetadata::open(&path, &disk).unwrap();
-        assert_eq!((external.length(), external.check_owner()), (Some(1 << 20), Ok(())));
+        assert_eq!(
+            (external.length(), external.check_owner()),
+            (Some(1 << 20), Ok(()))
+        );
         let mut found = [0; 3];
-        external.file().read_exact_at(&mut found, ExternalMetadata::BASE).unwrap();
+        external
+            .file()
+            .read_exact_at(&mut found, ExternalMetadata::BASE)
+            .unwrap();
         assert_eq!(&found, b"abc");
         // Replace the disk with one that may have the same inode number and content.
         fs::remove_file(&disk).unwrap();
         File::create(&disk).unwrap().set_len(1 << 20).unwrap();
-        let refused = ExternalMetadata::open(&path, &disk).unwrap().check_owner().unwrap_err();
+        let refused = ExternalMetadata::open(&path, &disk)
+            .unwrap()
+            .check_owner()
+            .unwrap_err();
         assert!(refused.contains("the disk was replaced"), "{refused}");
         fs::write(&path, b"something else").unwrap();
-        assert!(ExternalMetadata::open(&path, &disk).err().unwrap().contains("is not a metadata file"));
+        assert!(
+            ExternalMetadata::open(&path, &disk)
+                .err()
+                .unwrap()
+                .contains("is not a metadata file")
+        );
         assert!(ExternalMetadata::open(&path, Path::new("/nonexistent")).is_err());
     }
 }

@@ -44,28 +44,54 @@ impl WriteCounter {
                 return None; // opening the backing changes its time, which only the owner can restore
             }
             let scope = format!("{} {} {:?}", file.ino(), file.len(), file.created().ok());
-            return Some(WriteCounter { scope, value: format!("{}.{}", file.mtime(), file.mtime_nsec()) });
+            return Some(WriteCounter {
+                scope,
+                value: format!("{}.{}", file.mtime(), file.mtime_nsec()),
+            });
         }
-        let device = format!("/sys/dev/block/{}:{}", major(file.rdev()), minor(file.rdev()));
+        let device = format!(
+            "/sys/dev/block/{}:{}",
+            major(file.rdev()),
+            minor(file.rdev())
+        );
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         // A device that is created again gets a new sysfs inode along with new counters.
         let scope = format!("{} {}", boot.trim(), fs::metadata(&device).ok()?.ino());
         let stat = fs::read_to_string(format!("{device}/stat")).ok()?;
         let fields: Vec<&str> = stat.split_whitespace().collect();
         let (written, discarded) = (fields.get(6)?, fields.get(13)?);
-        Some(WriteCounter { scope, value: format!("{written} {discarded}") })
+        Some(WriteCounter {
+            scope,
+            value: format!("{written} {discarded}"),
+        })
     }
 }
 
 impl Fingerprint {
     /// Returns `None` for a replica that was never used. Its backing may still be prepared by hand.
     fn read(backing: &Backing) -> io::Result<Option<Fingerprint>> {
-        let Some((sequence, content)) = backing.superblock()?.ok().filter(|(_, content)| content.generation != 0)
+        let Some((sequence, content)) = backing
+            .superblock()?
+            .ok()
+            .filter(|(_, content)| content.generation != 0)
         else {
             return Ok(None);
         };
-        let head = Blake2s256::digest(backing.read(Range { at: 0, len: HEAD_BYTES.min(content.size) })?.bytes()).into();
-        Ok(Some(Fingerprint { generation: content.generation, sequence, head, counter: WriteCounter::read(backing) }))
+        let head = Blake2s256::digest(
+            backing
+                .read(Range {
+                    at: 0,
+                    len: HEAD_BYTES.min(content.size),
+                })?
+                .bytes(),
+        )
+        .into();
+        Ok(Some(Fingerprint {
+            generation: content.generation,
+            sequence,
+            head,
+            counter: WriteCounter::read(backing),
+        }))
     }
 }
 
@@ -84,7 +110,9 @@ fn path(volume: &str) -> PathBuf {
 /// Returns I/O errors from the backing or the state directory.
 pub fn record(backing: &Backing, volume: &str) -> io::Result<()> {
     backing.disk().file().sync_all()?; // or a power loss could change the data or the modification time
-    let Some(fingerprint) = Fingerprint::read(backing)? else { return Ok(()) };
+    let Some(fingerprint) = Fingerprint::read(backing)? else {
+        return Ok(());
+    };
     let mut file = File::create(path(volume))?;
     file.write_all(&serde_json::to_vec(&fingerprint)?)?;
     file.sync_all()
@@ -92,11 +120,18 @@ pub fn record(backing: &Backing, volume: &str) -> io::Result<()> {
 
 /// Returns whether the backing is known to have changed since [`record`].
 pub fn was_modified(backing: &Backing, volume: &str) -> bool {
-    let recorded = fs::read(path(volume)).ok().and_then(|text| serde_json::from_slice::<Fingerprint>(&text).ok());
-    let (Some(old), Ok(Some(new))) = (recorded, Fingerprint::read(backing)) else { return false };
-    let written =
-        old.counter.zip(new.counter).is_some_and(|(old, new)| old.scope == new.scope && old.value != new.value);
-    (old.generation, old.sequence) == (new.generation, new.sequence) && (written || old.head != new.head)
+    let recorded = fs::read(path(volume))
+        .ok()
+        .and_then(|text| serde_json::from_slice::<Fingerprint>(&text).ok());
+    let (Some(old), Ok(Some(new))) = (recorded, Fingerprint::read(backing)) else {
+        return false;
+    };
+    let written = old
+        .counter
+        .zip(new.counter)
+        .is_some_and(|(old, new)| old.scope == new.scope && old.value != new.value);
+    (old.generation, old.sequence) == (new.generation, new.sequence)
+        && (written || old.head != new.head)
 }
 
 /// Removes the fingerprint durably, before the daemon writes to the backing.

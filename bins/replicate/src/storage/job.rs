@@ -26,6 +26,10 @@ pub enum Job {
 impl Job {
     /// Returns the data range that the job writes.
     pub fn written(&self) -> Option<Range> {
-        if let Job::Write { range, .. } = self { Some(*range) } else { None }
+        if let Job::Write { range, .. } = self {
+            Some(*range)
+        } else {
+            None
+        }
     }
 }

@@ -87,7 +87,10 @@ mod tests {
             timer.finish(MS * (id + 1), id.into());
         }
         timer.finish(MS * 900, 1000);
-        assert_eq!([timer.take_sample(), timer.take_sample()], [Some(Duration::from_micros(810_100)), None]);
+        assert_eq!(
+            [timer.take_sample(), timer.take_sample()],
+            [Some(Duration::from_micros(810_100)), None]
+        );
     }
 
     #[test]
@@ -97,7 +100,10 @@ mod tests {
             (0..count).for_each(|_| history.record(Duration::ZERO, MS * latency));
             history.median(Duration::ZERO)
         };
-        assert_eq!([record(1, 8), record(1500, 4), record(1500, 1)], [None, Some(MS), Some(MS * 1500)]);
+        assert_eq!(
+            [record(1, 8), record(1500, 4), record(1500, 1)],
+            [None, Some(MS), Some(MS * 1500)]
+        );
         assert_eq!(history.median(SAMPLE_LIFETIME), None);
     }
 
@@ -105,6 +111,9 @@ mod tests {
     fn a_disk_is_slow_only_in_both_absolute_and_relative_terms() {
         assert!(is_slow(MS * 1500, MS * 8, false));
         assert!(!is_slow(MS * 1500, MS * 400, false));
-        assert_eq!([false, true].map(|was_slow| is_slow(MS * 70, MS, was_slow)), [false, true]);
+        assert_eq!(
+            [false, true].map(|was_slow| is_slow(MS * 70, MS, was_slow)),
+            [false, true]
+        );
     }
 }

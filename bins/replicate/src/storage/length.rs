@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 /// Returns the state directory, which holds one size record per volume.
 pub fn directory() -> PathBuf {
-    std::env::var_os("STATE_DIRECTORY").map_or_else(|| "/var/lib/hotspare-replicate".into(), PathBuf::from)
+    std::env::var_os("STATE_DIRECTORY")
+        .map_or_else(|| "/var/lib/hotspare-replicate".into(), PathBuf::from)
 }
 
 pub fn path(dir: &Path, volume: &str) -> PathBuf {
@@ -17,7 +18,11 @@ pub fn path(dir: &Path, volume: &str) -> PathBuf {
 
 /// Returns the recorded size, or `None` if the record is missing or unreadable.
 pub fn recorded(dir: &Path, volume: &str) -> Option<u64> {
-    fs::read_to_string(path(dir, volume)).ok()?.trim().parse().ok()
+    fs::read_to_string(path(dir, volume))
+        .ok()?
+        .trim()
+        .parse()
+        .ok()
 }
 
 /// Removes the record.
@@ -57,7 +62,9 @@ pub fn check_not_shrunk(shown: &str, noted: Option<u64>, total: u64) -> Result<(
         None => Ok(()),
         Some(noted) => Err(Failure::new(
             Exit::DataErr,
-            format!("{shown} had {noted} bytes and has shrunk to {total}\nRestore its previous size."),
+            format!(
+                "{shown} had {noted} bytes and has shrunk to {total}\nRestore its previous size."
+            ),
         )),
     }
 }
@@ -77,7 +84,15 @@ mod tests {
         }
         fs::write(path(&inside, "data"), "much").unwrap();
         assert_eq!(recorded(&inside, "data"), None);
-        assert!(check_not_shrunk("/dev/x", Some(8), 8).is_ok() && check_not_shrunk("/dev/x", None, 8).is_ok());
-        assert!(check_not_shrunk("/dev/x", Some(9), 8).unwrap_err().message.contains("had 9 bytes"));
+        assert!(
+            check_not_shrunk("/dev/x", Some(8), 8).is_ok()
+                && check_not_shrunk("/dev/x", None, 8).is_ok()
+        );
+        assert!(
+            check_not_shrunk("/dev/x", Some(9), 8)
+                .unwrap_err()
+                .message
+                .contains("had 9 bytes")
+        );
     }
 }

@@ -32,7 +32,10 @@ fn superblock_at(file: &File, offset: u64) -> io::Result<Option<Superblock>> {
 /// # Errors
 /// Returns I/O errors from the disk.
 pub fn image_superblock(image: &str) -> io::Result<Option<Superblock>> {
-    match (internal_superblock(Path::new(image))?, File::open(format!("{image}.metadata"))) {
+    match (
+        internal_superblock(Path::new(image))?,
+        File::open(format!("{image}.metadata")),
+    ) {
         (None, Ok(file)) => superblock_at(&file, ExternalMetadata::BASE),
         (found, _) => Ok(found),
     }
@@ -49,11 +52,17 @@ fn internal_superblock(path: &Path) -> io::Result<Option<Superblock>> {
 /// # Errors
 /// Returns I/O errors from the disk.
 pub fn superblock(place: &BackingConfig, volume: &str) -> io::Result<Option<Superblock>> {
-    let external = place.metadata.as_ref().and_then(|file| ExternalMetadata::open(file, &place.path).ok());
+    let external = place
+        .metadata
+        .as_ref()
+        .and_then(|file| ExternalMetadata::open(file, &place.path).ok());
     if let Some(external) = external.filter(|it| it.exists() && it.check_owner().is_ok()) {
         return superblock_at(external.file(), ExternalMetadata::BASE);
     }
-    match (internal_superblock(&place.path)?, length::recorded(&length::directory(), volume)) {
+    match (
+        internal_superblock(&place.path)?,
+        length::recorded(&length::directory(), volume),
+    ) {
         (None, Some(former)) => superblock_at(&File::open(&place.path)?, data_bytes(former)),
         (found, _) => Ok(found),
     }
@@ -79,9 +88,21 @@ pub fn erase_metadata(path: &Path, volume: &str) -> io::Result<()> {
 pub fn adopt_data(place: &BackingConfig, sectors: Option<SectorSizes>) -> Result<(), Failure> {
     let backing = Backing::open(place)?;
     let update = || {
-        let (sequence, content) = backing.superblock()?.map_err(|why| io::Error::other(why.to_string()))?;
-        let (at, bytes) = layout::superblock(sequence + 1, &Superblock { generation: ADOPTED, sectors, ..content });
+        let (sequence, content) = backing
+            .superblock()?
+            .map_err(|why| io::Error::other(why.to_string()))?;
+        let (at, bytes) = layout::superblock(
+            sequence + 1,
+            &Superblock {
+                generation: ADOPTED,
+                sectors,
+                ..content
+            },
+        );
         backing.write_meta(at, &bytes)
     };
-    update().map_err(Exit::IoErr.context(format!("{}: cannot write the metadata", place.path.display())))
+    update().map_err(Exit::IoErr.context(format!(
+        "{}: cannot write the metadata",
+        place.path.display()
+    )))
 }

@@ -2,7 +2,8 @@
 
 use super::{SeenKeywords, report_unknown};
 use crate::fields::{
-    Spanned, arguments, check_properties, duration_property, integer_property, property, reject_children,
+    Spanned, arguments, check_properties, duration_property, integer_property, property,
+    reject_children,
 };
 use crate::problem::Problem;
 use kdl::KdlNode;
@@ -45,20 +46,43 @@ pub fn read(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawAddress> {
             other => report_unknown(child, other, &["route", "attach"], "`address`", problems),
         }
     }
-    Some(RawAddress { net: net?, interface, on, routes, attach })
+    Some(RawAddress {
+        net: net?,
+        interface,
+        on,
+        routes,
+        attach,
+    })
 }
 
 fn read_route(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawRoute> {
     check_properties(node, &["via", "metric"], problems);
     reject_children(node, problems);
-    let (via, metric) = (property(node, "via", problems), integer_property(node, "metric", problems));
+    let (via, metric) = (
+        property(node, "via", problems),
+        integer_property(node, "metric", problems),
+    );
     let destination = arguments(node, 1..=1, "\"default\" or one network", problems).pop()?;
-    Some(RawRoute { destination, via, metric })
+    Some(RawRoute {
+        destination,
+        via,
+        metric,
+    })
 }
 
 fn read_attach(node: &KdlNode, problems: &mut Vec<Problem>) -> RawAttach {
     check_properties(node, &["interval", "timeout"], problems);
     reject_children(node, problems);
-    let [interval, timeout] = ["interval", "timeout"].map(|key| duration_property(node, key, problems));
-    RawAttach { command: arguments(node, 1..=usize::MAX, "a program and its arguments", problems), interval, timeout }
+    let [interval, timeout] =
+        ["interval", "timeout"].map(|key| duration_property(node, key, problems));
+    RawAttach {
+        command: arguments(
+            node,
+            1..=usize::MAX,
+            "a program and its arguments",
+            problems,
+        ),
+        interval,
+        timeout,
+    }
 }

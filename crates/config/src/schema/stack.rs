@@ -1,7 +1,9 @@
 //! Reads `luks`, `lvm` and `bind` in a volume.
 
 use super::{RawMount, RawVolume, report_unknown};
-use crate::fields::{Spanned, arguments, check_properties, name_span, property, reject_children, report};
+use crate::fields::{
+    Spanned, arguments, check_properties, name_span, property, reject_children, report,
+};
 use crate::problem::Problem;
 use kdl::KdlNode;
 
@@ -25,8 +27,15 @@ pub struct RawLogicalVolume {
 impl RawVolume {
     /// Returns all mount points, except those of repeated `mount` lines, which are reported separately.
     pub fn mount_points(&self) -> impl Iterator<Item = &Spanned<String>> {
-        let mounts = self.mounts.iter().take(1).chain(self.stack.logical_volumes.iter().map(|logical| &logical.mount));
-        mounts.map(|mount| &mount.place).chain(self.stack.binds.iter().map(|[_, target]| target))
+        let mounts = self.mounts.iter().take(1).chain(
+            self.stack
+                .logical_volumes
+                .iter()
+                .map(|logical| &logical.mount),
+        );
+        mounts
+            .map(|mount| &mount.place)
+            .chain(self.stack.binds.iter().map(|[_, target]| target))
     }
 }
 
@@ -37,7 +46,12 @@ impl RawStack {
         arguments(node, 0..=0, "no arguments", problems);
         self.key_file = property(node, "key-file", problems);
         if self.key_file.is_none() {
-            report(problems, name_span(node), "`luks` requires `key-file`", "add key-file=\"/etc/hotspare/data.key\"");
+            report(
+                problems,
+                name_span(node),
+                "`luks` requires `key-file`",
+                "add key-file=\"/etc/hotspare/data.key\"",
+            );
         }
     }
 
@@ -55,7 +69,12 @@ impl RawStack {
     pub fn read_bind(&mut self, node: &KdlNode, problems: &mut Vec<Problem>) {
         check_properties(node, &[], problems);
         reject_children(node, problems);
-        let paths = arguments(node, 2..=2, "a directory on the volume and a mount point", problems);
+        let paths = arguments(
+            node,
+            2..=2,
+            "a directory on the volume and a mount point",
+            problems,
+        );
         self.binds.extend(<[_; 2]>::try_from(paths));
     }
 }
@@ -67,7 +86,20 @@ fn logical_volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawLogi
     let [kind, options, name, size] = keys.map(|key| property(node, key, problems));
     let place = arguments(node, 1..=1, "one mount point", problems).pop()?;
     if name.is_none() {
-        report(problems, place.span, "`mount` in `lvm` requires `lv`", "name the logical volume: lv=\"data\"");
+        report(
+            problems,
+            place.span,
+            "`mount` in `lvm` requires `lv`",
+            "name the logical volume: lv=\"data\"",
+        );
     }
-    Some(RawLogicalVolume { name: name?, size, mount: RawMount { place, kind, options } })
+    Some(RawLogicalVolume {
+        name: name?,
+        size,
+        mount: RawMount {
+            place,
+            kind,
+            options,
+        },
+    })
 }

@@ -37,11 +37,15 @@ impl Edits {
 
 fn apply(source: &str, mut edits: Vec<&Edit>) -> (String, SourceMap) {
     edits.sort_by_key(|(range, _)| (range.start, !range.is_empty(), Reverse(range.end)));
-    let (mut output, mut replacements, mut copied) = (String::with_capacity(source.len()), Vec::new(), 0);
+    let (mut output, mut replacements, mut copied) =
+        (String::with_capacity(source.len()), Vec::new(), 0);
     for (range, text) in edits {
         if range.start >= copied {
             output.push_str(&source[copied..range.start]);
-            replacements.push(Replacement { source: range.clone(), output: output.len()..output.len() + text.len() });
+            replacements.push(Replacement {
+                source: range.clone(),
+                output: output.len()..output.len() + text.len(),
+            });
             output.push_str(text);
             copied = range.end;
         }
@@ -61,12 +65,18 @@ pub struct SourceMap(Vec<Replacement>);
 
 impl SourceMap {
     pub fn to_source(&self, span: SourceSpan) -> SourceSpan {
-        let last_before = |offset: usize| self.0[..self.0.partition_point(|edit| edit.output.start < offset)].last();
+        let last_before = |offset: usize| {
+            self.0[..self.0.partition_point(|edit| edit.output.start < offset)].last()
+        };
         let (start, end) = (span.offset(), span.offset() + span.len());
         let start = last_before(start + 1).map_or(start, |edit| {
-            start.checked_sub(edit.output.end).map_or(edit.source.start, |distance| edit.source.end + distance)
+            start
+                .checked_sub(edit.output.end)
+                .map_or(edit.source.start, |distance| edit.source.end + distance)
         });
-        let end = last_before(end).map_or(end, |edit| edit.source.end + end.saturating_sub(edit.output.end));
+        let end = last_before(end).map_or(end, |edit| {
+            edit.source.end + end.saturating_sub(edit.output.end)
+        });
         (start..end.max(start)).into()
     }
 }

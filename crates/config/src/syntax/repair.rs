@@ -28,11 +28,26 @@ pub struct Repaired {
 
 /// Runs the repair pass. With `legacy_encoding`, non-ASCII values are errors because their decoding was a guess.
 pub fn repair(text: &str, legacy_encoding: bool) -> Repaired {
-    let mut pass = RepairPass { scan: Scanner::new(text), legacy_encoding, ..RepairPass::default() };
+    let mut pass = RepairPass {
+        scan: Scanner::new(text),
+        legacy_encoding,
+        ..RepairPass::default()
+    };
     pass.nodes();
     let problems = pass.scan.problems();
-    let Scanner { edits, aborted, comments, .. } = pass.scan;
-    Repaired { edits, aborted, problems, comments, top_level: pass.top_level }
+    let Scanner {
+        edits,
+        aborted,
+        comments,
+        ..
+    } = pass.scan;
+    Repaired {
+        edits,
+        aborted,
+        problems,
+        comments,
+        top_level: pass.top_level,
+    }
 }
 
 /// Rewrites common typing mistakes as valid KDL.
@@ -79,7 +94,10 @@ impl CurrentNode {
 impl RepairPass<'_> {
     /// Walks the nodes of the document or of one block.
     fn nodes(&mut self) {
-        let mut node = CurrentNode { has_children: true, ..CurrentNode::default() };
+        let mut node = CurrentNode {
+            has_children: true,
+            ..CurrentNode::default()
+        };
         let mut terminated = true;
         while !self.scan.aborted {
             let starts_line = self.scan.line_start == self.scan.at;
@@ -99,12 +117,19 @@ impl RepairPass<'_> {
                     node.joins.push((self.scan.bump(), " "));
                     terminated = true;
                 }
-                ';' if !starts_line || self.scan.rest_of_line().trim_end() == ";" => self.scan.discard(),
+                ';' if !starts_line || self.scan.rest_of_line().trim_end() == ";" => {
+                    self.scan.discard()
+                }
                 '}' if !self.open_braces.is_empty() => break,
-                '}' => self.scan.abort(at..at + 1, "unmatched closing brace", "remove it, or add the missing { above"),
+                '}' => self.scan.abort(
+                    at..at + 1,
+                    "unmatched closing brace",
+                    "remove it, or add the missing { above",
+                ),
                 '{' if node.has_children => {
                     let help = "for example: group \"default\" { candidates \"alpha\" \"beta\"; }";
-                    self.scan.abort(at..at + 1, "missing keyword before this brace", help);
+                    self.scan
+                        .abort(at..at + 1, "missing keyword before this brace", help);
                 }
                 '{' => {
                     self.join(&mut node, at);
@@ -113,12 +138,15 @@ impl RepairPass<'_> {
                 }
                 '/' if rest.starts_with("/-") => {
                     self.commented_node();
-                    node.joins.extend([(at..at, "/* "), (self.scan.at..self.scan.at, " */")]);
+                    node.joins
+                        .extend([(at..at, "/* "), (self.scan.at..self.scan.at, " */")]);
                 }
                 _ if is_foreign_comment(rest) => self.scan.foreign_comment(),
                 _ => {
                     self.check_indentation();
-                    let Some(first) = self.token(false) else { continue };
+                    let Some(first) = self.token(false) else {
+                        continue;
+                    };
                     if node.is_continued_by(&first) {
                         self.join(&mut node, at);
                         self.entry(&mut node, first);
@@ -140,10 +168,13 @@ impl RepairPass<'_> {
     fn record_name(&mut self, name: &str, span: Range<usize>) {
         if self.open_braces.is_empty() {
             let names = &mut self.top_level;
-            names.push(Spanned { value: name.to_owned(), span: span.into() });
+            names.push(Spanned {
+                value: name.to_owned(),
+                span: span.into(),
+            });
             // `other_formats` reports this case.
-            self.scan.aborted |=
-                names.len() == UNKNOWN_KEYWORDS_MAX && !names.iter().any(|name| is_top_level(&name.value));
+            self.scan.aborted |= names.len() == UNKNOWN_KEYWORDS_MAX
+                && !names.iter().any(|name| is_top_level(&name.value));
         }
     }
 
@@ -153,7 +184,9 @@ impl RepairPass<'_> {
         if self.scan.text[node.end..at].trim().is_empty() {
             self.scan.edits.replace(node.end..at, " ");
         } else {
-            joins.into_iter().for_each(|(range, text)| self.scan.edits.replace(range, text));
+            joins
+                .into_iter()
+                .for_each(|(range, text)| self.scan.edits.replace(range, text));
         }
     }
 
@@ -163,15 +196,21 @@ impl RepairPass<'_> {
             && before.len() <= brace.indentation
             && before.chars().all(is_blank)
         {
-            self.likely_unclosed.get_or_insert((brace.offset, self.scan.at));
+            self.likely_unclosed
+                .get_or_insert((brace.offset, self.scan.at));
         }
     }
 
     fn start_node(&mut self, mut token: Token) -> CurrentNode {
-        let name = keyword(&token).or(token.value.as_string()).map_or_else(|| token.value.to_string(), str::to_owned);
+        let name = keyword(&token)
+            .or(token.value.as_string())
+            .map_or_else(|| token.value.to_string(), str::to_owned);
         token.set_text(&name);
         self.respell(&token, true);
-        CurrentNode { name, ..CurrentNode::default() }
+        CurrentNode {
+            name,
+            ..CurrentNode::default()
+        }
     }
 
     /// Skips a node or block that is commented out with `/-`.
@@ -201,7 +240,9 @@ impl RepairPass<'_> {
                     node.has_children = true;
                 }
                 _ if self.scan.at_end_of_entries() => break,
-                Some('=' | ':') if !node.has_entries && !rest.starts_with("::") => self.scan.discard(),
+                Some('=' | ':') if !node.has_entries && !rest.starts_with("::") => {
+                    self.scan.discard()
+                }
                 _ if rest.starts_with("/-") => {
                     self.scan.at += "/-".len();
                     self.scan.skip_lines();
@@ -212,7 +253,10 @@ impl RepairPass<'_> {
                     }
                     self.scan.edits.hide(start..self.scan.at);
                 }
-                _ => self.token(false).into_iter().for_each(|token| self.entry(node, token)),
+                _ => self
+                    .token(false)
+                    .into_iter()
+                    .for_each(|token| self.entry(node, token)),
             }
         }
         node.end = self.scan.at;
@@ -222,11 +266,23 @@ impl RepairPass<'_> {
         let offset = self.scan.at;
         if self.open_braces.len() == limits::DEPTH {
             let message = format!("blocks are nested more than {} levels deep", limits::DEPTH);
-            return self.scan.abort(offset..offset + 1, message, "look for a missing closing brace");
+            return self.scan.abort(
+                offset..offset + 1,
+                message,
+                "look for a missing closing brace",
+            );
         }
         let line = &self.scan.text[self.scan.line_start..offset];
-        let indentation = line.chars().take(limits::TEXT).take_while(|c| is_blank(*c)).map(char::len_utf8).sum();
-        self.open_braces.push(OpenBrace { offset, indentation });
+        let indentation = line
+            .chars()
+            .take(limits::TEXT)
+            .take_while(|c| is_blank(*c))
+            .map(char::len_utf8)
+            .sum();
+        self.open_braces.push(OpenBrace {
+            offset,
+            indentation,
+        });
         self.scan.punctuation("{");
         self.nodes();
         self.open_braces.pop();
@@ -234,9 +290,13 @@ impl RepairPass<'_> {
             return self.scan.punctuation("}");
         }
         let (brace, help) = match self.likely_unclosed {
-            Some((brace, before)) => {
-                (brace, format!("add a }} before line {}", 1 + self.scan.text[..before].matches('\n').count()))
-            }
+            Some((brace, before)) => (
+                brace,
+                format!(
+                    "add a }} before line {}",
+                    1 + self.scan.text[..before].matches('\n').count()
+                ),
+            ),
             None => (offset, "add a } at the end of the block".into()),
         };
         self.scan.abort(brace..brace + 1, "unclosed brace", help);
@@ -246,12 +306,18 @@ impl RepairPass<'_> {
     fn entry(&mut self, node: &mut CurrentNode, mut first: Token) {
         let follows_entry = std::mem::replace(&mut node.has_entries, true);
         self.scan.skip_space();
-        let Some(text) = first.value.as_string() else { return self.respell(&first, false) };
+        let Some(text) = first.value.as_string() else {
+            return self.respell(&first, false);
+        };
         let free_keys = matches!(node.name.as_str(), "option" | "secret");
-        let key = keyword(&first).filter(|_| !free_keys).unwrap_or(text).to_owned();
+        let key = keyword(&first)
+            .filter(|_| !free_keys)
+            .unwrap_or(text)
+            .to_owned();
         let separator = self.scan.peek().filter(|c| matches!(c, '=' | ':'));
         let colon = text.ends_with(':') || separator == Some(':');
-        let lacks_equals = first.is_bare() && has_property(&node.name, &key) && (colon || follows_entry);
+        let lacks_equals =
+            first.is_bare() && has_property(&node.name, &key) && (colon || follows_entry);
         if separator != Some('=') && !lacks_equals {
             return self.value(first.span.start, first, node, None);
         }
@@ -264,23 +330,32 @@ impl RepairPass<'_> {
         self.scan.skip_space();
         match self.token(key == "key") {
             Some(value) => self.value(first.span.start, value, node, Some(&key)),
-            None => {
-                self.scan.abort(first.span, format!("`{key}` has no value"), format!("write {key}=\"...\" on one line"))
-            }
+            None => self.scan.abort(
+                first.span,
+                format!("`{key}` has no value"),
+                format!("write {key}=\"...\" on one line"),
+            ),
         }
     }
 
     /// Reports accidental characters in a value and removes them, so that one cause yields one error. Characters that
     /// are written as escapes are intended. The entry begins at offset `start`.
     fn value(&mut self, start: usize, mut token: Token, node: &CurrentNode, key: Option<&str>) {
-        let (span, source) = (start..token.span.end, &self.scan.text[token.content.clone()]);
+        let (span, source) = (
+            start..token.span.end,
+            &self.scan.text[token.content.clone()],
+        );
         let text = token.value.as_string().unwrap_or_default().to_owned();
         let dash = || find_typographic_dash(source).filter(|_| node.name != "cluster");
         if text.len() > limits::TEXT {
             let message = format!("the value is too long ({} bytes)", text.len());
-            self.scan.error(span, message, format!("use at most {} bytes", limits::TEXT));
+            self.scan
+                .error(span, message, format!("use at most {} bytes", limits::TEXT));
             token.set_text(&text[..text.floor_char_boundary(60)]);
-        } else if key == Some("reason") || source.starts_with(is_newline) || !token.value.is_string() {
+        } else if key == Some("reason")
+            || source.starts_with(is_newline)
+            || !token.value.is_string()
+        {
             // Reasons and multi-line strings are free text.
         } else if self.legacy_encoding && !source.is_ascii() {
             self.scan.error(
@@ -289,7 +364,8 @@ impl RepairPass<'_> {
                 "save the file as UTF-8",
             );
         } else if let Some((what, help)) = find_suspicious(source).or_else(dash) {
-            self.scan.error(span, format!("the value contains {what}"), help);
+            self.scan
+                .error(span, format!("the value contains {what}"), help);
             token.set_text(&sanitize(&text));
         }
         self.respell(&token, false);
@@ -300,7 +376,11 @@ impl RepairPass<'_> {
         self.tokens += 1;
         if self.tokens > limits::WORDS {
             let help = "check whether something else was written to this file";
-            self.scan.abort(at..at, format!("more than {} names and values", limits::WORDS), help);
+            self.scan.abort(
+                at..at,
+                format!("more than {} names and values", limits::WORDS),
+                help,
+            );
         }
         let token = token::next(&mut self.scan, base64)?;
         if at > 0 && token.span.start == self.last_token_end {
@@ -329,9 +409,13 @@ fn keyword(token: &Token) -> Option<&'static str> {
 }
 
 fn is_foreign_comment(rest: &str) -> bool {
-    let slash = rest.strip_prefix('/').is_some_and(|after| after.chars().next().is_none_or(char::is_whitespace));
+    let slash = rest
+        .strip_prefix('/')
+        .is_some_and(|after| after.chars().next().is_none_or(char::is_whitespace));
     let hash = rest.starts_with('#') && !rest.trim_start_matches('#').starts_with('"');
-    let rem = rest.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("rem "));
+    let rem = rest
+        .get(..4)
+        .is_some_and(|start| start.eq_ignore_ascii_case("rem "));
     let marks = [";", "；", "--", "<!--", "%", "!", "\\\\", "* "];
     hash || slash || rem || marks.iter().any(|mark| rest.starts_with(mark))
 }

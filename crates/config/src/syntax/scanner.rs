@@ -23,7 +23,10 @@ pub struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub fn new(text: &'a str) -> Scanner<'a> {
-        Scanner { text, ..Scanner::default() }
+        Scanner {
+            text,
+            ..Scanner::default()
+        }
     }
 
     pub fn rest(&self) -> &'a str {
@@ -57,27 +60,51 @@ impl<'a> Scanner<'a> {
     /// Removes a stray character, keeping its neighbours apart.
     pub fn discard(&mut self) {
         let range = self.bump();
-        let spaced = self.text[..range.start].ends_with(' ') || self.rest().starts_with([' ', '\n']);
+        let spaced =
+            self.text[..range.start].ends_with(' ') || self.rest().starts_with([' ', '\n']);
         self.edits.replace(range, if spaced { "" } else { " " });
     }
 
     /// Whether the current node can have no more arguments or properties.
     pub fn at_end_of_entries(&self) -> bool {
-        self.peek().is_none_or(|c| is_newline(c) || matches!(c, '{' | '}' | ';')) || self.rest().starts_with("//")
+        self.peek()
+            .is_none_or(|c| is_newline(c) || matches!(c, '{' | '}' | ';'))
+            || self.rest().starts_with("//")
     }
 
     /// Reports an error. Repetitions are only counted, because one habit tends to affect the whole file.
-    pub fn error(&mut self, span: Range<usize>, message: impl Into<String>, help: impl Into<String>) {
+    pub fn error(
+        &mut self,
+        span: Range<usize>,
+        message: impl Into<String>,
+        help: impl Into<String>,
+    ) {
         let message = message.into();
-        if let Some((_, repeats)) = self.errors.iter_mut().find(|(known, _)| known.message == message) {
+        if let Some((_, repeats)) = self
+            .errors
+            .iter_mut()
+            .find(|(known, _)| known.message == message)
+        {
             *repeats += 1;
         } else if self.errors.len() <= limits::SHOWN {
-            self.errors.push((Problem { span: span.into(), message, help: help.into() }, 0));
+            self.errors.push((
+                Problem {
+                    span: span.into(),
+                    message,
+                    help: help.into(),
+                },
+                0,
+            ));
         }
     }
 
     /// Reports an error after which scanning cannot continue.
-    pub fn abort(&mut self, span: Range<usize>, message: impl Into<String>, help: impl Into<String>) {
+    pub fn abort(
+        &mut self,
+        span: Range<usize>,
+        message: impl Into<String>,
+        help: impl Into<String>,
+    ) {
         if !std::mem::replace(&mut self.aborted, true) {
             self.error(span, message, help);
         }
@@ -85,7 +112,15 @@ impl<'a> Scanner<'a> {
 
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for (Problem { span, message, help }, repeats) in &self.errors {
+        for (
+            Problem {
+                span,
+                message,
+                help,
+            },
+            repeats,
+        ) in &self.errors
+        {
             let help = match repeats {
                 0 => help.clone(),
                 1 => format!("{help} (and in 1 more place)"),
@@ -153,9 +188,14 @@ impl<'a> Scanner<'a> {
 
     /// Whether the cursor is at a backslash that is followed by a comment or the end of the line.
     pub fn at_line_continuation(&self) -> bool {
-        let Some(after) = self.rest().strip_prefix('\\') else { return false };
+        let Some(after) = self.rest().strip_prefix('\\') else {
+            return false;
+        };
         let after = after.trim_start_matches(|c| is_blank(c) || is_invisible(c));
-        after.is_empty() || after.starts_with(is_newline) || after.starts_with("//") || after.starts_with("/*")
+        after.is_empty()
+            || after.starts_with(is_newline)
+            || after.starts_with("//")
+            || after.starts_with("/*")
     }
 
     fn block_comment(&mut self) {
@@ -172,6 +212,10 @@ impl<'a> Scanner<'a> {
                 return;
             }
         }
-        self.abort(start..start + 2, "unterminated comment", "close it with */, or start each line with //");
+        self.abort(
+            start..start + 2,
+            "unterminated comment",
+            "close it with */, or start each line with //",
+        );
     }
 }

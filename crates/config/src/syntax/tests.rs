@@ -5,15 +5,27 @@ use std::path::{Path, PathBuf};
 /// Describes the names, values and structure of a document, without its formatting.
 fn outline(document: &KdlDocument) -> String {
     let node = |node: &kdl::KdlNode| {
-        let entries = node.entries().iter().map(|entry| (entry.name().map(|name| name.value()), entry.value()));
-        format!("{:?} {:?} {:?};", node.name().value(), entries.collect::<Vec<_>>(), node.children().map(outline))
+        let entries = node
+            .entries()
+            .iter()
+            .map(|entry| (entry.name().map(|name| name.value()), entry.value()));
+        format!(
+            "{:?} {:?} {:?};",
+            node.name().value(),
+            entries.collect::<Vec<_>>(),
+            node.children().map(outline)
+        )
     };
     document.nodes().iter().map(node).collect()
 }
 
 fn read(text: &str) -> Result<String, Vec<crate::Problem>> {
     let mut repaired = repair(text, false);
-    parse(text, &mut repaired).filter(|_| repaired.problems.is_empty()).as_ref().map(outline).ok_or(repaired.problems)
+    parse(text, &mut repaired)
+        .filter(|_| repaired.problems.is_empty())
+        .as_ref()
+        .map(outline)
+        .ok_or(repaired.problems)
 }
 
 /// Locates the official KDL test suite, which is shipped in the source of the `kdl` crate.
@@ -22,11 +34,28 @@ fn test_suite() -> PathBuf {
     if let Some(directory) = std::env::var_os("KDL_TEST_CASES") {
         return directory.into();
     }
-    let arguments = ["metadata", "--format-version=1", "--offline", "--filter-platform=host-tuple"];
-    let output = std::process::Command::new(env!("CARGO")).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let arguments = [
+        "metadata",
+        "--format-version=1",
+        "--offline",
+        "--filter-platform=host-tuple",
+    ];
+    let output = std::process::Command::new(env!("CARGO"))
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let kdl = metadata["packages"].as_array().unwrap().iter().find(|package| package["name"] == "kdl").unwrap();
+    let kdl = metadata["packages"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|package| package["name"] == "kdl")
+        .unwrap();
     Path::new(kdl["manifest_path"].as_str().unwrap()).with_file_name("tests/test_cases/input")
 }
 
@@ -40,7 +69,9 @@ fn the_kdl_test_suite_is_read_like_the_crate_reads_it() {
         if path.to_string_lossy().ends_with("_fail.kdl") {
             continue;
         }
-        let Ok(document) = KdlDocument::parse_v2(&text) else { continue };
+        let Ok(document) = KdlDocument::parse_v2(&text) else {
+            continue;
+        };
         valid += 1;
         if ours != Ok(outline(&document)) || standardize(&text) != text {
             different.push(format!("{text:?}: {ours:?}"));
@@ -53,8 +84,14 @@ fn the_kdl_test_suite_is_read_like_the_crate_reads_it() {
 #[test]
 fn slashdash_spans_lines_even_in_a_file_that_needs_repairs() {
     let expected = read("fence \"run\" \"/bin/off\"").unwrap();
-    assert_eq!(read("fence \"run\" \"/bin/off\" /- // old flag\n  \"--force\"").unwrap(), expected);
-    assert_eq!(read("Fence 'run', /bin/off /- // old flag\r\n  \"--force\"").unwrap(), expected);
+    assert_eq!(
+        read("fence \"run\" \"/bin/off\" /- // old flag\n  \"--force\"").unwrap(),
+        expected
+    );
+    assert_eq!(
+        read("Fence 'run', /bin/off /- // old flag\r\n  \"--force\"").unwrap(),
+        expected
+    );
 }
 
 #[test]
@@ -141,7 +178,8 @@ const TYPING_ERRORS: &[&str] = &[
 ];
 
 fn documents(fragments: Vec<&'static str>) -> impl Strategy<Value = String> {
-    prop::collection::vec(prop::sample::select(fragments), 0..12).prop_map(|parts| format!("a {}", parts.concat()))
+    prop::collection::vec(prop::sample::select(fragments), 0..12)
+        .prop_map(|parts| format!("a {}", parts.concat()))
 }
 
 proptest! {

@@ -1,7 +1,9 @@
 //! Finds the extent of a name or value, and decides whether its spelling needs a repair.
 
 use super::scanner::Scanner;
-use crate::characters::{is_blank, is_double_quote, is_invisible, is_newline, is_single_quote, to_ascii};
+use crate::characters::{
+    is_blank, is_double_quote, is_invisible, is_newline, is_single_quote, to_ascii,
+};
 use kdl::{KdlEntry, KdlValue};
 use std::ops::Range;
 
@@ -36,7 +38,9 @@ pub fn next(scan: &mut Scanner<'_>, base64: bool) -> Option<Token> {
     while !scan.aborted && !scan.at_end_of_entries() {
         let (start, rest) = (scan.at, scan.rest());
         match rest.chars().next()? {
-            _ if opens_string(rest) || rest.strip_prefix('r').is_some_and(opens_string) => return string(scan),
+            _ if opens_string(rest) || rest.strip_prefix('r').is_some_and(opens_string) => {
+                return string(scan);
+            }
             '/' if rest.starts_with("/-") => {
                 scan.abort(
                     start..start + 2,
@@ -71,7 +75,9 @@ pub fn next(scan: &mut Scanner<'_>, base64: bool) -> Option<Token> {
 }
 
 fn decode(literal: &str) -> Option<KdlValue> {
-    KdlEntry::parse(literal).ok().map(|entry| entry.value().clone())
+    KdlEntry::parse(literal)
+        .ok()
+        .map(|entry| entry.value().clone())
 }
 
 /// Reads a quoted, raw or multi-line string, or a raw string of KDL 1 (`r"..."`).
@@ -79,16 +85,22 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
     let (start, rest) = (scan.at, scan.rest());
     let (prefix, quoted) = rest.split_at(rest.find('"')?);
     let (raw, hashes) = (!prefix.is_empty(), prefix.trim_start_matches('r'));
-    let multiline = quoted.strip_prefix(TRIPLE_QUOTE).is_some_and(|after| after.starts_with(is_newline));
+    let multiline = quoted
+        .strip_prefix(TRIPLE_QUOTE)
+        .is_some_and(|after| after.starts_with(is_newline));
     let quotes = if multiline { TRIPLE_QUOTE } else { "\"" };
     let (body, closing) = (&quoted[quotes.len()..], format!("{quotes}{hashes}"));
     let Some(length) = string_length(body, &closing, raw, multiline) else {
         let line = scan.rest_of_line();
         let (message, help) = match line.contains(is_double_quote) {
-            true => {
-                ("the string starts with a straight quote but ends with a typographic one", "retype both quotes".into())
-            }
-            false => ("unterminated string", format!("add the closing quote: {closing}")),
+            true => (
+                "the string starts with a straight quote but ends with a typographic one",
+                "retype both quotes".into(),
+            ),
+            false => (
+                "unterminated string",
+                format!("add the closing quote: {closing}"),
+            ),
         };
         scan.abort(start..start + line.len(), message, help);
         return None;
@@ -97,8 +109,15 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
     let (body, content) = (&body[..length], content..content + length);
     scan.at = content.end + closing.len();
     let span = start..scan.at;
-    let simple = !raw && body.bytes().all(|byte| (b' '..=b'~').contains(&byte) && byte != b'\\');
-    let decoded = if simple { Some(body.into()) } else { decode(&scan.text[span.clone()]) };
+    let simple = !raw
+        && body
+            .bytes()
+            .all(|byte| (b' '..=b'~').contains(&byte) && byte != b'\\');
+    let decoded = if simple {
+        Some(body.into())
+    } else {
+        decode(&scan.text[span.clone()])
+    };
     let verbatim = decoded.is_some();
     let value = match decoded {
         Some(value) => value,
@@ -110,7 +129,12 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
         None if raw => body.into(),
         None => unescape(scan, content.clone()),
     };
-    Some(Token { span, content, value, verbatim })
+    Some(Token {
+        span,
+        content,
+        value,
+        verbatim,
+    })
 }
 
 /// Returns the offset of the closing delimiter in `body`.
@@ -137,20 +161,35 @@ fn unescape(scan: &mut Scanner<'_>, content: Range<usize>) -> KdlValue {
     while let Some((offset, c)) = characters.next() {
         match (c, if c == '\\' { characters.next() } else { None }) {
             (_, Some((_, escaped @ ('/' | '\'')))) => literal.push(escaped),
-            (_, Some((_, escaped))) if "nrtbfsu\\\"".contains(escaped) || escaped.is_whitespace() => {
+            (_, Some((_, escaped)))
+                if "nrtbfsu\\\"".contains(escaped) || escaped.is_whitespace() =>
+            {
                 literal.extend([c, escaped])
             }
             (_, Some((_, other))) => {
-                let (at, help) = (content.start + offset, format!("double the backslash: \\\\{other}"));
-                scan.error(at..at + 1 + other.len_utf8(), format!("unknown escape sequence `\\{other}`"), help);
+                let (at, help) = (
+                    content.start + offset,
+                    format!("double the backslash: \\\\{other}"),
+                );
+                scan.error(
+                    at..at + 1 + other.len_utf8(),
+                    format!("unknown escape sequence `\\{other}`"),
+                    help,
+                );
                 return body.into();
             }
-            _ if is_invisible(c) || (c.is_control() && !c.is_whitespace()) => literal.extend(c.escape_unicode()),
+            _ if is_invisible(c) || (c.is_control() && !c.is_whitespace()) => {
+                literal.extend(c.escape_unicode())
+            }
             _ => literal.push(c),
         }
     }
     decode(&format!("\"{literal}\"")).unwrap_or_else(|| {
-        scan.error(content, "invalid escape sequence", "double the backslash, or write a code point as \\u{1F600}");
+        scan.error(
+            content,
+            "invalid escape sequence",
+            "double the backslash, or write a code point as \\u{1F600}",
+        );
         body.into()
     })
 }
@@ -158,7 +197,13 @@ fn unescape(scan: &mut Scanner<'_>, content: Range<usize>) -> KdlValue {
 /// Reads a value in single or typographic quotes.
 fn misquoted_string(scan: &mut Scanner<'_>, opening: char) -> Option<Token> {
     let double = is_double_quote(opening);
-    let closes = |c| if double { is_double_quote(c) || c == '"' } else { is_single_quote(c) };
+    let closes = |c| {
+        if double {
+            is_double_quote(c) || c == '"'
+        } else {
+            is_single_quote(c)
+        }
+    };
     let first = scan.bump();
     // Two single quotes can stand for a double quote.
     let doubled = !double && scan.rest().starts_with(opening);
@@ -166,8 +211,15 @@ fn misquoted_string(scan: &mut Scanner<'_>, opening: char) -> Option<Token> {
         scan.bump();
     }
     let rest = scan.rest();
-    let Some(length) = rest.find(|c| closes(c) || is_newline(c)).filter(|end| rest[*end..].starts_with(closes)) else {
-        scan.abort(first, format!("unterminated quote {opening}"), "use straight double quotes: \"nginx.service\"");
+    let Some(length) = rest
+        .find(|c| closes(c) || is_newline(c))
+        .filter(|end| rest[*end..].starts_with(closes))
+    else {
+        scan.abort(
+            first,
+            format!("unterminated quote {opening}"),
+            "use straight double quotes: \"nginx.service\"",
+        );
         return None;
     };
     let content = scan.at..scan.at + length;
@@ -177,8 +229,17 @@ fn misquoted_string(scan: &mut Scanner<'_>, opening: char) -> Option<Token> {
         scan.bump();
     }
     let body = &rest[..length];
-    let value = if double && body.contains('\\') { unescape(scan, content.clone()) } else { body.into() };
-    Some(Token { span: first.start..scan.at, content, value, verbatim: false })
+    let value = if double && body.contains('\\') {
+        unescape(scan, content.clone())
+    } else {
+        body.into()
+    };
+    Some(Token {
+        span: first.start..scan.at,
+        content,
+        value,
+        verbatim: false,
+    })
 }
 
 /// Reads an unquoted token. Anything that KDL rejects, such as an IP address, is a string that lacks its quotes.
@@ -193,7 +254,11 @@ fn bare_word(scan: &mut Scanner<'_>, base64: bool) -> Token {
         scan.at += c.len_utf8();
     }
     let source = &scan.text[start..scan.at];
-    let mut word: String = source.chars().filter(|c| !is_invisible(*c)).map(to_ascii).collect();
+    let mut word: String = source
+        .chars()
+        .filter(|c| !is_invisible(*c))
+        .map(to_ascii)
+        .collect();
     for (open, close) in [('[', ']'), ('(', ')')] {
         if word.len() > 1 && word.ends_with(close) && !word.contains(open) {
             word.pop();
@@ -208,7 +273,12 @@ fn bare_word(scan: &mut Scanner<'_>, base64: bool) -> Token {
         word => decode(word),
     };
     let verbatim = decoded.is_some() && word == source;
-    Token { span: start..scan.at, content: start..scan.at, value: decoded.unwrap_or(word.into()), verbatim }
+    Token {
+        span: start..scan.at,
+        content: start..scan.at,
+        value: decoded.unwrap_or(word.into()),
+        verbatim,
+    }
 }
 
 /// Whether `word` is made of letters, digits and dashes, and needs no quotes.
@@ -225,9 +295,13 @@ fn ends_word(scan: &Scanner<'_>, c: char, base64: bool) -> bool {
         '=' => !base64,
         // After a colon, `//` is part of a URL.
         '/' if c == '/' => {
-            after.starts_with('*') || (after.starts_with('/') && !base64 && !scan.text[..scan.at].ends_with(':'))
+            after.starts_with('*')
+                || (after.starts_with('/') && !base64 && !scan.text[..scan.at].ends_with(':'))
         }
-        ',' => after.chars().next().is_none_or(|c| is_blank(c) || is_newline(c) || c == '"'),
+        ',' => after
+            .chars()
+            .next()
+            .is_none_or(|c| is_blank(c) || is_newline(c) || c == '"'),
         '\\' => scan.at_line_continuation(),
         _ => is_newline(c) || is_blank(c) || is_double_quote(c),
     }
@@ -241,7 +315,9 @@ fn annotation_length(text: &str) -> Option<usize> {
     if scan.rest().trim_start_matches('#').starts_with('"') {
         string(&mut scan)?;
     } else {
-        scan.at += scan.rest().find(|c| is_blank(c) || is_newline(c) || "()/\\".contains(c))?;
+        scan.at += scan
+            .rest()
+            .find(|c| is_blank(c) || is_newline(c) || "()/\\".contains(c))?;
     }
     scan.skip_space();
     scan.rest().strip_prefix(')')?;

@@ -80,13 +80,23 @@ impl Lease {
             LeaseView::Free if self.foreign_primary(self.newest_accepted()).is_some() => false,
             LeaseView::Free => self.now.any_past(self.earliest_bid()),
             LeaseView::Live(lease) => {
-                self.is_first_in_line(lease.holder) && !self.defers_to_peer() && !self.is_being_granted(lease)
+                self.is_first_in_line(lease.holder)
+                    && !self.defers_to_peer()
+                    && !self.is_being_granted(lease)
                     || self.is_fenced(lease.holder, lease)
             }
         };
-        if let (true, LeaseView::Live(lease)) = (is_disabled(Fault::BidAsksHolder) && turn, lease_view) {
-            let message = crate::message::PeerMessage::Ask { request: self.now.boot, to: self.config.me };
-            self.out.push(Command::ToPeer { to: lease.holder, message });
+        if let (true, LeaseView::Live(lease)) =
+            (is_disabled(Fault::BidAsksHolder) && turn, lease_view)
+        {
+            let message = crate::message::PeerMessage::Ask {
+                request: self.now.boot,
+                to: self.config.me,
+            };
+            self.out.push(Command::ToPeer {
+                to: lease.holder,
+                message,
+            });
         }
         if turn {
             self.start_bid(lease_view == LeaseView::Free);
@@ -95,23 +105,46 @@ impl Lease {
 
     /// Returns whether this is the preferred ready standby. Only that one parks a bid, because a voter keeps just one.
     fn is_first_in_line(&self, holder: NodeId) -> bool {
-        let others = self.config.candidates.iter().filter(|node| **node != holder);
-        others.take_while(|node| **node != self.config.me).all(|node| self.ready_peer(*node).is_none())
+        let others = self
+            .config
+            .candidates
+            .iter()
+            .filter(|node| **node != holder);
+        others
+            .take_while(|node| **node != self.config.me)
+            .all(|node| self.ready_peer(*node).is_none())
     }
 
     /// Returns when this node may take a free lease. Less preferred candidates wait longer.
     fn earliest_bid(&self) -> Timestamp {
         let free = self.free_since.unwrap_or(self.now);
         // At a cold start, allow time to discover a primary that uses a different voter list.
-        let others = self.config.candidates.iter().filter(|node| **node != self.config.me);
-        let last_seen = self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
-        let known = if last_seen { free } else { self.started.plus(self.config.timetable.lease * 3 / 4) };
+        let others = self
+            .config
+            .candidates
+            .iter()
+            .filter(|node| **node != self.config.me);
+        let last_seen =
+            self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
+        let known = if last_seen {
+            free
+        } else {
+            self.started.plus(self.config.timetable.lease * 3 / 4)
+        };
         let since = free.later(known);
         if self.is_requested_here() {
             return since;
         }
-        let better: Vec<_> = self.config.candidates.iter().take_while(|node| **node != self.config.me).collect();
-        let ready = better.iter().filter(|node| self.ready_peer(***node).is_some()).count();
+        let better: Vec<_> = self
+            .config
+            .candidates
+            .iter()
+            .take_while(|node| **node != self.config.me)
+            .collect();
+        let ready = better
+            .iter()
+            .filter(|node| self.ready_peer(***node).is_some())
+            .count();
         if ready < better.len() && !self.seen_holder {
             return self.started.plus(self.config.boot_grace); // cold start: the preferred one may still be booting
         }
@@ -127,17 +160,31 @@ impl Lease {
         if !self.wants_lease() {
             return u64::MAX;
         }
-        let turn = if self.free_since.is_some() { self.earliest_bid().boot } else { u64::MAX };
+        let turn = if self.free_since.is_some() {
+            self.earliest_bid().boot
+        } else {
+            u64::MAX
+        };
         let wake = turn.max(self.bid_not_before.boot);
         if wake > self.now.boot { wake } else { u64::MAX } // it was considered just now
     }
 
     fn start_bid(&mut self, free: bool) {
         let ballot = self.new_ballot();
-        let nonce = if is_disabled(Fault::IncarnationReused) { self.incarnation.nonce } else { self.rng.bits() };
-        let incarnation_id = Incarnation { boot: self.boot, nonce };
-        self.phase =
-            Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id, is_takeover: false });
+        let nonce = if is_disabled(Fault::IncarnationReused) {
+            self.incarnation.nonce
+        } else {
+            self.rng.bits()
+        };
+        let incarnation_id = Incarnation {
+            boot: self.boot,
+            nonce,
+        };
+        self.phase = Phase::Bidding(Bid {
+            proposal: Proposal::new(ballot, self.now),
+            incarnation_id,
+            is_takeover: false,
+        });
         if free {
             self.journal(Event::BidStarted { free });
         }
@@ -145,32 +192,47 @@ impl Lease {
     }
 
     pub(super) fn step_bid(&mut self) {
-        let defers = self.defers_to_peer() && self.proof().is_none() && matches!(self.lease_view(), LeaseView::Live(_));
+        let defers = self.defers_to_peer()
+            && self.proof().is_none()
+            && matches!(self.lease_view(), LeaseView::Live(_));
         if !self.wants_lease() || defers {
             return self.drop_bid(); // what is parked is forgotten when it is not repeated
         }
         let (now, timetable, proof) = (self.now, self.config.timetable, self.proof());
-        if matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.is_stale(now, timetable.lease)) {
+        if matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.is_stale(now, timetable.lease))
+        {
             let ballot = self.new_ballot(); // parked for a whole lease: ask anew (H10)
             if let Phase::Bidding(bid) = &mut self.phase {
                 bid.proposal = Proposal::new(ballot, now);
             }
         }
-        let Phase::Bidding(bid) = &mut self.phase else { return };
+        let Phase::Bidding(bid) = &mut self.phase else {
+            return;
+        };
         if now.boot < bid.proposal.next_send.boot {
             return;
         }
         let (ballot, proof) = (bid.proposal.ballot, proof);
         let message = match &bid.proposal.accept {
-            None => ToVoter::Prepare { ballot, park: true, fenced: proof },
-            Some(accept) => ToVoter::Accept { ballot, value: accept.value },
+            None => ToVoter::Prepare {
+                ballot,
+                park: true,
+                fenced: proof,
+            },
+            Some(accept) => ToVoter::Accept {
+                ballot,
+                value: accept.value,
+            },
         };
         bid.proposal.next_send = match bid.proposal.accept {
             Some(_) => now.plus(timetable.step()),
             None => now.next_turn(timetable.read_every()),
         };
-        let too_late =
-            bid.proposal.accept.as_ref().is_some_and(|accept| now.any_past(accept.first_sent.plus(timetable.kill())));
+        let too_late = bid
+            .proposal
+            .accept
+            .as_ref()
+            .is_some_and(|accept| now.any_past(accept.first_sent.plus(timetable.kill())));
         if too_late {
             self.abandon_bid();
             return;
@@ -185,13 +247,20 @@ impl Lease {
         accepted: Option<(Ballot, LeaseRecord)>,
         credit: bool,
     ) {
-        let (quorum, now, me, incarnation_id) = (self.quorum(), self.now, self.config.me, self.incarnation);
+        let (quorum, now, me, incarnation_id) =
+            (self.quorum(), self.now, self.config.me, self.incarnation);
         let lease = self.config.timetable.lease;
         match &mut self.phase {
-            Phase::Bidding(bid) if bid.proposal.ballot == ballot && bid.proposal.accept.is_none() => {
+            Phase::Bidding(bid)
+                if bid.proposal.ballot == ballot && bid.proposal.accept.is_none() =>
+            {
                 bid.proposal.on_promise(from, accepted, credit);
-                let Some(current) = bid.proposal.promised_by(quorum, now, lease) else { return };
-                if let Some(named) = current.filter(|value| value.holder == me && value.incarnation == incarnation_id) {
+                let Some(current) = bid.proposal.promised_by(quorum, now, lease) else {
+                    return;
+                };
+                if let Some(named) = current
+                    .filter(|value| value.holder == me && value.incarnation == incarnation_id)
+                {
                     return self.confirm(named, Evidence::Pending); // a predecessor has handed over meanwhile
                 }
                 if self.foreign_primary(current).is_some() {
@@ -199,18 +268,35 @@ impl Lease {
                     self.bid_not_before = now.plus(lease); // a promise costs the voters a write
                     return;
                 }
-                let Phase::Bidding(bid) = &mut self.phase else { return };
-                let epoch = current.map_or(Epoch(0), |value| value.epoch).max(self.config.epoch_floor).next();
+                let Phase::Bidding(bid) = &mut self.phase else {
+                    return;
+                };
+                let epoch = current
+                    .map_or(Epoch(0), |value| value.epoch)
+                    .max(self.config.epoch_floor)
+                    .next();
                 let incarnation = bid.incarnation_id;
                 // H12: only a majority shows reliably that no other node has been primary since.
                 self.interrupted = self.is_interrupted_term(current).then_some(epoch);
                 if self.interrupted.is_none() && !self.may_bid() {
                     return self.drop_bid();
                 }
-                let Some(copies) = self.proposed_in_sync_set(current) else { return self.abandon_bid() };
-                let Phase::Bidding(bid) = &mut self.phase else { return };
+                let Some(copies) = self.proposed_in_sync_set(current) else {
+                    return self.abandon_bid();
+                };
+                let Phase::Bidding(bid) = &mut self.phase else {
+                    return;
+                };
                 bid.is_takeover = current.is_some_and(|value| value.holder != me);
-                bid.proposal.propose(LeaseRecord { epoch, holder: me, incarnation, copies }, now);
+                bid.proposal.propose(
+                    LeaseRecord {
+                        epoch,
+                        holder: me,
+                        incarnation,
+                        copies,
+                    },
+                    now,
+                );
             }
             Phase::Held(_) => self.on_promise_held(from, ballot, accepted, credit),
             Phase::HandingOver(handover) if handover.proposal.ballot == ballot => {
@@ -234,10 +320,17 @@ impl Lease {
             }
             Phase::Held(held) if is_final && quorum.solo.is_none_or(|own| own == from) => {
                 let is_needed = quorum.solo.or(quorum.required) == Some(from);
-                held.on_refused(from, ballot, why, if is_needed { 1 } else { voters - majority + 1 });
+                held.on_refused(
+                    from,
+                    ballot,
+                    why,
+                    if is_needed { 1 } else { voters - majority + 1 },
+                );
             }
             // A restarted lease client may not have seen the voters' ballot yet (H8).
-            Phase::HandingOver(handover) if handover.proposal.ballot == ballot && why == Refusal::HigherBallot => {
+            Phase::HandingOver(handover)
+                if handover.proposal.ballot == ballot && why == Refusal::HigherBallot =>
+            {
                 let proposal = &mut handover.proposal;
                 if proposal.accept.is_none() && proposal.on_refused(from, voters, majority) {
                     self.restart_handover();
@@ -271,15 +364,42 @@ impl Lease {
         }
     }
 
-    pub(super) fn on_accepted(&mut self, from: NodeId, ballot: Ballot, lease: Duration, credit: bool) {
-        let quorum = if matches!(self.phase, Phase::Held(_)) { self.holder_quorum() } else { self.quorum() };
+    pub(super) fn on_accepted(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        lease: Duration,
+        credit: bool,
+    ) {
+        let quorum = if matches!(self.phase, Phase::Held(_)) {
+            self.holder_quorum()
+        } else {
+            self.quorum()
+        };
         match &mut self.phase {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot => {
-                let Some(granted) = bid.proposal.on_accepted(from, lease, credit, quorum) else { return };
-                let (began, accept) = (bid.proposal.began, bid.proposal.accept.clone().expect("acknowledged"));
-                let sent = if is_disabled(Fault::CountFromAnswer) { self.now } else { accept.first_sent };
-                let lease_term = LeaseTerm { value: accept.value, sent, lease: granted, held: true };
-                self.hold(lease_term, self.now.longest_since(self.free_since.unwrap_or(began)));
+                let Some(granted) = bid.proposal.on_accepted(from, lease, credit, quorum) else {
+                    return;
+                };
+                let (began, accept) = (
+                    bid.proposal.began,
+                    bid.proposal.accept.clone().expect("acknowledged"),
+                );
+                let sent = if is_disabled(Fault::CountFromAnswer) {
+                    self.now
+                } else {
+                    accept.first_sent
+                };
+                let lease_term = LeaseTerm {
+                    value: accept.value,
+                    sent,
+                    lease: granted,
+                    held: true,
+                };
+                self.hold(
+                    lease_term,
+                    self.now.longest_since(self.free_since.unwrap_or(began)),
+                );
             }
             Phase::Held(held) => {
                 let before = held.lease_term.sent;
@@ -296,7 +416,9 @@ impl Lease {
                 if changed {
                     self.publish_in_sync_set();
                 } else {
-                    self.journal(Event::Refreshed { epoch: chosen.epoch });
+                    self.journal(Event::Refreshed {
+                        epoch: chosen.epoch,
+                    });
                 }
             }
             Phase::HandingOver(_) => self.on_accepted_handover(from, ballot, lease, credit),
@@ -306,7 +428,11 @@ impl Lease {
 
     /// Starts acting on a lease that a majority has granted.
     fn hold(&mut self, lease_term: LeaseTerm, took: Duration) {
-        if self.now.any_past(lease_term.sent.plus(Timetable::new(lease_term.lease).begin_stop())) {
+        if self.now.any_past(
+            lease_term
+                .sent
+                .plus(Timetable::new(lease_term.lease).begin_stop()),
+        ) {
             self.confirm(lease_term.value, Evidence::Chosen); // granted, but too long ago: renew first
             return;
         }
@@ -321,14 +447,25 @@ impl Lease {
         self.out.push(Command::StartPrimary);
         self.forget_proof();
         self.publish_in_sync_set();
-        self.journal(Event::Acquired { epoch: lease_term.value.epoch, from: None, took });
+        self.journal(Event::Acquired {
+            epoch: lease_term.value.epoch,
+            from: None,
+            took,
+        });
         self.complete_request(lease_term.value.epoch);
     }
 
     /// Checks whether the voters' replies name this node as successor.
     pub(super) fn notice_succession(&mut self) {
-        let mine = |value: &LeaseRecord| value.holder == self.config.me && value.incarnation == self.incarnation;
-        let named = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value).filter(mine);
+        let mine = |value: &LeaseRecord| {
+            value.holder == self.config.me && value.incarnation == self.incarnation
+        };
+        let named = self
+            .voters
+            .values()
+            .filter_map(|view| view.accepted)
+            .map(|(_, value)| value)
+            .filter(mine);
         let newest = named.max_by_key(|value| value.epoch);
         if let Some(value) = newest {
             self.on_named(value, Evidence::Pending);
@@ -337,7 +474,9 @@ impl Lease {
 
     pub(super) fn on_named(&mut self, value: LeaseRecord, evidence: Evidence) {
         let idle = match &mut self.phase {
-            Phase::Confirming(confirm) if evidence == Evidence::Chosen && confirm.value.is_same_term(&value) => {
+            Phase::Confirming(confirm)
+                if evidence == Evidence::Chosen && confirm.value.is_same_term(&value) =>
+            {
                 if std::mem::replace(&mut confirm.evidence, evidence) == Evidence::Obscured {
                     confirm.next_send = self.now;
                 }
@@ -350,7 +489,15 @@ impl Lease {
         if idle && value.holder == self.config.me && value.incarnation == self.incarnation {
             if is_disabled(Fault::HandedIsHeld) {
                 let (sent, lease) = (self.now, self.config.timetable.lease);
-                return self.hold(LeaseTerm { value, sent, lease, held: true }, Duration::ZERO);
+                return self.hold(
+                    LeaseTerm {
+                        value,
+                        sent,
+                        lease,
+                        held: true,
+                    },
+                    Duration::ZERO,
+                );
             }
             self.confirm(value, evidence);
         }
@@ -358,17 +505,28 @@ impl Lease {
 
     fn confirm(&mut self, value: LeaseRecord, evidence: Evidence) {
         let round = RenewalRound::new(self.now);
-        self.phase = Phase::Confirming(Confirm { value, evidence, round, since: self.now, next_send: self.now });
+        self.phase = Phase::Confirming(Confirm {
+            value,
+            evidence,
+            round,
+            since: self.now,
+            next_send: self.now,
+        });
         self.step_confirm();
     }
 
     pub(super) fn step_confirm(&mut self) {
         let (now, timetable) = (self.now, self.config.timetable);
         let able = self.can_start();
-        let Phase::Confirming(confirm) = &mut self.phase else { return };
+        let Phase::Confirming(confirm) = &mut self.phase else {
+            return;
+        };
         let value = confirm.value;
         if !able {
-            self.journal(Event::Released { epoch: value.epoch, why: StopReason::NoLongerStandby });
+            self.journal(Event::Released {
+                epoch: value.epoch,
+                why: StopReason::NoLongerStandby,
+            });
             self.release(value); // nothing of it ever ran here
             return;
         }
@@ -376,7 +534,9 @@ impl Lease {
             self.clear_term(); // nobody confirms it: the value was not chosen, or is over
             return;
         }
-        if confirm.evidence == Evidence::Obscured && now.any_past(confirm.since.plus(timetable.step() * 2)) {
+        if confirm.evidence == Evidence::Obscured
+            && now.any_past(confirm.since.plus(timetable.step() * 2))
+        {
             self.clear_term(); // the predecessor's notification is lost, but a bid decides as well
             return self.start_bid(true);
         }
@@ -385,26 +545,51 @@ impl Lease {
         }
         confirm.round = RenewalRound::new(now);
         confirm.next_send = now.plus(timetable.step());
-        let LeaseRecord { epoch, incarnation, .. } = value;
+        let LeaseRecord {
+            epoch, incarnation, ..
+        } = value;
         let round = confirm.round.number;
-        self.send_to_voters(ToVoter::Renew { epoch, incarnation, round });
+        self.send_to_voters(ToVoter::Renew {
+            epoch,
+            incarnation,
+            round,
+        });
     }
 
-    pub(super) fn on_renewed(&mut self, from: NodeId, round: u64, credit: bool, granted: Option<Duration>) {
+    pub(super) fn on_renewed(
+        &mut self,
+        from: NodeId,
+        round: u64,
+        credit: bool,
+        granted: Option<Duration>,
+    ) {
         let quorum = self.quorum();
         match &mut self.phase {
             Phase::Confirming(confirm) => {
-                let has_promised = self.voters.get(&from).is_some_and(|view| view.promised.node == self.config.me);
+                let has_promised = self
+                    .voters
+                    .get(&from)
+                    .is_some_and(|view| view.promised.node == self.config.me);
                 if has_promised && granted.is_some() && confirm.evidence != Evidence::Chosen {
                     confirm.evidence = Evidence::Obscured;
                     return;
                 }
-                let Some(lease) = confirm.round.on_ack(from, round, credit, granted, quorum) else { return };
+                let Some(lease) = confirm.round.on_ack(from, round, credit, granted, quorum) else {
+                    return;
+                };
                 let (value, mut sent, since) = (confirm.value, confirm.round.sent, confirm.since);
                 if is_disabled(Fault::CountFromAnswer) {
                     sent = self.now;
                 }
-                self.hold(LeaseTerm { value, sent, lease, held: true }, self.now.longest_since(since));
+                self.hold(
+                    LeaseTerm {
+                        value,
+                        sent,
+                        lease,
+                        held: true,
+                    },
+                    self.now.longest_since(since),
+                );
             }
             Phase::Held(_) => self.on_renewed_held(from, round, credit, granted),
             Phase::Watching | Phase::Bidding(_) | Phase::HandingOver(_) | Phase::Lost(_) => {}

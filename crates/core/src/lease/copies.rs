@@ -38,7 +38,11 @@ impl Held {
         let Some(data) = data else { return false };
         let due = match self.known() {
             Some(copies) => {
-                self.wanted.noted > copies.noted() || self.wanted.set.is_some_and(|wanted| wanted != copies.insync)
+                self.wanted.noted > copies.noted()
+                    || self
+                        .wanted
+                        .set
+                        .is_some_and(|wanted| wanted != copies.insync)
             }
             None => !self.wanted.last_seen || data.can_start_generation(),
         };
@@ -47,19 +51,35 @@ impl Held {
 
     /// Builds the next proposal from `base`, the newest value of a majority. `born` starts a new data generation.
     pub(super) fn next_value(&mut self, base: LeaseRecord, born: Option<InSyncSet>) -> LeaseRecord {
-        let born = born.map(|born| InSyncSet { rev: base.copies.rev + 1, ..born });
-        let base = LeaseRecord { copies: born.unwrap_or(base.copies), ..base };
-        let copies = base.copies.changed(self.wanted.set.unwrap_or(base.copies.insync), self.wanted.noted);
+        let born = born.map(|born| InSyncSet {
+            rev: base.copies.rev + 1,
+            ..born
+        });
+        let base = LeaseRecord {
+            copies: born.unwrap_or(base.copies),
+            ..base
+        };
+        let copies = base.copies.changed(
+            self.wanted.set.unwrap_or(base.copies.insync),
+            self.wanted.noted,
+        );
         self.wanted.outcome_unknown |= copies != self.lease_term.value.copies;
-        self.wanted.possibly_chosen = self.wanted.possibly_chosen.union(&copies.insync).union(&base.copies.insync);
+        self.wanted.possibly_chosen = self
+            .wanted
+            .possibly_chosen
+            .union(&copies.insync)
+            .union(&base.copies.insync);
         LeaseRecord { copies, ..base }
     }
 
     /// Records that `value` was chosen, which supersedes all earlier proposals.
     pub(super) fn set_is_chosen(&mut self, value: LeaseRecord) {
         self.lease_term.value = value;
-        (self.wanted.possibly_chosen, self.wanted.outcome_unknown, self.wanted.last_seen) =
-            (value.copies.insync, false, true);
+        (
+            self.wanted.possibly_chosen,
+            self.wanted.outcome_unknown,
+            self.wanted.last_seen,
+        ) = (value.copies.insync, false, true);
     }
 }
 
@@ -67,15 +87,20 @@ impl Lease {
     /// Returns false if `node` is known to be outside the in-sync set, or is being dropped from it (D5).
     #[must_use]
     pub fn has_current_data(&self, node: NodeId) -> bool {
-        let leaving =
-            matches!(&self.phase, Phase::Held(held) if held.wanted.set.is_some_and(|set| !set.contains(node)));
-        let recorded = self.copies().or_else(|| Some(self.newest_accepted()?.copies));
+        let leaving = matches!(&self.phase, Phase::Held(held) if held.wanted.set.is_some_and(|set| !set.contains(node)));
+        let recorded = self
+            .copies()
+            .or_else(|| Some(self.newest_accepted()?.copies));
         !leaving && recorded.is_none_or(|copies| copies.is_in_sync(node) || self.is_removed(copies))
     }
 
     /// Returns whether an operator has removed this data from the group, so that its in-sync set no longer applies.
     fn is_removed(&self, copies: InSyncSet) -> bool {
-        self.config.data.is_none() && self.config.abandoned.is_some_and(|(removed, _)| removed == copies.generation)
+        self.config.data.is_none()
+            && self
+                .config
+                .abandoned
+                .is_some_and(|(removed, _)| removed == copies.generation)
     }
 
     /// Updates the local replica state of a group with volumes.
@@ -87,7 +112,10 @@ impl Lease {
 
     /// Records the in-sync set that the volume requests.
     pub(super) fn on_in_sync(&mut self, set: NodeSet) {
-        let sane = set.contains(self.config.me) && set.iter().all(|node| self.config.candidates.contains(&node));
+        let sane = set.contains(self.config.me)
+            && set
+                .iter()
+                .all(|node| self.config.candidates.contains(&node));
         if let (Phase::Held(held), true) = (&mut self.phase, sane && self.config.data.is_some()) {
             held.wanted.set = Some(set);
             held.refresh_not_before = self.now;
@@ -105,7 +133,9 @@ impl Lease {
     /// D1: a write is acknowledged when each of these nodes has it. `None`: nothing may be acknowledged here.
     #[must_use]
     pub fn ack_set(&self) -> Option<NodeSet> {
-        let Phase::Held(held) = &self.phase else { return None };
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
         let chosen = held.known()?.insync;
         let wanted = held.wanted.set.unwrap_or(chosen);
         if is_disabled(Fault::OnlyChosenCounts) {
@@ -120,7 +150,9 @@ impl Lease {
     /// Returns the recorded in-sync set, if this node holds the lease and knows it.
     #[must_use]
     pub fn copies(&self) -> Option<InSyncSet> {
-        let Phase::Held(held) = &self.phase else { return None };
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
         held.known()
     }
 
@@ -128,19 +160,30 @@ impl Lease {
     /// chosen.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        let Phase::Held(held) = &self.phase else { return false };
-        let Some(chosen) = held.known() else { return false };
+        let Phase::Held(held) = &self.phase else {
+            return false;
+        };
+        let Some(chosen) = held.known() else {
+            return false;
+        };
         let open = held.wanted.outcome_unknown && !is_disabled(Fault::UnsettledIsRecorded);
-        !open && held.wanted.set.is_none_or(|set| set == chosen.insync) && held.wanted.noted <= chosen.noted()
+        !open
+            && held.wanted.set.is_none_or(|set| set == chosen.insync)
+            && held.wanted.noted <= chosen.noted()
     }
 
     /// Returns the newest value that the voters have reported. Recent replies from a majority supersede older ones,
     /// because a dead voter's last value may never have been chosen (D9).
     pub(super) fn newest_accepted(&self) -> Option<LeaseRecord> {
         let only_recent = self.knows_recorded_value() && !is_disabled(Fault::DeadVoterCounts);
-        let views = self.voters.values().filter(|view| !only_recent || self.has_reported_recently(view));
+        let views = self
+            .voters
+            .values()
+            .filter(|view| !only_recent || self.has_reported_recently(view));
         let last_seen = views.filter_map(|view| view.accepted.as_ref());
-        last_seen.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
+        last_seen
+            .max_by_key(|(ballot, _)| *ballot)
+            .map(|(_, value)| *value)
     }
 
     /// Returns whether volumes were added to a group that has no recorded data yet (D0).
@@ -151,12 +194,14 @@ impl Lease {
     /// If an operator discarded this generation, returns whether the local replica replaces it.
     fn abandoned(&self, copies: InSyncSet) -> Option<bool> {
         let (generation, here) = self.config.abandoned?;
-        (copies.generation == generation).then_some(here && self.config.data.is_none_or(|data| data.is_initial))
+        (copies.generation == generation)
+            .then_some(here && self.config.data.is_none_or(|data| data.is_initial))
     }
 
     /// Applies D5, unless an operator has overridden it.
     pub(super) fn counts(&self, copies: InSyncSet) -> bool {
-        self.abandoned(copies).unwrap_or_else(|| copies.is_in_sync(self.config.me))
+        self.abandoned(copies)
+            .unwrap_or_else(|| copies.is_in_sync(self.config.me))
             || is_disabled(Fault::OutOfSyncPromoted)
     }
 
@@ -166,14 +211,25 @@ impl Lease {
             return false;
         }
         let born_here = self.config.data.is_none_or(|data| data.is_initial);
-        let known = self.newest_accepted().filter(|value| !self.lacks_data(value.copies));
-        known.map_or(born_here || is_disabled(Fault::OutOfSyncPromoted), |value| self.counts(value.copies))
+        let known = self
+            .newest_accepted()
+            .filter(|value| !self.lacks_data(value.copies));
+        known.map_or(
+            born_here || is_disabled(Fault::OutOfSyncPromoted),
+            |value| self.counts(value.copies),
+        )
     }
 
     /// Returns the in-sync set to bid with, or `None` if this node must not become primary (D0, D5, D8).
-    pub(super) fn proposed_in_sync_set(&mut self, current: Option<LeaseRecord>) -> Option<InSyncSet> {
+    pub(super) fn proposed_in_sync_set(
+        &mut self,
+        current: Option<LeaseRecord>,
+    ) -> Option<InSyncSet> {
         let me = self.config.me;
-        match (current.filter(|value| !self.lacks_data(value.copies)), self.config.data) {
+        match (
+            current.filter(|value| !self.lacks_data(value.copies)),
+            self.config.data,
+        ) {
             (None, None) => Some(InSyncSet::default()),
             (None, Some(data)) if data.is_initial => Some(InSyncSet::initial(self.rng.bits(), me)),
             (None, Some(_)) => None,

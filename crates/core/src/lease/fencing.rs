@@ -42,9 +42,13 @@ impl Lease {
 
     /// Starts a fence action if one is due.
     pub(super) fn consider_fence(&mut self) {
-        let Some(config) = self.config.fence else { return };
+        let Some(config) = self.config.fence else {
+            return;
+        };
         // P7: a primary that seems not to renew may be running on its own voter.
-        if (self.pinning.is_manual || self.promised_to().is_some()) && !is_disabled(Fault::PinnedIsFenced) {
+        if (self.pinning.is_manual || self.promised_to().is_some())
+            && !is_disabled(Fault::PinnedIsFenced)
+        {
             return;
         }
         if self.fencing.asked.is_some() || !self.now.any_past(self.fencing.not_before) {
@@ -55,12 +59,22 @@ impl Lease {
             Phase::Watching | Phase::Bidding(_) => self.unreachable_holder(config),
             _ => None,
         };
-        let may = |target: &FenceProof| config.devices.contains(target.node) && !self.is_proven(*target);
-        let Some(target) = target.filter(may) else { return };
-        let last_seen = self.peers.get(&target.node).map_or(self.started, |peer| peer.last_seen);
+        let may =
+            |target: &FenceProof| config.devices.contains(target.node) && !self.is_proven(*target);
+        let Some(target) = target.filter(may) else {
+            return;
+        };
+        let last_seen = self
+            .peers
+            .get(&target.node)
+            .map_or(self.started, |peer| peer.last_seen);
         let left = self.left_of(target.node);
         self.fencing.asked = Some(target);
-        self.journal(Event::FenceStarted { node: target.node, silent: self.now.longest_since(last_seen), left });
+        self.journal(Event::FenceStarted {
+            node: target.node,
+            silent: self.now.longest_since(last_seen),
+            left,
+        });
         self.out.push(Command::Fence(target));
     }
 
@@ -75,7 +89,9 @@ impl Lease {
     /// Fixes the target of a starting fence action. Its proof covers only the incarnation known now (F1).
     pub(super) fn on_fence_begins(&mut self, node: NodeId) {
         // P9: in a manual pair, only a takeover gives a proof.
-        let Some(config) = self.config.fence.filter(|_| !self.pinning.is_manual) else { return };
+        let Some(config) = self.config.fence.filter(|_| !self.pinning.is_manual) else {
+            return;
+        };
         let known = match self.lease_view() {
             LeaseView::Live(live) if live.holder == node => self.incarnation_of(live),
             _ if config.votes => self.other_voter().filter(|target| target.node == node),
@@ -92,30 +108,54 @@ impl Lease {
 
     /// Returns whether `target` is already fenced. For a voter, any proof for the same boot suffices.
     fn is_proven(&self, target: FenceProof) -> bool {
-        let of_boot =
-            |proof: FenceProof| (proof.node, proof.incarnation.boot) == (target.node, target.incarnation.boot);
-        self.fencing.proof.is_some_and(|proof| proof == target || (target.incarnation.nonce == 0 && of_boot(proof)))
+        let of_boot = |proof: FenceProof| {
+            (proof.node, proof.incarnation.boot) == (target.node, target.incarnation.boot)
+        };
+        self.fencing.proof.is_some_and(|proof| {
+            proof == target || (target.incarnation.nonce == 0 && of_boot(proof))
+        })
     }
 
     fn is_peer_unreachable(&self, node: NodeId, config: FenceConfig) -> bool {
         // F7: a pair needs the peer's vote, for which its hellos are no substitute.
-        let refuses = self.voters.get(&node).is_some_and(|view| view.other_voters.is_some());
+        let refuses = self
+            .voters
+            .get(&node)
+            .is_some_and(|view| view.other_voters.is_some());
         let hellos_count = !config.votes || refuses || is_disabled(Fault::HellosPreventFencing);
-        let last_seen = self.peers.get(&node).filter(|_| hellos_count).map_or(self.started, |peer| peer.last_seen);
-        let long_ago = |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
+        let last_seen = self
+            .peers
+            .get(&node)
+            .filter(|_| hellos_count)
+            .map_or(self.started, |peer| peer.last_seen);
+        let long_ago =
+            |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
-        let back = self.voters.get(&self.config.me).and_then(|view| view.peer_boot_changed);
+        let back = self
+            .voters
+            .get(&self.config.me)
+            .and_then(|view| view.peer_boot_changed);
         let voted = self.voters.get(&node).and_then(|view| view.last_seen);
         // An idle lock polls too rarely to tell, so the peer gets the whole time to answer after a request.
-        let requested = self.pending.as_ref().filter(|_| !self.config.automatic).map(|pending| pending.since);
-        long_ago(last_seen) && requested.is_none_or(long_ago) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
+        let requested = self
+            .pending
+            .as_ref()
+            .filter(|_| !self.config.automatic)
+            .map(|pending| pending.since);
+        long_ago(last_seen)
+            && requested.is_none_or(long_ago)
+            && back.is_none_or(long_ago)
+            && voted.is_none_or(long_ago)
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).
     fn unreachable_holder(&self, config: FenceConfig) -> Option<FenceProof> {
-        let eligible = (self.may_bid() && self.knows_recorded_value()) || is_disabled(Fault::IneligibleFences);
+        let eligible =
+            (self.may_bid() && self.knows_recorded_value()) || is_disabled(Fault::IneligibleFences);
         let target = match self.lease_view() {
-            LeaseView::Live(live) if live.left <= self.config.timetable.lease / 2 => self.incarnation_of(live),
+            LeaseView::Live(live) if live.left <= self.config.timetable.lease / 2 => {
+                self.incarnation_of(live)
+            }
             // There is no holder, and the peer voter is missing.
             LeaseView::Free if config.votes => self.missing_voter(),
             LeaseView::Live(_) | LeaseView::Free | LeaseView::Unknown => None,
@@ -125,34 +165,65 @@ impl Lease {
 
     /// Returns the peer voter if the holder must fence it to renew in time (F3).
     fn unreachable_voter(&self, config: FenceConfig) -> Option<FenceProof> {
-        let Phase::Held(held) = &self.phase else { return None };
-        let late = self.now.any_past(held.lease_term.sent.plus(held.timetable().lease * 5 / 12));
-        self.missing_voter()
-            .filter(|target| late && held.ending.is_none() && self.is_peer_unreachable(target.node, config))
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
+        let late = self
+            .now
+            .any_past(held.lease_term.sent.plus(held.timetable().lease * 5 / 12));
+        self.missing_voter().filter(|target| {
+            late && held.ending.is_none() && self.is_peer_unreachable(target.node, config)
+        })
     }
 
     /// Returns the peer voter, unless the local voter already votes on its behalf.
     fn missing_voter(&self) -> Option<FenceProof> {
-        self.other_voter().filter(|_| !self.voters.values().any(|view| view.credit))
+        self.other_voter()
+            .filter(|_| !self.voters.values().any(|view| view.credit))
     }
 
     /// Identifies the peer voter by the boot in which it was last seen. If it held the lease in that boot, the recorded
     /// incarnation is used, because a restarted voter may have forgotten the grant.
     fn other_voter(&self) -> Option<FenceProof> {
-        let node = self.config.voters.iter().copied().find(|voter| *voter != self.config.me)?;
-        let reported = self.voters.get(&self.config.me).and_then(|view| view.peer_voter);
+        let node = self
+            .config
+            .voters
+            .iter()
+            .copied()
+            .find(|voter| *voter != self.config.me)?;
+        let reported = self
+            .voters
+            .get(&self.config.me)
+            .and_then(|view| view.peer_voter);
         let boot = reported.or_else(|| Some(self.peers.get(&node)?.sent.boot))?;
-        let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
+        let recorded = self
+            .voters
+            .values()
+            .filter_map(|view| view.accepted)
+            .map(|(_, value)| value);
         let led = recorded.filter(|value| value.holder == node && value.incarnation.boot == boot);
-        let led = led.max_by_key(|value| value.epoch).map(|value| value.incarnation);
-        Some(FenceProof { node, incarnation: led.unwrap_or(Incarnation { boot, nonce: 0 }) })
+        let led = led
+            .max_by_key(|value| value.epoch)
+            .map(|value| value.incarnation);
+        Some(FenceProof {
+            node,
+            incarnation: led.unwrap_or(Incarnation { boot, nonce: 0 }),
+        })
     }
 
     /// Returns the recorded incarnation of a live lease.
     fn incarnation_of(&self, live: LiveLease) -> Option<FenceProof> {
-        let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
-        let mut incarnations = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
-        incarnations.next().map(|value| FenceProof { node: value.holder, incarnation: value.incarnation })
+        let recorded = self
+            .voters
+            .values()
+            .filter_map(|view| view.accepted)
+            .map(|(_, value)| value);
+        let mut incarnations =
+            recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
+        incarnations.next().map(|value| FenceProof {
+            node: value.holder,
+            incarnation: value.incarnation,
+        })
     }
 
     /// Handles the result of [`Command::Fence`].
@@ -166,7 +237,10 @@ impl Lease {
         let target = self.fencing.asked.unwrap_or(target);
         self.fencing.asked = None;
         if proven || is_disabled(Fault::UnprovenCounts) {
-            self.journal(Event::Fenced { node: target.node, left: self.left_of(target.node) });
+            self.journal(Event::Fenced {
+                node: target.node,
+                left: self.left_of(target.node),
+            });
             self.fencing.proof = Some(target);
             self.bid_not_before = self.now;
             self.resend_bid();
@@ -187,10 +261,11 @@ impl Lease {
 
     /// Whether the lease that the voters report is one that a proof has ended.
     pub(super) fn is_fenced(&self, holder: NodeId, live: LiveLease) -> bool {
-        let incarnation_id: Option<Incarnation> = self.incarnation_of(live).map(|target| target.incarnation);
-        self.fencing
-            .proof
-            .is_some_and(|proof| incarnation_id.is_some_and(|incarnation_id| proof.ends(holder, incarnation_id)))
+        let incarnation_id: Option<Incarnation> =
+            self.incarnation_of(live).map(|target| target.incarnation);
+        self.fencing.proof.is_some_and(|proof| {
+            incarnation_id.is_some_and(|incarnation_id| proof.ends(holder, incarnation_id))
+        })
     }
 
     /// Discards a proof after use (F1).

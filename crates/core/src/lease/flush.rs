@@ -32,18 +32,23 @@ impl Lease {
 
     /// Returns the stop that waits for a flush, unless a failure has overtaken it.
     pub(super) fn deferred_stop(&self) -> Option<&PendingStop> {
-        let (Phase::Held(held), Some((epoch, stop))) = (&self.phase, &self.flush.waiting) else { return None };
+        let (Phase::Held(held), Some((epoch, stop))) = (&self.phase, &self.flush.waiting) else {
+            return None;
+        };
         (held.ending.is_none() && held.lease_term.value.epoch == *epoch).then_some(stop)
     }
 
     /// Begins a stop that is not urgent, after a flush if one is required.
     pub(super) fn begin_planned_stop(&mut self, stop: PendingStop) {
-        let Phase::Held(held) = &self.phase else { return };
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
         if !self.flush.required {
             return self.begin_ending(stop);
         }
         if !self.is_flushing()
-            && (matches!(stop.why, StopReason::Asked { .. }) || self.now.any_past(self.flush.retry_at))
+            && (matches!(stop.why, StopReason::Asked { .. })
+                || self.now.any_past(self.flush.retry_at))
         {
             self.flush.waiting = Some((held.lease_term.value.epoch, stop));
             self.next_hello = self.now;
@@ -52,8 +57,12 @@ impl Lease {
 
     /// Stops the role if the flush succeeded and the successor is still eligible. Otherwise this node stays primary.
     pub(super) fn on_flushed(&mut self, success: bool) {
-        let Some(stop) = self.deferred_stop().cloned() else { return };
-        let successor = stop.successor.and_then(|(node, _)| Some((node, self.ready_peer(node)?)));
+        let Some(stop) = self.deferred_stop().cloned() else {
+            return;
+        };
+        let successor = stop
+            .successor
+            .and_then(|(node, _)| Some((node, self.ready_peer(node)?)));
         let paused = self.pause.on && !matches!(stop.why, StopReason::Asked { .. });
         self.flush.waiting = None;
         if success && successor.is_some() && !paused {
@@ -67,7 +76,13 @@ impl Lease {
             _ => (SwitchoverReply::Busy, Verdict::FlushFailed(self.config.me)),
         };
         if let Some((to, request)) = stop.asked_by {
-            self.out.push(Command::ToPeer { to, message: PeerMessage::Answer { request, verdict: answer } });
+            self.out.push(Command::ToPeer {
+                to,
+                message: PeerMessage::Answer {
+                    request,
+                    verdict: answer,
+                },
+            });
         }
         self.refuse_request(verdict);
     }

@@ -41,13 +41,20 @@ impl Lease {
         let me = self.config.me;
         let has_double_vote = self.voters.get(&me).is_some_and(|view| view.credit);
         let needs_peer = self.pinning.is_manual && !has_double_vote;
-        let peer = self.config.voters.iter().copied().find(|voter| needs_peer && *voter != me);
-        peer.or(self.promised_to()).filter(|node| *node != me && self.epoch_of_phase().is_none())
+        let peer = self
+            .config
+            .voters
+            .iter()
+            .copied()
+            .find(|voter| needs_peer && *voter != me);
+        peer.or(self.promised_to())
+            .filter(|node| *node != me && self.epoch_of_phase().is_none())
     }
 
     /// Returns the unreachable node that keeps a bid from succeeding.
     pub(super) fn missing_primary(&self) -> Option<NodeId> {
-        self.depends_on().filter(|node| !self.is_taking_over() && !self.hears(*node))
+        self.depends_on()
+            .filter(|node| !self.is_taking_over() && !self.hears(*node))
     }
 
     /// Checks whether [`super::Input::Takeover`] would be accepted.
@@ -71,37 +78,63 @@ impl Lease {
     /// Returns whether `node` has recorded an in-sync set without this replica. Its voter alone can choose a value (P1),
     /// so its last report counts even if no remaining voter has that value.
     fn was_dropped_by(&self, node: NodeId) -> bool {
-        let newest = self.voters.values().filter_map(|view| view.accepted).max_by_key(|(ballot, _)| *ballot);
+        let newest = self
+            .voters
+            .values()
+            .filter_map(|view| view.accepted)
+            .max_by_key(|(ballot, _)| *ballot);
         newest.is_some_and(|(_, value)| value.holder == node && !self.counts(value.copies))
     }
 
     /// Returns whether the lease client or the voter of `node` may be running.
     fn hears(&self, node: NodeId) -> bool {
         let is_recent = |at: Timestamp| self.now.longest_since(at) <= self.config.timetable.lease;
-        let replied = self.voters.get(&node).and_then(|view| view.other_voters.or(view.last_seen));
+        let replied = self
+            .voters
+            .get(&node)
+            .and_then(|view| view.other_voters.or(view.last_seen));
         let is_renewing = matches!(self.lease_view(), LeaseView::Live(live) if live.holder == node);
-        (is_recent(self.started) || self.is_reachable(node) || replied.is_some_and(is_recent) || is_renewing)
+        (is_recent(self.started)
+            || self.is_reachable(node)
+            || replied.is_some_and(is_recent)
+            || is_renewing)
             && !is_disabled(Fault::TakeoverWhileHeard)
     }
 
     pub(super) fn on_takeover(&mut self, id: u64, from: NodeId) {
         let me = self.config.me;
         if self.check_takeover(from).is_err() {
-            return self.out.push(Command::Answer { request: id, verdict: Verdict::NotReady(me) });
+            return self.out.push(Command::Answer {
+                request: id,
+                verdict: Verdict::NotReady(me),
+            });
         }
         if self.config.automatic {
-            self.on_request(Request { id, to: Some(me), ask: true });
+            self.on_request(Request {
+                id,
+                to: Some(me),
+                ask: true,
+            });
             if !self.has_request(id) {
                 return;
             }
         }
-        self.takeover = Some(Takeover { from, pin: self.current_pin(), request: self.config.automatic.then_some(id) });
+        self.takeover = Some(Takeover {
+            from,
+            pin: self.current_pin(),
+            request: self.config.automatic.then_some(id),
+        });
         self.drop_bid();
         self.bid_not_before = self.now;
         if !is_disabled(Fault::TakeoverKeepsBallot) {
             // P10: a peer that this boot has not seen may have used a takeover of its own.
-            let is_unseen = self.voters.get(&me).is_some_and(|view| view.peer_voter == Some(UNSEEN_BOOT));
-            self.counter = self.counter.saturating_add(TAKEOVER_BALLOTS * if is_unseen { 2 } else { 1 });
+            let is_unseen = self
+                .voters
+                .get(&me)
+                .is_some_and(|view| view.peer_voter == Some(UNSEEN_BOOT));
+            self.counter = self
+                .counter
+                .saturating_add(TAKEOVER_BALLOTS * if is_unseen { 2 } else { 1 });
         }
         if self.pinning.is_manual {
             self.confirm_peer_is_off();
@@ -114,9 +147,16 @@ impl Lease {
 
     /// Ends a confirmation that has been used, has lost its request or has turned out to be wrong (P8).
     pub(super) fn step_takeover(&mut self) {
-        let Some(Takeover { from, pin, request }) = self.takeover else { return };
-        let is_requested = request.is_none_or(|id| self.has_request(id)) || is_disabled(Fault::TakeoverOutlivesRequest);
-        if is_requested && self.epoch_of_phase().is_none() && pin == self.current_pin() && !self.hears(from) {
+        let Some(Takeover { from, pin, request }) = self.takeover else {
+            return;
+        };
+        let is_requested = request.is_none_or(|id| self.has_request(id))
+            || is_disabled(Fault::TakeoverOutlivesRequest);
+        if is_requested
+            && self.epoch_of_phase().is_none()
+            && pin == self.current_pin()
+            && !self.hears(from)
+        {
             return;
         }
         self.takeover = None;

@@ -3,8 +3,8 @@
 use super::proposal::Proposal;
 use super::view::PeerView;
 use super::{
-    BACKOFF_MAX, BACKOFF_MIN, Command, Event, GateOutcome, Lease, LeaseTerm, Phase, STOP_RETRY_INTERVAL, StopReason,
-    Verdict,
+    BACKOFF_MAX, BACKOFF_MIN, Command, Event, GateOutcome, Lease, LeaseTerm, Phase,
+    STOP_RETRY_INTERVAL, StopReason, Verdict,
 };
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
@@ -54,9 +54,15 @@ impl Handover {
 impl Lease {
     /// Starts stopping the role. The lease is renewed until the stop proof arrives.
     pub(super) fn begin_ending(&mut self, ending: PendingStop) {
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         assert!(held.ending.is_none(), "one ending at a time");
-        let (epoch, to, why) = (held.lease_term.value.epoch, ending.successor.map(|(node, _)| node), ending.why);
+        let (epoch, to, why) = (
+            held.lease_term.value.epoch,
+            ending.successor.map(|(node, _)| node),
+            ending.why,
+        );
         held.ending = Some(ending);
         held.yield_again = self.now.plus(STOP_RETRY_INTERVAL);
         self.begin_refresh(); // phase 1 while the services stop: the handover itself is then one round
@@ -73,10 +79,15 @@ impl Lease {
     /// proof").
     pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
         match &self.phase {
-            Phase::Held(held) if held.lease_term.value.incarnation == incarnation => self.end_term(how),
+            Phase::Held(held) if held.lease_term.value.incarnation == incarnation => {
+                self.end_term(how)
+            }
             Phase::Lost(value) if value.incarnation == incarnation => {
                 let (value, why) = (*value, stop_reason(how));
-                self.journal(Event::Released { epoch: value.epoch, why });
+                self.journal(Event::Released {
+                    epoch: value.epoch,
+                    why,
+                });
                 self.release(value);
             }
             _ => {}
@@ -84,20 +95,32 @@ impl Lease {
     }
 
     fn end_term(&mut self, how: GateOutcome) {
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         let (lease_term, role_up) = (held.lease_term, held.role_up);
         let ending = held.ending.take();
-        let prepared = held.refresh.take().filter(|refresh| refresh.accept.is_none() && ending.is_some());
-        let prepared = prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
-        self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
-        let why = ending.as_ref().map_or(stop_reason(how), |ending| ending.why);
+        let prepared = held
+            .refresh
+            .take()
+            .filter(|refresh| refresh.accept.is_none() && ending.is_some());
+        let prepared =
+            prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
+        self.out.push(Command::Publish(LeaseTerm {
+            held: false,
+            ..lease_term
+        }));
+        let why = ending
+            .as_ref()
+            .map_or(stop_reason(how), |ending| ending.why);
         let named = ending.as_ref().and_then(|ending| ending.successor);
         // If the named successor's incarnation is outdated, choose another ready node. A successor that stopped
         // advertising only because of a pause still receives the handover.
-        let true_still = |(node, incarnation_id): &(NodeId, Incarnation)| match self.ready_peer(*node) {
-            Some(ready) => ready == *incarnation_id,
-            None => self.pause.on && self.is_reachable(*node),
-        };
+        let true_still =
+            |(node, incarnation_id): &(NodeId, Incarnation)| match self.ready_peer(*node) {
+                Some(ready) => ready == *incarnation_id,
+                None => self.pause.on && self.is_reachable(*node),
+            };
         let successor = named.filter(true_still).or_else(|| self.best_peer());
         match (&ending, how) {
             _ if !self.config.automatic => {}
@@ -108,9 +131,14 @@ impl Lease {
         }
         let Some(successor) = successor else {
             if why == StopReason::ServiceFailed {
-                self.journal(Event::NoSuccessor { epoch: lease_term.value.epoch });
+                self.journal(Event::NoSuccessor {
+                    epoch: lease_term.value.epoch,
+                });
             }
-            self.journal(Event::Released { epoch: lease_term.value.epoch, why });
+            self.journal(Event::Released {
+                epoch: lease_term.value.epoch,
+                why,
+            });
             self.release(lease_term.value);
             return;
         };
@@ -119,7 +147,13 @@ impl Lease {
             None => Proposal::new(self.new_ballot(), self.now),
         };
         let value = lease_term.value;
-        self.phase = Phase::HandingOver(Handover { value, successor, why, proposal, since: self.now });
+        self.phase = Phase::HandingOver(Handover {
+            value,
+            successor,
+            why,
+            proposal,
+            since: self.now,
+        });
         self.step_handover();
     }
 
@@ -133,11 +167,16 @@ impl Lease {
 
     pub(super) fn step_handover(&mut self) {
         let (now, timetable, quorum) = (self.now, self.config.timetable, self.quorum());
-        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let Phase::HandingOver(handover) = &mut self.phase else {
+            return;
+        };
         let value = handover.value;
         if now.any_past(handover.since.plus(timetable.lease)) {
             let (why, asked) = (handover.why, handover.proposal.accept.is_some());
-            self.journal(Event::Released { epoch: value.epoch, why });
+            self.journal(Event::Released {
+                epoch: value.epoch,
+                why,
+            });
             if asked {
                 self.clear_term(); // the successor may hold already: our own lease is over by now anyway
             } else {
@@ -148,7 +187,9 @@ impl Lease {
         if handover.proposal.is_stale(now, timetable.lease) {
             self.restart_handover();
         }
-        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let Phase::HandingOver(handover) = &mut self.phase else {
+            return;
+        };
         let proposal = &mut handover.proposal;
         if proposal.accept.is_none()
             && let Some(current) = proposal.promised_by(quorum, now, timetable.lease)
@@ -161,10 +202,21 @@ impl Lease {
             let copies = current.copies.next_term();
             if !copies.is_in_sync(holder) && !is_disabled(Fault::HandoverToOutOfSync) {
                 let why = handover.why;
-                self.journal(Event::Released { epoch: value.epoch, why });
+                self.journal(Event::Released {
+                    epoch: value.epoch,
+                    why,
+                });
                 return self.release(value); // it has fallen behind meanwhile (D5)
             }
-            proposal.propose(LeaseRecord { epoch: value.epoch.next(), holder, incarnation, copies }, now);
+            proposal.propose(
+                LeaseRecord {
+                    epoch: value.epoch.next(),
+                    holder,
+                    incarnation,
+                    copies,
+                },
+                now,
+            );
         }
         if now.boot < proposal.next_send.boot {
             return;
@@ -172,38 +224,69 @@ impl Lease {
         proposal.next_send = now.plus(timetable.step());
         let ballot = proposal.ballot;
         let message = match &proposal.accept {
-            None => ToVoter::Prepare { ballot, park: false, fenced: None },
-            Some(accept) => ToVoter::Accept { ballot, value: accept.value },
+            None => ToVoter::Prepare {
+                ballot,
+                park: false,
+                fenced: None,
+            },
+            Some(accept) => ToVoter::Accept {
+                ballot,
+                value: accept.value,
+            },
         };
         self.send_to_voters(message);
     }
 
-    pub(super) fn on_accepted_handover(&mut self, from: NodeId, ballot: Ballot, lease: Duration, credit: bool) {
+    pub(super) fn on_accepted_handover(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        lease: Duration,
+        credit: bool,
+    ) {
         let quorum = self.quorum();
-        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let Phase::HandingOver(handover) = &mut self.phase else {
+            return;
+        };
         let proposal = &mut handover.proposal;
         if proposal.ballot != ballot {
             return;
         }
         let chosen = proposal.on_accepted(from, lease, credit, quorum).is_some();
         let (accept, why) = (proposal.accept.as_ref(), handover.why);
-        let Some(value) = accept.map(|accept| accept.value) else { return };
+        let Some(value) = accept.map(|accept| accept.value) else {
+            return;
+        };
         self.note_successor(from, value, lease);
         if !chosen {
             return;
         }
-        let message = PeerMessage::Handed { epoch: value.epoch, incarnation: value.incarnation };
-        let handed = Command::ToPeer { to: value.holder, message };
+        let message = PeerMessage::Handed {
+            epoch: value.epoch,
+            incarnation: value.incarnation,
+        };
+        let handed = Command::ToPeer {
+            to: value.holder,
+            message,
+        };
         self.retransmit(&handed);
         self.out.push(handed);
-        self.journal(Event::HandedOver { epoch: value.epoch, to: value.holder, why });
+        self.journal(Event::HandedOver {
+            epoch: value.epoch,
+            to: value.holder,
+            why,
+        });
         self.fulfil_handover(value.holder);
         self.clear_term();
     }
 
     /// Records that a voter granted the successor's lease, which would otherwise look free until the next read.
     fn note_successor(&mut self, from: NodeId, value: LeaseRecord, lease: Duration) {
-        let live = LiveLease { holder: value.holder, epoch: value.epoch, left: lease };
+        let live = LiveLease {
+            holder: value.holder,
+            epoch: value.epoch,
+            left: lease,
+        };
         if let Some(view) = self.voters.get_mut(&from) {
             (view.read, view.live) = (Some(self.now), Some((live, self.now.plus(lease))));
         }
@@ -212,20 +295,31 @@ impl Lease {
     /// Handles a switchover request forwarded by a peer (H9).
     pub(super) fn on_ask(&mut self, from: NodeId, request: u64, to: NodeId) {
         let verdict = self.decide_request(from, request, to);
-        self.out.push(Command::ToPeer { to: from, message: PeerMessage::Answer { request, verdict } });
+        self.out.push(Command::ToPeer {
+            to: from,
+            message: PeerMessage::Answer { request, verdict },
+        });
     }
 
     fn decide_request(&mut self, from: NodeId, request: u64, to: NodeId) -> SwitchoverReply {
         let ready = self.ready_peer(to);
-        let Phase::Held(held) = &self.phase else { return SwitchoverReply::NotHolder };
+        let Phase::Held(held) = &self.phase else {
+            return SwitchoverReply::NotHolder;
+        };
         if let Some(ending) = held.ending.as_ref().or(self.deferred_stop()) {
             let same = ending.successor.is_some_and(|(node, _)| node == to);
-            return if same { SwitchoverReply::Granted } else { SwitchoverReply::Busy };
+            return if same {
+                SwitchoverReply::Granted
+            } else {
+                SwitchoverReply::Busy
+            };
         }
         if held.has_just_begun(self.now) || self.flush.aborted == Some((from, request)) {
             return SwitchoverReply::Busy;
         }
-        let Some(incarnation_id) = ready else { return SwitchoverReply::NotReady };
+        let Some(incarnation_id) = ready else {
+            return SwitchoverReply::NotReady;
+        };
         let asked_by = Some((from, request));
         self.begin_planned_stop(PendingStop {
             why: StopReason::Asked { to },
@@ -239,7 +333,10 @@ impl Lease {
         if let Some((to, request)) = ending.asked_by {
             self.out.push(Command::ToPeer {
                 to,
-                message: PeerMessage::Answer { request, verdict: SwitchoverReply::NotHolder },
+                message: PeerMessage::Answer {
+                    request,
+                    verdict: SwitchoverReply::NotHolder,
+                },
             });
         }
         self.refuse_request(Verdict::Lost);
@@ -248,7 +345,9 @@ impl Lease {
     /// Stops the role after a permanent service failure, so that another node can try.
     pub(super) fn on_give_up(&mut self) {
         // Failures after the lease ended or before the gate opened are not the service's fault.
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         if self.pause.on && held.ending.is_none() && held.claimed {
             let epoch = held.lease_term.value.epoch;
             return self.journal(Event::FailedWhilePaused { epoch });
@@ -259,7 +358,11 @@ impl Lease {
             }
             self.back_off_after_failure();
             let successor = self.best_peer();
-            self.begin_ending(PendingStop { why: StopReason::ServiceFailed, successor, asked_by: None });
+            self.begin_ending(PendingStop {
+                why: StopReason::ServiceFailed,
+                successor,
+                asked_by: None,
+            });
         }
     }
 
@@ -272,7 +375,12 @@ impl Lease {
     }
 
     fn back_off(&mut self, span: Duration, failed: bool) {
-        self.backoff = Some(Backoff { since: self.now, span, failed, successor: None });
+        self.backoff = Some(Backoff {
+            since: self.now,
+            span,
+            failed,
+            successor: None,
+        });
     }
 
     /// Records whether another node serves the group. While none does, no backoff exceeds [`BACKOFF_MIN`].
@@ -284,17 +392,34 @@ impl Lease {
     }
 
     pub(super) fn backoff_end(&self) -> Option<Timestamp> {
-        self.backoff.map(|it| it.since.plus(if self.is_served { it.span } else { it.span.min(BACKOFF_MIN) }))
+        self.backoff.map(|it| {
+            it.since.plus(if self.is_served {
+                it.span
+            } else {
+                it.span.min(BACKOFF_MIN)
+            })
+        })
     }
 
     /// Ends a failure backoff early if the successor is gone and no other node can take over.
     pub(super) fn end_backoff_if_alone(&mut self) {
-        let Some(Backoff { failed: true, successor: Some(successor), .. }) = self.backoff else { return };
+        let Some(Backoff {
+            failed: true,
+            successor: Some(successor),
+            ..
+        }) = self.backoff
+        else {
+            return;
+        };
         let (now, lease) = (self.now, self.config.timetable.lease);
         let is_there = |(node, peer): (&NodeId, &PeerView)| {
             let able = peer.ready.is_some() || peer.holding.is_some();
             let since = now.longest_since(peer.last_seen);
-            if *node == successor { since <= lease / 2 } else { since <= lease && able }
+            if *node == successor {
+                since <= lease / 2
+            } else {
+                since <= lease && able
+            }
         };
         if self.is_backing_off() && !self.peers.iter().any(is_there) {
             self.backoff = None;
@@ -305,7 +430,9 @@ impl Lease {
 
     /// Returns whether the role has been here for the hold-down time and may move automatically.
     pub(super) fn may_move_automatically(&self) -> bool {
-        let Phase::Held(held) = &self.phase else { return false };
+        let Phase::Held(held) = &self.phase else {
+            return false;
+        };
         let settled = held.role_up && self.now.any_past(held.since.plus(self.config.hold_down));
         settled && !self.pause.on && held.ending.is_none()
     }
@@ -313,7 +440,9 @@ impl Lease {
     /// Applies a new candidate order. Safety does not depend on the order, but the set must stay the same.
     pub(super) fn on_place(&mut self, GroupPlacement { order, better }: GroupPlacement) {
         let same = |order: &[NodeId]| order.iter().copied().collect::<BTreeSet<_>>();
-        if order.len() == self.config.candidates.len() && same(&order) == same(&self.config.candidates) {
+        if order.len() == self.config.candidates.len()
+            && same(&order) == same(&self.config.candidates)
+        {
             self.config.candidates = order;
         }
         self.better = better;
@@ -324,17 +453,31 @@ impl Lease {
         if !self.may_move_automatically() || self.moved_too_often() {
             return;
         }
-        let preferred = self.config.candidates.iter().take_while(|node| **node != self.config.me);
+        let preferred = self
+            .config
+            .candidates
+            .iter()
+            .take_while(|node| **node != self.config.me);
         let preferred = preferred.filter(|_| self.config.failback);
-        let steady = self.better.iter().chain(preferred).filter(|node| self.is_steady(**node));
-        let found = steady.filter_map(|node| Some((*node, self.ready_peer(*node)?))).next();
+        let steady = self
+            .better
+            .iter()
+            .chain(preferred)
+            .filter(|node| self.is_steady(**node));
+        let found = steady
+            .filter_map(|node| Some((*node, self.ready_peer(*node)?)))
+            .next();
         if let Some((to, incarnation_id)) = found {
             let why = if self.better.contains(&to) {
                 StopReason::BetterPlacement { to }
             } else {
                 StopReason::Failback { to }
             };
-            self.begin_planned_stop(PendingStop { why, successor: Some((to, incarnation_id)), asked_by: None });
+            self.begin_planned_stop(PendingStop {
+                why,
+                successor: Some((to, incarnation_id)),
+                asked_by: None,
+            });
         }
     }
 }

@@ -3,7 +3,10 @@
 use super::copies::RequestedSet;
 use super::handover::PendingStop;
 use super::proposal::{Proposal, Quorum, votes};
-use super::{CLAIM_TIMEOUT, Command, Event, Lease, LeaseTerm, Phase, ReplicaState, STOP_RETRY_INTERVAL, StopReason};
+use super::{
+    CLAIM_TIMEOUT, Command, Event, Lease, LeaseTerm, Phase, ReplicaState, STOP_RETRY_INTERVAL,
+    StopReason,
+};
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::copies::InSyncSet;
 use crate::fault::{Fault, is_disabled};
@@ -24,7 +27,11 @@ pub(super) struct RenewalRound {
 
 impl RenewalRound {
     pub fn new(now: Timestamp) -> RenewalRound {
-        RenewalRound { number: now.boot, sent: now, acks: BTreeMap::new() }
+        RenewalRound {
+            number: now.boot,
+            sent: now,
+            acks: BTreeMap::new(),
+        }
     }
 
     /// Counts a reply. Returns the shortest granted lease when this reply completes a majority, or suffices
@@ -106,7 +113,11 @@ impl Held {
     /// proposal may have been open when the daemon stopped.
     pub fn readopted(mut lease_term: LeaseTerm) -> Held {
         lease_term.value.copies = InSyncSet::default();
-        Held { claimed: true, role_up: true, ..Held::new(lease_term, lease_term.sent) }
+        Held {
+            claimed: true,
+            role_up: true,
+            ..Held::new(lease_term, lease_term.sent)
+        }
     }
 
     pub fn timetable(&self) -> Timetable {
@@ -138,16 +149,32 @@ impl Held {
 
     /// Returns the boot-clock time of the next timer.
     pub fn wake_at(&self, now: Timestamp, data: Option<ReplicaState>, flushes: bool) -> u64 {
-        let claim = if self.claimed { u64::MAX } else { now.wake_before(self.since.plus(CLAIM_TIMEOUT)) };
-        let attempt = self.next_attempt().map_or(u64::MAX, |at| now.wake_before(at));
-        let due = (!self.stale.is_empty() || self.set_is_due(data)) && !is_disabled(Fault::NoRefresh);
-        let not_before =
-            if due && !self.awaits_handover(data, flushes) { self.refresh_not_before.boot } else { u64::MAX };
-        let mut refresh = self.refresh.as_ref().map_or(not_before, |refresh| refresh.next_send.boot);
+        let claim = if self.claimed {
+            u64::MAX
+        } else {
+            now.wake_before(self.since.plus(CLAIM_TIMEOUT))
+        };
+        let attempt = self
+            .next_attempt()
+            .map_or(u64::MAX, |at| now.wake_before(at));
+        let due =
+            (!self.stale.is_empty() || self.set_is_due(data)) && !is_disabled(Fault::NoRefresh);
+        let not_before = if due && !self.awaits_handover(data, flushes) {
+            self.refresh_not_before.boot
+        } else {
+            u64::MAX
+        };
+        let mut refresh = self
+            .refresh
+            .as_ref()
+            .map_or(not_before, |refresh| refresh.next_send.boot);
         if self.ending.is_some() {
             refresh = refresh.min(self.yield_again.boot);
         }
-        attempt.min(now.wake_before(self.kill_at())).min(refresh).min(claim)
+        attempt
+            .min(now.wake_before(self.kill_at()))
+            .min(refresh)
+            .min(claim)
     }
 
     /// Handles the final refusal of a refresh (H8), and drops the refresh once no majority is possible.
@@ -155,7 +182,13 @@ impl Held {
     /// A ballot that was too low, such as the first one after a restart, is replaced at once. The refusal has raised
     /// the counter, and writes and renewals may be waiting.
     pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, why: Refusal, blocking: usize) {
-        let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot) else { return };
+        let Some(refresh) = self
+            .refresh
+            .as_mut()
+            .filter(|refresh| refresh.ballot == ballot)
+        else {
+            return;
+        };
         if refresh.on_refused(from, blocking, 1) {
             if why == Refusal::HigherBallot {
                 self.refresh_not_before = refresh.began;
@@ -179,7 +212,10 @@ impl Held {
         if let Some(acks) = self.solo_acks.as_mut().filter(|_| ballot == self.refreshed) {
             acks.insert(from);
         }
-        let refresh = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)?;
+        let refresh = self
+            .refresh
+            .as_mut()
+            .filter(|refresh| refresh.ballot == ballot)?;
         let granted = refresh.on_accepted(from, lease, credit, quorum)?;
         let accept = self.refresh.take()?.accept?;
         self.refreshed = ballot;
@@ -197,13 +233,18 @@ impl Held {
     /// Applies a grant for the round sent at `sent`. After the lease was shortened, a slow grant may already be
     /// expired; the earlier grant then still applies (V7).
     pub fn renewed(&mut self, now: Timestamp, sent: Timestamp, lease: Duration) {
-        let late = |sent: Timestamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
+        let late =
+            |sent: Timestamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
         let ends = |sent: Timestamp, lease| sent.plus(Timetable::new(lease).kill());
         let longer = ends(sent, lease).both_past(ends(self.lease_term.sent, self.lease_term.lease));
         if late(sent, lease) && !(longer && late(self.lease_term.sent, self.lease_term.lease)) {
             return;
         }
-        self.lease_term = LeaseTerm { sent, lease, ..self.lease_term };
+        self.lease_term = LeaseTerm {
+            sent,
+            lease,
+            ..self.lease_term
+        };
         self.attempts = 0;
     }
 }
@@ -211,24 +252,37 @@ impl Held {
 impl Lease {
     /// Leaves `Held` when its time is up, whatever else is going on.
     pub(super) fn expire(&mut self) {
-        let Phase::Held(held) = &self.phase else { return };
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
         let over = if is_disabled(Fault::HolderCountsSlow) {
             self.now.both_past(held.kill_at())
         } else {
             self.now.any_past(held.kill_at())
         };
         if over {
-            let why = StopReason::NoMajority { answering: self.answering(), voters: self.config.voters.len() };
+            let why = StopReason::NoMajority {
+                answering: self.answering(),
+                voters: self.config.voters.len(),
+            };
             self.lose(why);
         }
     }
 
     /// Stops acting at once. The gate sees it on the page and kills; its proof comes in as `Emptied`.
     pub(super) fn lose(&mut self, why: StopReason) {
-        let Phase::Held(held) = &self.phase else { return };
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
         let (lease_term, claimed, ending) = (held.lease_term, held.claimed, held.ending.clone());
-        self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
-        self.journal(Event::Lost { epoch: lease_term.value.epoch, why });
+        self.out.push(Command::Publish(LeaseTerm {
+            held: false,
+            ..lease_term
+        }));
+        self.journal(Event::Lost {
+            epoch: lease_term.value.epoch,
+            why,
+        });
         if let Some(ending) = ending {
             self.refuse_ask(&ending);
         } else if claimed {
@@ -272,11 +326,22 @@ impl Lease {
 
     pub(super) fn step_held(&mut self) {
         let now = self.now;
-        let Phase::Held(held) = &mut self.phase else { return };
-        if !held.claimed && now.any_past(held.since.plus(CLAIM_TIMEOUT)) && !is_disabled(Fault::NoClaimTimeout) {
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        if !held.claimed
+            && now.any_past(held.since.plus(CLAIM_TIMEOUT))
+            && !is_disabled(Fault::NoClaimTimeout)
+        {
             let lease_term = held.lease_term;
-            self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
-            self.journal(Event::Released { epoch: lease_term.value.epoch, why: StopReason::Unclaimed });
+            self.out.push(Command::Publish(LeaseTerm {
+                held: false,
+                ..lease_term
+            }));
+            self.journal(Event::Released {
+                epoch: lease_term.value.epoch,
+                why: StopReason::Unclaimed,
+            });
             self.back_off_after_failure();
             self.release(lease_term.value);
             return;
@@ -287,8 +352,14 @@ impl Lease {
                 held.attempts += 1;
             }
             let round = RenewalRound::new(now);
-            let LeaseRecord { epoch, incarnation, .. } = held.lease_term.value;
-            let message = ToVoter::Renew { epoch, incarnation, round: round.number };
+            let LeaseRecord {
+                epoch, incarnation, ..
+            } = held.lease_term.value;
+            let message = ToVoter::Renew {
+                epoch,
+                incarnation,
+                round: round.number,
+            };
             held.round = Some(round);
             self.send_to_voters(message);
         }
@@ -300,28 +371,55 @@ impl Lease {
 
     /// Repeats the stop request in case another job cancelled it.
     fn yield_again(&mut self) {
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         if held.ending.is_some() && self.now.any_past(held.yield_again) {
             held.yield_again = self.now.plus(STOP_RETRY_INTERVAL);
             self.out.push(Command::StartStandby);
         }
     }
 
-    pub(super) fn on_renewed_held(&mut self, from: NodeId, round: u64, credit: bool, granted: Option<Duration>) {
+    pub(super) fn on_renewed_held(
+        &mut self,
+        from: NodeId,
+        round: u64,
+        credit: bool,
+        granted: Option<Duration>,
+    ) {
         let (quorum, now) = (self.holder_quorum(), self.now);
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         // A voter that missed a change of the in-sync set, or was restored from a snapshot, still renews the term.
-        let is_behind = self.voters.get(&from).is_some_and(|view| view.promised < held.refreshed);
-        let lacks_value = held.solo_acks.as_ref().is_some_and(|acks| !acks.contains(&from));
+        let is_behind = self
+            .voters
+            .get(&from)
+            .is_some_and(|view| view.promised < held.refreshed);
+        let lacks_value = held
+            .solo_acks
+            .as_ref()
+            .is_some_and(|acks| !acks.contains(&from));
         let lacks_value = lacks_value && !is_disabled(Fault::SoloValueNotSpread);
-        if granted.is_none() || lacks_value || (is_behind && !is_disabled(Fault::RenewalsIgnoreBallots)) {
+        if granted.is_none()
+            || lacks_value
+            || (is_behind && !is_disabled(Fault::RenewalsIgnoreBallots))
+        {
             held.stale.insert(from);
         } else {
             held.stale.remove(&from);
         }
-        let Some(current) = &mut held.round else { return };
-        let Some(lease) = current.on_ack(from, round, credit, granted, quorum) else { return };
-        let sent = if is_disabled(Fault::CountFromAnswer) { now } else { current.sent };
+        let Some(current) = &mut held.round else {
+            return;
+        };
+        let Some(lease) = current.on_ack(from, round, credit, granted, quorum) else {
+            return;
+        };
+        let sent = if is_disabled(Fault::CountFromAnswer) {
+            now
+        } else {
+            current.sent
+        };
         held.renewed(now, sent, lease);
         let lease_term = held.lease_term;
         self.out.push(Command::Publish(lease_term));
@@ -333,11 +431,16 @@ impl Lease {
         let (now, quorum, proof) = (self.now, self.holder_quorum(), self.proof());
         let is_for_pin = self.pin_needs_refresh();
         let lease = self.config.timetable.lease;
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         // Retries must fit into the granted lease, which is shorter if the voters have a different configuration.
         let pace = Timetable::new(lease.min(held.lease_term.lease));
         let prepared_for_handover = held.awaits_handover(self.config.data, self.flush.required);
-        let due = is_for_pin || proof.is_some() || !held.stale.is_empty() || held.set_is_due(self.config.data);
+        let due = is_for_pin
+            || proof.is_some()
+            || !held.stale.is_empty()
+            || held.set_is_due(self.config.data);
         if held.refresh.is_none()
             && !prepared_for_handover
             && due
@@ -347,8 +450,12 @@ impl Lease {
             held.refresh_not_before = now.plus(pace.lease / 4);
             self.begin_refresh();
         }
-        let Phase::Held(held) = &mut self.phase else { return };
-        let Some(refresh) = &mut held.refresh else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        let Some(refresh) = &mut held.refresh else {
+            return;
+        };
         if now.any_past(refresh.began.plus(lease)) && !prepared_for_handover {
             held.refresh = None;
             return;
@@ -356,37 +463,70 @@ impl Lease {
         if refresh.is_stale(now, lease) {
             self.begin_refresh(); // the services take their time to stop: be ready when they have (H10)
         }
-        let Phase::Held(held) = &mut self.phase else { return };
-        let Some(refresh) = &mut held.refresh else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        let Some(refresh) = &mut held.refresh else {
+            return;
+        };
         let (value, ballot) = (held.lease_term.value, refresh.ballot);
         // Only a majority can show that this term was replaced.
-        let is_own = |newest: &Option<LeaseRecord>| newest.is_some_and(|newest| newest.is_same_term(&value));
-        let by_majority = refresh.promised_by(Quorum { solo: None, ..quorum }, now, lease);
+        let is_own =
+            |newest: &Option<LeaseRecord>| newest.is_some_and(|newest| newest.is_same_term(&value));
+        let by_majority = refresh.promised_by(
+            Quorum {
+                solo: None,
+                ..quorum
+            },
+            now,
+            lease,
+        );
         if refresh.accept.is_none()
             && !prepared_for_handover
-            && let Some(current) = by_majority.or_else(|| refresh.promised_by(quorum, now, lease).filter(is_own))
+            && let Some(current) =
+                by_majority.or_else(|| refresh.promised_by(quorum, now, lease).filter(is_own))
         {
             match current {
                 Some(newest) if newest.is_same_term(&value) => {
                     let can_start_generation = newest.copies.generation == 0
-                        && self.config.data.is_some_and(ReplicaState::can_start_generation);
-                    let born = can_start_generation.then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
+                        && self
+                            .config
+                            .data
+                            .is_some_and(ReplicaState::can_start_generation);
+                    let born = can_start_generation
+                        .then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
                     let next = held.next_value(newest, born);
-                    held.refresh.as_mut().expect("it is being dealt with").propose(next, now);
+                    held.refresh
+                        .as_mut()
+                        .expect("it is being dealt with")
+                        .propose(next, now);
                 }
                 Some(newest) => return self.depose(newest.holder),
-                None => unreachable!("a majority accepted our value, and any majority has a member of it"),
+                None => unreachable!(
+                    "a majority accepted our value, and any majority has a member of it"
+                ),
             }
         }
-        let Phase::Held(held) = &mut self.phase else { return };
-        let Some(refresh) = &mut held.refresh else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        let Some(refresh) = &mut held.refresh else {
+            return;
+        };
         if now.boot < refresh.next_send.boot {
             return;
         }
         refresh.next_send = now.plus(pace.step());
         let message = match &refresh.accept {
-            None => ToVoter::Prepare { ballot, park: false, fenced: proof },
-            Some(accept) => ToVoter::Accept { ballot, value: accept.value },
+            None => ToVoter::Prepare {
+                ballot,
+                park: false,
+                fenced: proof,
+            },
+            Some(accept) => ToVoter::Accept {
+                ballot,
+                value: accept.value,
+            },
         };
         self.send_to_voters(message);
     }
@@ -407,7 +547,10 @@ impl Lease {
         credit: bool,
     ) {
         if let Phase::Held(held) = &mut self.phase
-            && let Some(refresh) = held.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)
+            && let Some(refresh) = held
+                .refresh
+                .as_mut()
+                .filter(|refresh| refresh.ballot == ballot)
         {
             refresh.on_promise(from, accepted, credit);
         }

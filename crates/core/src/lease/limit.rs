@@ -13,13 +13,21 @@ const IMPAIRMENT_DELAY: Duration = Duration::from_secs(10);
 impl Lease {
     /// Returns whether the limit has been reached.
     pub(super) fn moved_too_often(&self) -> bool {
-        let recent = self.moves.iter().filter(|at| !self.now.any_past(at.plus(HOUR))).count();
+        let recent = self
+            .moves
+            .iter()
+            .filter(|at| !self.now.any_past(at.plus(HOUR)))
+            .count();
         self.config.moves_per_hour > 0 && recent >= self.config.moves_per_hour
     }
 
     /// Returns the delay that the limit adds to the handover of an impaired primary.
     pub(super) fn impairment_delay(&self) -> Duration {
-        if self.moved_too_often() { IMPAIRMENT_DELAY } else { Duration::ZERO }
+        if self.moved_too_often() {
+            IMPAIRMENT_DELAY
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Records that this node has acquired the lease. `is_takeover` means that its bid replaced another node.
@@ -49,7 +57,9 @@ impl Lease {
             self.moves.pop_front();
         }
         if self.moved_too_often() {
-            self.journal(Event::TooManyMoves { moves: self.moves.len() });
+            self.journal(Event::TooManyMoves {
+                moves: self.moves.len(),
+            });
         }
     }
 }

@@ -77,7 +77,10 @@ impl Lease {
     /// Selects the rules of a manual pair (P2).
     #[must_use]
     pub fn with_manual_failover(mut self, is_manual: bool) -> Lease {
-        assert!(!is_manual || self.config.voters.len() == 2, "a manual pair has two voters");
+        assert!(
+            !is_manual || self.config.voters.len() == 2,
+            "a manual pair has two voters"
+        );
         self.pinning.is_manual = is_manual;
         self
     }
@@ -95,7 +98,8 @@ impl Lease {
     #[must_use]
     pub fn pin_status(&self) -> PinStatus {
         let PinRecord { pin, wish, .. } = self.pinning.record;
-        let is_reported = self.pinning.reported == Some((pin, wish)) && self.is_reachable(pin.holder);
+        let is_reported =
+            self.pinning.reported == Some((pin, wish)) && self.is_reachable(pin.holder);
         PinStatus {
             wanted: self.is_pin_wished(),
             promised_to: self.promised_to(),
@@ -112,26 +116,39 @@ impl Lease {
     pub(super) fn promised_to(&self) -> Option<NodeId> {
         let (current, stored) = (self.pinning.record.pin, self.pinning.stored.pin);
         // A restart would resume the stored pin, so a release counts only once it is durable.
-        let pin = [current, stored].into_iter().find(|pin| pin.is_promise() && pin.epoch == current.epoch)?;
-        let is_declared_lost = pin.epoch <= self.config.epoch_floor && !self.config.voters.contains(&pin.holder);
+        let pin = [current, stored]
+            .into_iter()
+            .find(|pin| pin.is_promise() && pin.epoch == current.epoch)?;
+        let is_declared_lost =
+            pin.epoch <= self.config.epoch_floor && !self.config.voters.contains(&pin.holder);
         (!is_declared_lost && self.epoch_of_phase() <= Some(pin.epoch)).then_some(pin.holder)
     }
 
     /// Returns the quorum for a bid or a handover.
     pub(super) fn quorum(&self) -> Quorum {
         let required = self.promised_to().filter(|_| !self.is_taking_over());
-        Quorum { majority: self.majority(), required, solo: None }
+        Quorum {
+            majority: self.majority(),
+            required,
+            solo: None,
+        }
     }
 
     /// Returns the quorum for the holder's renewals and refreshes (P1).
     pub(super) fn holder_quorum(&self) -> Quorum {
         let is_claimed = self.is_claimed() || is_disabled(Fault::SoloBeforeClaim);
         let is_solo = is_claimed && (self.pinning.is_manual || self.relies_on_pin());
-        Quorum { solo: is_solo.then_some(self.config.me), ..self.quorum() }
+        Quorum {
+            solo: is_solo.then_some(self.config.me),
+            ..self.quorum()
+        }
     }
 
     fn relies_on_pin(&self) -> bool {
-        self.pinning.record.relied.is_some_and(|relied| Some(relied) == self.reliance_digest())
+        self.pinning
+            .record
+            .relied
+            .is_some_and(|relied| Some(relied) == self.reliance_digest())
     }
 
     fn is_pin_effective(&self) -> bool {
@@ -140,14 +157,27 @@ impl Lease {
 
     /// Identifies the circumstances in which this holder's pin is effective (P5).
     fn reliance_digest(&self) -> Option<u64> {
-        let Phase::Held(held) = &self.phase else { return None };
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
         let term = held.lease_term.value;
         let mut words = vec![term.epoch.0, term.incarnation.boot, term.incarnation.nonce];
         if !is_disabled(Fault::PinSurvivesReconfiguration) {
-            words.extend([self.config.epoch_floor.0, u64::from(self.pinning.voters_are_changing)]);
-            words.extend([&self.config.candidates, &self.config.voters].map(|nodes| crate::voters::digest(0, nodes)));
+            words.extend([
+                self.config.epoch_floor.0,
+                u64::from(self.pinning.voters_are_changing),
+            ]);
+            words.extend(
+                [&self.config.candidates, &self.config.voters]
+                    .map(|nodes| crate::voters::digest(0, nodes)),
+            );
         }
-        Some(fnv1a(&words.into_iter().flat_map(u64::to_be_bytes).collect::<Vec<u8>>()))
+        Some(fnv1a(
+            &words
+                .into_iter()
+                .flat_map(u64::to_be_bytes)
+                .collect::<Vec<u8>>(),
+        ))
     }
 
     fn is_pin_wished(&self) -> bool {
@@ -194,10 +224,17 @@ impl Lease {
 
     /// Replaces the pin. A new promise ends every open proposal, which may have passed phase 1 without that voter (P3).
     fn adopt_pin(&mut self, pin: Pin) {
-        self.pinning.record = PinRecord { pin, relied: None, ..self.pinning.record };
+        self.pinning.record = PinRecord {
+            pin,
+            relied: None,
+            ..self.pinning.record
+        };
         self.pinning.barrier = None;
         self.pinning.release_at = None;
-        if !pin.is_promise() || self.epoch_of_phase() > Some(pin.epoch) || is_disabled(Fault::PromiseKeepsProposal) {
+        if !pin.is_promise()
+            || self.epoch_of_phase() > Some(pin.epoch)
+            || is_disabled(Fault::PromiseKeepsProposal)
+        {
             return;
         }
         match &mut self.phase {
@@ -210,7 +247,9 @@ impl Lease {
 
     /// Handles the result of [`Command::PersistPin`].
     pub(super) fn on_pin_stored(&mut self, is_durable: bool) {
-        let Some(record) = self.pinning.writing.take() else { return };
+        let Some(record) = self.pinning.writing.take() else {
+            return;
+        };
         self.pinning.retry_at = (!is_durable).then(|| self.now.plus(self.config.timetable.lease));
         if is_durable {
             self.pinning.stored = record;
@@ -221,7 +260,11 @@ impl Lease {
     /// Returns the message that accompanies a hello. It names only a pin that is durable (P3, P6).
     pub(super) fn pin_message(&self) -> Option<PeerMessage> {
         let Pinning { record, stored, .. } = self.pinning;
-        let pin = if is_disabled(Fault::PinEchoedBeforeStored) { record.pin } else { stored.pin };
+        let pin = if is_disabled(Fault::PinEchoedBeforeStored) {
+            record.pin
+        } else {
+            stored.pin
+        };
         (record != PinRecord::default()).then(|| PeerMessage::Pin {
             pin,
             wish: record.wish,
@@ -232,7 +275,10 @@ impl Lease {
     /// Moves the holder's pin towards the wish, and stores every change of the record, one at a time.
     pub(super) fn step_pin(&mut self) {
         if let Phase::Held(held) = &self.phase {
-            let (epoch, is_settled) = (held.lease_term.value.epoch, held.claimed && held.ending.is_none());
+            let (epoch, is_settled) = (
+                held.lease_term.value.epoch,
+                held.claimed && held.ending.is_none(),
+            );
             self.pinning.longest_lease = self.pinning.longest_lease.max(held.lease_term.lease);
             self.advance_pin(epoch, is_settled);
         } else {
@@ -240,7 +286,9 @@ impl Lease {
             self.pinning.barrier = None;
         }
         let state = &mut self.pinning;
-        let is_due = state.retry_at.map_or(state.record != state.stored, |at| self.now.any_past(at));
+        let is_due = state
+            .retry_at
+            .map_or(state.record != state.stored, |at| self.now.any_past(at));
         if is_due && state.writing.is_none() {
             state.writing = Some(state.record);
             self.out.push(Command::PersistPin(state.record));
@@ -251,12 +299,24 @@ impl Lease {
         let holder = self.config.me;
         let is_wanted = self.is_pin_wished() && self.may_be_pinned();
         if self.current_pin().is_promise() && self.current_pin().epoch < epoch {
-            self.adopt_pin(Pin { epoch, version: 0, holder }); // P6: this term was chosen under that promise
+            self.adopt_pin(Pin {
+                epoch,
+                version: 0,
+                holder,
+            }); // P6: this term was chosen under that promise
         }
         let pin = self.current_pin();
         if !pin.is_promise() && pin.epoch <= epoch && is_wanted && is_settled {
-            let version = if pin.epoch == epoch { pin.version + 1 } else { 1 };
-            self.adopt_pin(Pin { epoch, version, holder });
+            let version = if pin.epoch == epoch {
+                pin.version + 1
+            } else {
+                1
+            };
+            self.adopt_pin(Pin {
+                epoch,
+                version,
+                holder,
+            });
         }
         let pin = self.current_pin();
         if !pin.is_promise() || (pin.epoch, pin.holder) != (epoch, holder) {
@@ -268,24 +328,39 @@ impl Lease {
         self.pinning.record.relied = None;
         let goal = if is_wanted {
             self.pinning.release_at = None;
-            (self.missing_echoes().next().is_none() || is_disabled(Fault::PinWithoutEchoes)).then_some(Goal::Rely)
+            (self.missing_echoes().next().is_none() || is_disabled(Fault::PinWithoutEchoes))
+                .then_some(Goal::Rely)
         } else {
-            let longest = Timetable::new(self.pinning.longest_lease.max(self.config.timetable.lease));
-            let release_at = *self.pinning.release_at.get_or_insert(self.now.plus(longest.quarantine()));
-            (self.now.both_past(release_at) || is_disabled(Fault::UnpinWithoutWaiting)).then_some(Goal::Release)
+            let longest =
+                Timetable::new(self.pinning.longest_lease.max(self.config.timetable.lease));
+            let release_at = *self
+                .pinning
+                .release_at
+                .get_or_insert(self.now.plus(longest.quarantine()));
+            (self.now.both_past(release_at) || is_disabled(Fault::UnpinWithoutWaiting))
+                .then_some(Goal::Release)
         };
-        let unchanged = self.pinning.barrier.filter(|(known, _)| Some(*known) == goal);
+        let unchanged = self
+            .pinning
+            .barrier
+            .filter(|(known, _)| Some(*known) == goal);
         self.pinning.barrier = unchanged.or(goal.map(|goal| (goal, self.counter)));
         match goal {
             Some(goal @ Goal::Rely) if is_disabled(Fault::PinWithoutRefresh) => self.reach(goal),
-            Some(goal @ Goal::Release) if is_disabled(Fault::UnpinWithoutRefresh) => self.reach(goal),
+            Some(goal @ Goal::Release) if is_disabled(Fault::UnpinWithoutRefresh) => {
+                self.reach(goal)
+            }
             _ => {}
         }
     }
 
     fn is_majority_renewing(&self) -> bool {
-        let is_recent = |at: Timestamp| self.now.longest_since(at) <= self.config.timetable.lease / 2;
-        let renewing = self.voters.values().filter(|view| view.grants && view.last_seen.is_some_and(is_recent));
+        let is_recent =
+            |at: Timestamp| self.now.longest_since(at) <= self.config.timetable.lease / 2;
+        let renewing = self
+            .voters
+            .values()
+            .filter(|view| view.grants && view.last_seen.is_some_and(is_recent));
         renewing.count() >= self.majority()
     }
 
@@ -297,7 +372,11 @@ impl Lease {
     /// Notes that a refresh was chosen. The holder does not rely on the pin while it has a goal, so a refresh that began
     /// after the goal was set had a majority with its own voter in both phases (P4, P6).
     pub(super) fn note_refresh(&mut self, ballot: Ballot) {
-        if let Some((goal, _)) = self.pinning.barrier.filter(|(_, counter)| ballot.counter > *counter) {
+        if let Some((goal, _)) = self
+            .pinning
+            .barrier
+            .filter(|(_, counter)| ballot.counter > *counter)
+        {
             self.reach(goal);
         }
     }
@@ -307,7 +386,10 @@ impl Lease {
         let pin = self.current_pin();
         match goal {
             Goal::Rely => self.pinning.record.relied = self.reliance_digest(),
-            Goal::Release => self.adopt_pin(Pin { version: pin.version + 1, ..pin }),
+            Goal::Release => self.adopt_pin(Pin {
+                version: pin.version + 1,
+                ..pin
+            }),
         }
     }
 }

@@ -21,17 +21,27 @@ impl Lease {
     /// the standby target and may still cancel.
     #[must_use]
     pub fn yielding(&self) -> Option<NodeId> {
-        let Phase::Held(held) = &self.phase else { return None };
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
         let named = match held.ending.as_ref().or(self.deferred_stop()) {
             Some(ending) => ending.successor,
-            None => self.best_peer().filter(|_| self.standby && held.claimed && held.role_up),
+            None => self
+                .best_peer()
+                .filter(|_| self.standby && held.claimed && held.role_up),
         };
-        named.map(|(node, _)| node).or(self.calls()).filter(|_| self.config.automatic)
+        named
+            .map(|(node, _)| node)
+            .or(self.calls())
+            .filter(|_| self.config.automatic)
     }
 
     /// Returns the switchover target during a pause. It advertises readiness only when invited.
     fn calls(&self) -> Option<NodeId> {
-        self.pending.as_ref().filter(|pending| self.pause.on && pending.to != self.config.me).map(|pending| pending.to)
+        self.pending
+            .as_ref()
+            .filter(|pending| self.pause.on && pending.to != self.config.me)
+            .map(|pending| pending.to)
     }
 
     pub(super) fn note_call(&mut self, from: NodeId, to: Option<NodeId>) {
@@ -47,7 +57,9 @@ impl Lease {
 
     /// Returns whether the holder has invited this node and only a pause would prevent the handover.
     pub(super) fn is_called(&self) -> bool {
-        let lately = |(_, at): (NodeId, Timestamp)| self.now.longest_since(at) <= self.config.timetable.lease;
+        let lately = |(_, at): (NodeId, Timestamp)| {
+            self.now.longest_since(at) <= self.config.timetable.lease
+        };
         self.called_by.is_some_and(lately) && self.may_take_over()
     }
 
@@ -55,7 +67,10 @@ impl Lease {
     pub(super) fn note_yielding(&mut self, from: NodeId, epoch: Epoch, to: Option<NodeId>) {
         if to == Some(self.config.me) {
             self.prepare(from, epoch);
-        } else if self.expected.is_some_and(|expected| expected.epoch == epoch) {
+        } else if self
+            .expected
+            .is_some_and(|expected| expected.epoch == epoch)
+        {
             self.withdraw_expected();
         }
         self.revoke_grant(epoch, to);
@@ -64,7 +79,9 @@ impl Lease {
     /// Starts the gate of a parked bidder once the holder is past its kill deadline (9/12) and last renewal attempt.
     /// Cancels the start if the holder turns out to have renewed.
     fn prestart_before_expiry(&mut self) {
-        let LeaseView::Live(live) = self.lease_view() else { return };
+        let LeaseView::Live(live) = self.lease_view() else {
+            return;
+        };
         if live.left <= self.config.timetable.expiry_margin() {
             // A bid that needs the holder's voter is unlikely to succeed.
             if matches!(self.phase, Phase::Bidding(_))
@@ -85,21 +102,37 @@ impl Lease {
 
     /// Logs the holder's missed renewals once.
     fn suspect(&mut self) {
-        let LeaseView::Live(live) = self.lease_view() else { return };
-        let waits = self.config.automatic && matches!(self.phase, Phase::Bidding(_)) && live.holder != self.config.me;
+        let LeaseView::Live(live) = self.lease_view() else {
+            return;
+        };
+        let waits = self.config.automatic
+            && matches!(self.phase, Phase::Bidding(_))
+            && live.holder != self.config.me;
         if live.left > self.config.timetable.lease / 3 {
             self.suspects = false;
         } else if waits && live.left <= self.config.timetable.expiry_margin() && !self.suspects {
             self.suspects = true;
-            self.journal(Event::Suspects { holder: live.holder, epoch: live.epoch, left: live.left });
+            self.journal(Event::Suspects {
+                holder: live.holder,
+                epoch: live.epoch,
+                left: live.left,
+            });
         }
     }
 
     /// Returns when the holder's lease will be nearly over, unless it already is.
     pub(super) fn expect_wake(&self) -> u64 {
-        let (Phase::Bidding(_), LeaseView::Live(live)) = (&self.phase, self.lease_view()) else { return u64::MAX };
-        let early = live.left.saturating_sub(self.config.timetable.expiry_margin());
-        if early.is_zero() { u64::MAX } else { self.now.plus(early).boot }
+        let (Phase::Bidding(_), LeaseView::Live(live)) = (&self.phase, self.lease_view()) else {
+            return u64::MAX;
+        };
+        let early = live
+            .left
+            .saturating_sub(self.config.timetable.expiry_margin());
+        if early.is_zero() {
+            u64::MAX
+        } else {
+            self.now.plus(early).boot
+        }
     }
 
     /// Starts the role ahead of the lease if possible, and returns whether it did.
@@ -111,18 +144,32 @@ impl Lease {
         };
         let holds = matches!(self.lease_view(), LeaseView::Live(live) if live.holder == from && live.epoch == epoch);
         let once = self.expected.is_none() && self.prepared != epoch;
-        let may = self.config.prepares && once && idle && holds && !self.gate_waiting && self.standby && self.may_bid();
+        let may = self.config.prepares
+            && once
+            && idle
+            && holds
+            && !self.gate_waiting
+            && self.standby
+            && self.may_bid();
         if may {
             self.prepared = epoch; // a gate that cannot be started is not started again and again
             self.prestarted_for_expiry = false;
-            self.expected = Some(Prestart { epoch, until: self.now.plus(CLAIM_TIMEOUT), withdrawn: false });
+            self.expected = Some(Prestart {
+                epoch,
+                until: self.now.plus(CLAIM_TIMEOUT),
+                withdrawn: false,
+            });
             self.out.push(Command::PrestartRole);
         }
         may
     }
 
     fn withdraw_expected(&mut self) {
-        if let Some(expected) = self.expected.as_mut().filter(|expected| !expected.withdrawn) {
+        if let Some(expected) = self
+            .expected
+            .as_mut()
+            .filter(|expected| !expected.withdrawn)
+        {
             expected.withdrawn = true;
             self.out.push(Command::CancelPrestart);
         }
@@ -132,7 +179,9 @@ impl Lease {
     pub(super) fn step_expected(&mut self) {
         self.suspect();
         self.prestart_before_expiry();
-        let Some(Prestart { epoch, until, .. }) = self.expected else { return };
+        let Some(Prestart { epoch, until, .. }) = self.expected else {
+            return;
+        };
         let over = self.now.any_past(until);
         if over || matches!(self.lease_view(), LeaseView::Live(live) if live.epoch > epoch) {
             self.withdraw_expected();
@@ -142,7 +191,8 @@ impl Lease {
 
     /// Forgets a cancelled early start once the node is a standby again.
     pub(super) fn on_standby(&mut self) {
-        self.expected.take_if(|expected| self.standby && expected.withdrawn);
+        self.expected
+            .take_if(|expected| self.standby && expected.withdrawn);
     }
 
     /// Returns whether a gate that was started early may still attach. The daemon keeps this across its own restart.
@@ -153,7 +203,11 @@ impl Lease {
 
     /// Cancels the early start of a previous daemon instance, so that its gate does not request a switchover (H9).
     pub fn cancel_previous_prestart(&mut self) {
-        self.expected = Some(Prestart { epoch: Epoch(0), until: self.now.plus(CLAIM_TIMEOUT), withdrawn: true });
+        self.expected = Some(Prestart {
+            epoch: Epoch(0),
+            until: self.now.plus(CLAIM_TIMEOUT),
+            withdrawn: true,
+        });
     }
 
     /// Returns whether a gate is starting for an expected lease.
@@ -163,6 +217,10 @@ impl Lease {
 
     /// Returns whether a gate is starting or waiting for an expected lease.
     pub fn expects(&self) -> bool {
-        self.awaits_gate() || self.pending.as_ref().is_some_and(|pending| pending.expected)
+        self.awaits_gate()
+            || self
+                .pending
+                .as_ref()
+                .is_some_and(|pending| pending.expected)
     }
 }

@@ -56,10 +56,23 @@ pub(super) struct AcceptPhase {
 impl Proposal {
     pub fn new(ballot: Ballot, now: Timestamp) -> Proposal {
         let (promises, refused) = (BTreeMap::new(), BTreeSet::new());
-        Proposal { ballot, promises, refused, credit: false, accept: None, next_send: now, began: now }
+        Proposal {
+            ballot,
+            promises,
+            refused,
+            credit: false,
+            accept: None,
+            next_send: now,
+            began: now,
+        }
     }
 
-    pub fn on_promise(&mut self, from: NodeId, accepted: Option<(Ballot, LeaseRecord)>, credit: bool) {
+    pub fn on_promise(
+        &mut self,
+        from: NodeId,
+        accepted: Option<(Ballot, LeaseRecord)>,
+        credit: bool,
+    ) {
         self.credit = credit;
         self.refused.remove(&from);
         self.promises.insert(from, accepted);
@@ -73,37 +86,66 @@ impl Proposal {
 
     /// Returns whether the promises are older than one lease (H10). Register recovery relies on this limit (V8).
     pub fn is_stale(&self, now: Timestamp, lease: Duration) -> bool {
-        self.accept.is_none() && now.any_past(self.began.plus(lease)) && !is_disabled(Fault::PromisesCountForEver)
+        self.accept.is_none()
+            && now.any_past(self.began.plus(lease))
+            && !is_disabled(Fault::PromisesCountForEver)
     }
 
     /// The value to build on, once a majority promised in time: the one accepted under the highest ballot.
-    pub fn promised_by(&self, quorum: Quorum, now: Timestamp, lease: Duration) -> Option<Option<LeaseRecord>> {
+    pub fn promised_by(
+        &self,
+        quorum: Quorum,
+        now: Timestamp,
+        lease: Duration,
+    ) -> Option<Option<LeaseRecord>> {
         let votes = votes(self.promises.len(), self.credit);
-        if !quorum.is_met(&self.promises, votes, Fault::PromiseIgnoredInPrepare) || self.is_stale(now, lease) {
+        if !quorum.is_met(&self.promises, votes, Fault::PromiseIgnoredInPrepare)
+            || self.is_stale(now, lease)
+        {
             return None;
         }
         let newest = if is_disabled(Fault::OldestValueWins) {
-            self.promises.values().flatten().min_by_key(|(ballot, _)| *ballot)
+            self.promises
+                .values()
+                .flatten()
+                .min_by_key(|(ballot, _)| *ballot)
         } else {
-            self.promises.values().flatten().max_by_key(|(ballot, _)| *ballot)
+            self.promises
+                .values()
+                .flatten()
+                .max_by_key(|(ballot, _)| *ballot)
         };
         Some(newest.map(|(_, value)| *value))
     }
 
     pub fn propose(&mut self, value: LeaseRecord, now: Timestamp) {
         assert!(self.accept.is_none(), "a ballot carries one value");
-        self.accept = Some(AcceptPhase { value, first_sent: now, acks: BTreeMap::new() });
+        self.accept = Some(AcceptPhase {
+            value,
+            first_sent: now,
+            acks: BTreeMap::new(),
+        });
         self.refused.clear();
         self.next_send = now;
     }
 
     /// Counts an `Accepted`; the shortest lease among the majority once it is complete.
-    pub fn on_accepted(&mut self, from: NodeId, lease: Duration, credit: bool, quorum: Quorum) -> Option<Duration> {
+    pub fn on_accepted(
+        &mut self,
+        from: NodeId,
+        lease: Duration,
+        credit: bool,
+        quorum: Quorum,
+    ) -> Option<Duration> {
         let accept = self.accept.as_mut()?;
         let again = accept.acks.insert(from, lease).is_some();
         let twice = usize::from(again && is_disabled(Fault::VotesCountTwice));
         quorum
-            .is_met(&accept.acks, votes(accept.acks.len(), credit) + twice, Fault::PromiseIgnoredInAccept)
+            .is_met(
+                &accept.acks,
+                votes(accept.acks.len(), credit) + twice,
+                Fault::PromiseIgnoredInAccept,
+            )
             .then(|| accept.acks.values().copied().min().expect("not empty"))
     }
 }
@@ -112,28 +154,56 @@ impl Proposal {
 mod tests {
     use super::*;
 
-    const TWO: Quorum = Quorum { majority: 2, required: None, solo: None };
+    const TWO: Quorum = Quorum {
+        majority: 2,
+        required: None,
+        solo: None,
+    };
 
     #[test]
     fn p3_both_phases_need_the_pinned_voter() {
-        let quorum = Quorum { required: Some(NodeId(1)), ..TWO };
+        let quorum = Quorum {
+            required: Some(NodeId(1)),
+            ..TWO
+        };
         let (now, lease) = (Timestamp::default(), Duration::from_secs(2));
-        let mut proposal = Proposal::new(Ballot { counter: 1, node: NodeId(2), nonce: 0 }, now);
+        let mut proposal = Proposal::new(
+            Ballot {
+                counter: 1,
+                node: NodeId(2),
+                nonce: 0,
+            },
+            now,
+        );
         for voter in [2, 3, 1] {
             proposal.on_promise(NodeId(voter), None, false);
-            assert_eq!(proposal.promised_by(quorum, now, lease).is_some(), voter == 1);
+            assert_eq!(
+                proposal.promised_by(quorum, now, lease).is_some(),
+                voter == 1
+            );
         }
         let incarnation = crate::Incarnation { boot: 1, nonce: 1 };
-        proposal.propose(LeaseRecord::lease_term(crate::Epoch(1), NodeId(2), incarnation), now);
+        proposal.propose(
+            LeaseRecord::lease_term(crate::Epoch(1), NodeId(2), incarnation),
+            now,
+        );
         for voter in [2, 3, 1] {
-            assert_eq!(proposal.on_accepted(NodeId(voter), lease, false, quorum).is_some(), voter == 1);
+            assert_eq!(
+                proposal
+                    .on_accepted(NodeId(voter), lease, false, quorum)
+                    .is_some(),
+                voter == 1
+            );
         }
     }
 
     #[cfg(feature = "faults")]
     #[test]
     fn each_seeded_fault_fails_its_test() {
-        for fault in [Fault::PromiseIgnoredInPrepare, Fault::PromiseIgnoredInAccept] {
+        for fault in [
+            Fault::PromiseIgnoredInPrepare,
+            Fault::PromiseIgnoredInAccept,
+        ] {
             crate::fault::disable_rule(Some(fault));
             let result = std::panic::catch_unwind(p3_both_phases_need_the_pinned_voter);
             crate::fault::disable_rule(None);
@@ -143,12 +213,22 @@ mod tests {
 
     #[test]
     fn a_ballot_is_hopeless_when_no_majority_is_left() {
-        let ballot = Ballot { counter: 1, node: NodeId(1), nonce: 0 };
+        let ballot = Ballot {
+            counter: 1,
+            node: NodeId(1),
+            nonce: 0,
+        };
         let mut proposal = Proposal::new(ballot, Timestamp::default());
         assert!(!proposal.on_refused(NodeId(2), 5, 3));
-        assert!(!proposal.on_refused(NodeId(3), 5, 3), "three of five are left");
+        assert!(
+            !proposal.on_refused(NodeId(3), 5, 3),
+            "three of five are left"
+        );
         proposal.on_promise(NodeId(3), None, false);
-        assert!(!proposal.on_refused(NodeId(4), 5, 3), "one has thought better of it");
+        assert!(
+            !proposal.on_refused(NodeId(4), 5, 3),
+            "one has thought better of it"
+        );
         assert!(proposal.on_refused(NodeId(5), 5, 3));
         let mut three = Proposal::new(ballot, Timestamp::default());
         assert!(!three.on_refused(NodeId(2), 3, 2));
@@ -159,29 +239,55 @@ mod tests {
     fn adopts_newest_value_and_shortest_lease_of_a_majority() {
         let incarnation_id = crate::Incarnation { boot: 1, nonce: 1 };
         let value = |epoch| LeaseRecord::lease_term(crate::Epoch(epoch), NodeId(1), incarnation_id);
-        let ballot = |counter| Ballot { counter, node: NodeId(1), nonce: 0 };
+        let ballot = |counter| Ballot {
+            counter,
+            node: NodeId(1),
+            nonce: 0,
+        };
         let (now, lease) = (Timestamp::default(), Duration::from_secs(2));
         let mut proposal = Proposal::new(ballot(9), now);
         proposal.on_promise(NodeId(2), Some((ballot(3), value(5))), false);
         assert_eq!(proposal.promised_by(TWO, now, lease), None);
         proposal.on_promise(NodeId(3), Some((ballot(4), value(2))), false);
-        assert_eq!(proposal.promised_by(TWO, now, lease), Some(Some(value(2))), "by ballot, not by epoch");
-        assert_eq!(proposal.on_accepted(NodeId(2), lease, false, TWO), None, "nothing was proposed");
+        assert_eq!(
+            proposal.promised_by(TWO, now, lease),
+            Some(Some(value(2))),
+            "by ballot, not by epoch"
+        );
+        assert_eq!(
+            proposal.on_accepted(NodeId(2), lease, false, TWO),
+            None,
+            "nothing was proposed"
+        );
         proposal.propose(value(6), now);
         assert_eq!(proposal.on_accepted(NodeId(2), lease, false, TWO), None);
-        assert_eq!(proposal.on_accepted(NodeId(2), lease, false, TWO), None, "twice is once");
-        assert_eq!(proposal.on_accepted(NodeId(3), lease / 2, false, TWO), Some(lease / 2));
+        assert_eq!(
+            proposal.on_accepted(NodeId(2), lease, false, TWO),
+            None,
+            "twice is once"
+        );
+        assert_eq!(
+            proposal.on_accepted(NodeId(3), lease / 2, false, TWO),
+            Some(lease / 2)
+        );
     }
 
     #[test]
     fn promises_count_for_one_lease() {
         let (lease, began) = (Duration::from_secs(2), Timestamp::default());
-        let ballot = Ballot { counter: 1, node: NodeId(1), nonce: 0 };
+        let ballot = Ballot {
+            counter: 1,
+            node: NodeId(1),
+            nonce: 0,
+        };
         let mut proposal = Proposal::new(ballot, began);
         proposal.on_promise(NodeId(2), None, false);
         let late = began.plus(lease * 2);
         proposal.on_promise(NodeId(3), None, false);
-        assert_eq!(proposal.promised_by(TWO, began.plus(lease / 2), lease), Some(None));
+        assert_eq!(
+            proposal.promised_by(TWO, began.plus(lease / 2), lease),
+            Some(None)
+        );
         assert_eq!(
             proposal.promised_by(TWO, late, lease),
             None,

@@ -47,15 +47,23 @@ impl Lease {
     /// A lock that has been given units loses its term, which kills the job (H13).
     #[must_use]
     pub fn resume(mut self, page: Option<LeaseTerm>, evidence: GuardEvidence) -> Lease {
-        let Some(mut term) = page.filter(|term| term.value.incarnation.boot == self.boot) else { return self };
-        let outcome = evidence.proof.filter(|(proven, _)| *proven == term.value.incarnation).map(|(_, how)| how);
-        let may_run = evidence.claimed || (self.is_lock_term(&term) && !has_expired(&term, self.now));
+        let Some(mut term) = page.filter(|term| term.value.incarnation.boot == self.boot) else {
+            return self;
+        };
+        let outcome = evidence
+            .proof
+            .filter(|(proven, _)| *proven == term.value.incarnation)
+            .map(|(_, how)| how);
+        let may_run =
+            evidence.claimed || (self.is_lock_term(&term) && !has_expired(&term, self.now));
         if self.is_lock_term(&term) && self.config.automatic {
             term.held = false;
             self.out.push(Command::Publish(term));
         }
         let mut lease = self.readopt(term, outcome.is_some() || !may_run);
-        if lease.phase() != PhaseName::Held && outcome.map_or(evidence.claimed, |how| how != GateOutcome::Stopped) {
+        if lease.phase() != PhaseName::Held
+            && outcome.map_or(evidence.claimed, |how| how != GateOutcome::Stopped)
+        {
             lease.note_interrupted(term.value.epoch);
         }
         lease
@@ -66,7 +74,11 @@ impl Lease {
     pub fn end_regrouped_term(&mut self) {
         if let (PhaseName::Held, Some(epoch)) = (self.phase(), self.epoch_of_phase()) {
             self.note_interrupted(epoch);
-            self.begin_ending(PendingStop { why: StopReason::Stopped, successor: None, asked_by: None });
+            self.begin_ending(PendingStop {
+                why: StopReason::Stopped,
+                successor: None,
+                asked_by: None,
+            });
         }
     }
 
@@ -75,7 +87,12 @@ impl Lease {
     /// Renewal stops first. The processes under a lock cannot be inspected, so they count as stopped once the lease
     /// has expired.
     #[must_use]
-    pub fn without_guard(&self, now: Timestamp, term: &LeaseTerm, absence: GuardAbsence) -> Option<Input> {
+    pub fn without_guard(
+        &self,
+        now: Timestamp,
+        term: &LeaseTerm,
+        absence: GuardAbsence,
+    ) -> Option<Input> {
         let is_lock = self.is_lock_term(term);
         let deadline = match absence {
             GuardAbsence::Exited(since) if is_lock => since,
@@ -83,10 +100,13 @@ impl Lease {
             GuardAbsence::Reconnecting(since) => since.plus(term.lease),
         };
         match self.phase() {
-            PhaseName::Held | PhaseName::Yielding if now.any_past(deadline) => Some(Input::Abandoned),
-            PhaseName::Lost if is_lock && has_expired(term, now) => {
-                Some(Input::StopProof { incarnation: term.value.incarnation, how: GateOutcome::Died })
+            PhaseName::Held | PhaseName::Yielding if now.any_past(deadline) => {
+                Some(Input::Abandoned)
             }
+            PhaseName::Lost if is_lock && has_expired(term, now) => Some(Input::StopProof {
+                incarnation: term.value.incarnation,
+                how: GateOutcome::Died,
+            }),
             _ => None,
         }
     }

@@ -15,8 +15,9 @@ impl Lease {
 
     /// Returns whether `recorded` is still this node's interrupted lease term.
     pub(super) fn is_interrupted_term(&self, recorded: Option<LeaseRecord>) -> bool {
-        recorded.is_some_and(|value| value.holder == self.config.me && Some(value.epoch) <= self.interrupted)
-            && (self.config.data.is_none() || self.has_value_since_override())
+        recorded.is_some_and(|value| {
+            value.holder == self.config.me && Some(value.epoch) <= self.interrupted
+        }) && (self.config.data.is_none() || self.has_value_since_override())
     }
 
     /// Returns whether a voter has accepted a value since the last quorum override. Until then, the lost voters may

@@ -74,7 +74,9 @@ impl Lease {
     pub(super) fn on_request(&mut self, request: Request) {
         let me = self.config.me;
         self.next_read = self.now;
-        let expected = self.expected.take_if(|_| self.gate_waiting && request.to.is_none());
+        let expected = self
+            .expected
+            .take_if(|_| self.gate_waiting && request.to.is_none());
         if expected.is_some_and(|expected| expected.withdrawn) {
             self.gate_waiting = false;
             return self.answer(request, Verdict::Lost); // started for a cancelled handover
@@ -87,13 +89,21 @@ impl Lease {
         let to = match request.to {
             Some(to) => to,
             None if !holding => me,
-            None => match self.best_peer().map(|(to, _)| to).or_else(|| self.target_while_paused()) {
+            None => match self
+                .best_peer()
+                .map(|(to, _)| to)
+                .or_else(|| self.target_while_paused())
+            {
                 Some(to) => to,
                 None => return self.answer(request, Verdict::NoSuccessor),
             },
         };
         if let Some(epoch) = self.epoch_of_phase().filter(|_| to == me) {
-            let verdict = if holding { Verdict::Held(epoch) } else { Verdict::Stopping };
+            let verdict = if holding {
+                Verdict::Held(epoch)
+            } else {
+                Verdict::Stopping
+            };
             return self.answer(request, verdict);
         }
         if to == me && !self.can_start() {
@@ -124,13 +134,19 @@ impl Lease {
 
     /// Returns whether the request `id` is pending.
     pub(super) fn has_request(&self, id: u64) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.request.id == id)
+        self.pending
+            .as_ref()
+            .is_some_and(|pending| pending.request.id == id)
     }
 
     /// Revokes a granted request if the holder of `epoch` now announces a different successor or none.
     pub(super) fn revoke_grant(&mut self, epoch: Epoch, to: Option<NodeId>) {
-        let reported = |pending: &&mut PendingRequest| pending.granted == Some(epoch) && to != Some(pending.to);
-        let Some(pending) = self.pending.as_mut().filter(reported) else { return };
+        let reported = |pending: &&mut PendingRequest| {
+            pending.granted == Some(epoch) && to != Some(pending.to)
+        };
+        let Some(pending) = self.pending.as_mut().filter(reported) else {
+            return;
+        };
         pending.granted = None;
         if pending.expected {
             self.refuse_request(Verdict::Lost);
@@ -139,8 +155,17 @@ impl Lease {
 
     /// Merges the requests of an operator and an early gate for the same handover.
     fn merge_request(&mut self, request: Request, is_gate: bool) -> bool {
-        let (me, for_me) = (self.config.me, request.to.is_none_or(|to| to == self.config.me));
-        let Some(pending) = self.pending.as_mut().filter(|pending| pending.to == me && for_me) else { return false };
+        let (me, for_me) = (
+            self.config.me,
+            request.to.is_none_or(|to| to == self.config.me),
+        );
+        let Some(pending) = self
+            .pending
+            .as_mut()
+            .filter(|pending| pending.to == me && for_me)
+        else {
+            return false;
+        };
         if pending.expected {
             pending.gate = Some(std::mem::replace(&mut pending.request, request));
             pending.expected = false;
@@ -154,18 +179,30 @@ impl Lease {
 
     /// Chooses a target during a pause, when no node advertises readiness.
     fn target_while_paused(&self) -> Option<NodeId> {
-        self.config.candidates.iter().copied().find(|node| self.pause.on && self.is_reachable(*node))
+        self.config
+            .candidates
+            .iter()
+            .copied()
+            .find(|node| self.pause.on && self.is_reachable(*node))
     }
 
     fn request_locally(&mut self, to: NodeId) {
-        let Phase::Held(held) = &self.phase else { return };
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
         if held.ending.is_some() || self.is_flushing() || held.has_just_begun(self.now) {
             return self.refuse_request(Verdict::HolderBusy(self.config.me));
         }
         let epoch = held.lease_term.value.epoch;
         let Some(incarnation_id) = self.ready_peer(to) else {
-            let since = self.pending.as_ref().map_or(self.now, |pending| pending.since);
-            if self.pause.on && self.is_reachable(to) && self.now.longest_since(since) <= self.config.timetable.lease {
+            let since = self
+                .pending
+                .as_ref()
+                .map_or(self.now, |pending| pending.since);
+            if self.pause.on
+                && self.is_reachable(to)
+                && self.now.longest_since(since) <= self.config.timetable.lease
+            {
                 if since == self.now {
                     self.next_hello = self.now; // invites the target
                 }
@@ -201,8 +238,9 @@ impl Lease {
             return self.refuse_request(Verdict::NotStandby);
         }
         // The target dropped out after the request was granted.
-        let promotion_blocker =
-            pending.to == self.config.me && matches!(self.phase, Phase::Watching) && !self.is_promotable();
+        let promotion_blocker = pending.to == self.config.me
+            && matches!(self.phase, Phase::Watching)
+            && !self.is_promotable();
         let came_back = pending.granted.is_some() && self.epoch_of_phase() > pending.granted;
         if promotion_blocker || came_back {
             return self.refuse_request(Verdict::NotReady(pending.to));
@@ -218,7 +256,8 @@ impl Lease {
             _ if now.any_past(pending.deadline) => Some(Verdict::TimedOut),
             // A node other than the requested one took over.
             LeaseView::Live(live)
-                if live.holder != pending.to && pending.granted.is_some_and(|epoch| live.epoch > epoch) =>
+                if live.holder != pending.to
+                    && pending.granted.is_some_and(|epoch| live.epoch > epoch) =>
             {
                 Some(Verdict::Lost)
             }
@@ -227,27 +266,42 @@ impl Lease {
             LeaseView::Free if pending.to != self.config.me && self.is_left_free() => {
                 Some(Verdict::NotReady(pending.to))
             }
-            LeaseView::Free if waited > lease && self.foreign_primary(self.newest_accepted()).is_some() => {
-                self.foreign_primary(self.newest_accepted()).map(Verdict::OtherVoters)
+            LeaseView::Free
+                if waited > lease && self.foreign_primary(self.newest_accepted()).is_some() =>
+            {
+                self.foreign_primary(self.newest_accepted())
+                    .map(Verdict::OtherVoters)
             }
             _ if pending.granted.is_some() => None,
-            LeaseView::Unknown if waited > lease => {
-                Some(Verdict::NoQuorum { answering: self.answering(), voters: self.config.voters.len() })
-            }
+            LeaseView::Unknown if waited > lease => Some(Verdict::NoQuorum {
+                answering: self.answering(),
+                voters: self.config.voters.len(),
+            }),
             LeaseView::Live(live) if waited > lease * 2 => Some(Verdict::HolderSilent(live.holder)),
-            LeaseView::Free if pending.to != self.config.me && waited > lease => Some(Verdict::NotReady(pending.to)),
-            LeaseView::Free if waited > lease * 2 => self.missing_primary().map(Verdict::HolderSilent),
+            LeaseView::Free if pending.to != self.config.me && waited > lease => {
+                Some(Verdict::NotReady(pending.to))
+            }
+            LeaseView::Free if waited > lease * 2 => {
+                self.missing_primary().map(Verdict::HolderSilent)
+            }
             LeaseView::Unknown | LeaseView::Live(_) | LeaseView::Free => None,
         };
         if let Some(verdict) = verdict {
             return self.refuse_request(verdict);
         }
-        if let (LeaseView::Live(live), true) =
-            (lease_view, now.boot >= pending.next_ask.boot && pending.granted.is_none())
-        {
+        if let (LeaseView::Live(live), true) = (
+            lease_view,
+            now.boot >= pending.next_ask.boot && pending.granted.is_none(),
+        ) {
             self.send_hello(); // the holder must know our incarnation before it can name it
-            let message = PeerMessage::Ask { request: pending.request.id, to: pending.to };
-            self.out.push(Command::ToPeer { to: live.holder, message });
+            let message = PeerMessage::Ask {
+                request: pending.request.id,
+                to: pending.to,
+            };
+            self.out.push(Command::ToPeer {
+                to: live.holder,
+                message,
+            });
             if let Some(pending) = &mut self.pending {
                 pending.next_ask = now.plus(self.config.timetable.hello_every());
             }
@@ -256,9 +310,14 @@ impl Lease {
 
     /// Keeps a granted request alive while the holder is still stopping, and returns whether it is.
     fn extend_deadline(&mut self) -> bool {
-        let Some(epoch) = self.pending.as_ref().and_then(|pending| pending.granted) else { return false };
+        let Some(epoch) = self.pending.as_ref().and_then(|pending| pending.granted) else {
+            return false;
+        };
         let stopping = self.epoch_of_phase() == Some(epoch)
-            || self.peers.iter().any(|(node, peer)| peer.holding == Some(epoch) && self.is_reachable(*node));
+            || self
+                .peers
+                .iter()
+                .any(|(node, peer)| peer.holding == Some(epoch) && self.is_reachable(*node));
         if let Some(pending) = self.pending.as_mut().filter(|_| stopping) {
             pending.deadline = self.now.plus(REQUEST_TIMEOUT);
         }
@@ -266,17 +325,30 @@ impl Lease {
     }
 
     fn is_left_free(&self) -> bool {
-        self.free_since.is_some_and(|since| self.now.longest_since(since) > self.config.timetable.lease * 3)
+        self.free_since
+            .is_some_and(|since| self.now.longest_since(since) > self.config.timetable.lease * 3)
     }
 
     pub(super) fn on_answer(&mut self, request: u64, answer: SwitchoverReply) {
-        let Some(pending) = self.pending.as_mut().filter(|pending| pending.request.id == request) else { return };
+        let Some(pending) = self
+            .pending
+            .as_mut()
+            .filter(|pending| pending.request.id == request)
+        else {
+            return;
+        };
         let to = pending.to;
-        let newest =
-            self.voters.values().filter_map(|view| view.live).map(|(live, _)| live).max_by_key(|live| live.epoch);
+        let newest = self
+            .voters
+            .values()
+            .filter_map(|view| view.live)
+            .map(|(live, _)| live)
+            .max_by_key(|live| live.epoch);
         let holder = newest.map(|live| live.holder);
         match answer {
-            SwitchoverReply::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
+            SwitchoverReply::Granted => {
+                pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch))
+            }
             SwitchoverReply::NotHolder if pending.granted.is_none() => {} // retry with the new holder
             SwitchoverReply::NotHolder => self.refuse_request(Verdict::Lost),
             SwitchoverReply::Busy if pending.granted.is_some() => {
@@ -313,8 +385,12 @@ impl Lease {
 
     /// Cancels a request, for example because its client disconnected.
     pub fn withdraw(&mut self, id: u64) {
-        let Some(pending) = &mut self.pending else { return };
-        let gate = pending.gate.take_if(|gate| pending.request.id == id || gate.id == id);
+        let Some(pending) = &mut self.pending else {
+            return;
+        };
+        let gate = pending
+            .gate
+            .take_if(|gate| pending.request.id == id || gate.id == id);
         if pending.request.id == id {
             match gate {
                 Some(gate) => (pending.request, pending.expected) = (gate, true),
@@ -330,6 +406,9 @@ impl Lease {
     }
 
     fn answer(&mut self, request: Request, verdict: Verdict) {
-        self.out.push(Command::Answer { request: request.id, verdict });
+        self.out.push(Command::Answer {
+            request: request.id,
+            verdict,
+        });
     }
 }

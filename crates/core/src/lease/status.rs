@@ -117,8 +117,14 @@ impl Lease {
     pub fn status(&self) -> Status {
         let (lease_term, left) = match &self.phase {
             Phase::Held(held) => {
-                let end = held.lease_term.sent.plus(held.timetable().holder_validity());
-                (Some(held.lease_term.value), Some(self.now.longest_until(end)))
+                let end = held
+                    .lease_term
+                    .sent
+                    .plus(held.timetable().holder_validity());
+                (
+                    Some(held.lease_term.value),
+                    Some(self.now.longest_until(end)),
+                )
             }
             Phase::HandingOver(handover) => (Some(handover.value), None),
             Phase::Lost(value) => (Some(*value), None),
@@ -127,9 +133,22 @@ impl Lease {
         let lease_view = self.lease_view();
         let holds = matches!(self.phase, Phase::Held(_));
         // Replies to a parked bid carry the grant but not the register.
-        let granted = self.voters.values().filter_map(|view| view.live).map(|(lease, _)| lease.epoch);
-        let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value.epoch);
-        let epoch = lease_term.map(|value| value.epoch).into_iter().chain(granted).chain(recorded).max();
+        let granted = self
+            .voters
+            .values()
+            .filter_map(|view| view.live)
+            .map(|(lease, _)| lease.epoch);
+        let recorded = self
+            .voters
+            .values()
+            .filter_map(|view| view.accepted)
+            .map(|(_, value)| value.epoch);
+        let epoch = lease_term
+            .map(|value| value.epoch)
+            .into_iter()
+            .chain(granted)
+            .chain(recorded)
+            .max();
         let is_recent = |at| self.now.longest_since(at) < self.config.timetable.lease * 2;
         Status {
             at: self.now,
@@ -142,20 +161,33 @@ impl Lease {
                 LeaseView::Live(live) if !holds => Some(live),
                 _ => None,
             },
-            elsewhere: if holds { None } else { self.foreign_primary(self.newest_accepted()) },
+            elsewhere: if holds {
+                None
+            } else {
+                self.foreign_primary(self.newest_accepted())
+            },
             quorum: self.has_quorum(),
             standby: self.standby,
             expects: self.expects(),
             uplink: self.uplink,
             paused: self.pause.on,
             too_many_moves: self.moved_too_often(),
-            backoff_left: self.backoff_end().filter(|_| self.is_backing_off()).map(|end| self.now.longest_until(end)),
+            backoff_left: self
+                .backoff_end()
+                .filter(|_| self.is_backing_off())
+                .map(|end| self.now.longest_until(end)),
             data: self.config.data.map(|data| {
-                let last_seen =
-                    self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);
+                let last_seen = self
+                    .newest_accepted()
+                    .map(|value| value.copies)
+                    .filter(|copies| copies.generation != 0);
                 let copies = self.copies().or(last_seen);
                 let counts = copies.map_or(data.is_initial, |copies| self.counts(copies));
-                DataStatus { copies, counts, fit: data.promotable }
+                DataStatus {
+                    copies,
+                    counts,
+                    fit: data.promotable,
+                }
             }),
             unconfigured_data: (self.newest_accepted().map(|value| value.copies))
                 .filter(|copies| self.config.data.is_none() && !self.counts(*copies))
@@ -167,7 +199,9 @@ impl Lease {
                 .filter_map(|node| Some((node, self.voters.get(node)?)))
                 .map(|(node, view)| VoterStatus {
                     node: *node,
-                    silent_for: view.last_seen.map(|last_seen| self.now.longest_since(last_seen)),
+                    silent_for: view
+                        .last_seen
+                        .map(|last_seen| self.now.longest_since(last_seen)),
                     answering: view.last_seen.is_some() && !view.silent,
                     refuses: view.other_voters.is_some_and(is_recent),
                     refuses_bids: view.not_candidate.is_some_and(is_recent),
@@ -182,7 +216,10 @@ impl Lease {
                 .map(|node| PeerStatus {
                     node: *node,
                     ready: self.ready_peer(*node).is_some(),
-                    silent_for: self.peers.get(node).map(|peer| self.now.longest_since(peer.last_seen)),
+                    silent_for: self
+                        .peers
+                        .get(node)
+                        .map(|peer| self.now.longest_since(peer.last_seen)),
                     holding: self.peers.get(node).and_then(|peer| peer.holding),
                 })
                 .collect(),

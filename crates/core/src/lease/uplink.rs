@@ -46,33 +46,55 @@ impl Lease {
         }
         self.before_impairment_change();
         self.uplink = there;
-        self.journal(if there { Event::UplinkBack } else { Event::UplinkLost });
+        self.journal(if there {
+            Event::UplinkBack
+        } else {
+            Event::UplinkLost
+        });
     }
 
     /// Returns the time until which a ready peer may not yet have detected the same failure, plus any delay
     /// from the failover limit.
     pub(super) fn peer_detection_deadline(&self) -> Option<Timestamp> {
-        Some(self.impaired_since.plus(self.config.uplink_lag + self.impairment_delay()))
-            .filter(|at| self.is_impaired() && !self.now.any_past(*at))
+        Some(
+            self.impaired_since
+                .plus(self.config.uplink_lag + self.impairment_delay()),
+        )
+        .filter(|at| self.is_impaired() && !self.now.any_past(*at))
     }
 
     /// Returns whether `peer` has been heard since this node became impaired. The same fault may have cut it off.
     fn is_heard_since_impairment(&self, peer: NodeId) -> bool {
         let hello = self.peers.get(&peer).map(|view| view.last_seen);
         let vote = self.voters.get(&peer).and_then(|view| view.last_seen);
-        hello.into_iter().chain(vote).any(|at| at.boot > self.impaired_since.boot)
+        hello
+            .into_iter()
+            .chain(vote)
+            .any(|at| at.boot > self.impaired_since.boot)
     }
 
     /// Hands over to a ready candidate. The hold-down time applies to both nodes, which prevents flapping.
     pub(super) fn consider_uplink(&mut self) {
-        if !self.is_impaired() || self.peer_detection_deadline().is_some() || !self.may_move_automatically() {
+        if !self.is_impaired()
+            || self.peer_detection_deadline().is_some()
+            || !self.may_move_automatically()
+        {
             return;
         }
-        if let Some((to, incarnation_id)) =
-            self.best_peer().filter(|(node, _)| self.is_steady(*node) && self.is_heard_since_impairment(*node))
+        if let Some((to, incarnation_id)) = self
+            .best_peer()
+            .filter(|(node, _)| self.is_steady(*node) && self.is_heard_since_impairment(*node))
         {
-            let why = if self.uplink { StopReason::Restricted { to } } else { StopReason::UplinkLost { to } };
-            self.begin_ending(PendingStop { why, successor: Some((to, incarnation_id)), asked_by: None });
+            let why = if self.uplink {
+                StopReason::Restricted { to }
+            } else {
+                StopReason::UplinkLost { to }
+            };
+            self.begin_ending(PendingStop {
+                why,
+                successor: Some((to, incarnation_id)),
+                asked_by: None,
+            });
         }
     }
 }

@@ -58,26 +58,48 @@ impl Lease {
     /// Updates the view from a reply. Returns false if the sender is not a voter under this list (V5).
     pub(super) fn note_voter(&mut self, from: NodeId, message: &FromVoter) -> bool {
         let now = self.now;
-        let Some(view) = self.voters.get_mut(&from) else { return false };
-        view.other_voters = matches!(message, FromVoter::Refused { why: Refusal::OtherVoters, .. }).then_some(now);
+        let Some(view) = self.voters.get_mut(&from) else {
+            return false;
+        };
+        view.other_voters = matches!(
+            message,
+            FromVoter::Refused {
+                why: Refusal::OtherVoters,
+                ..
+            }
+        )
+        .then_some(now);
         if view.other_voters.is_some() {
             return false;
         }
         view.last_seen = Some(now);
         // During a handover, the refusal can refer to the successor.
-        if matches!(message, FromVoter::Refused { why: Refusal::NotCandidate, .. })
-            && !matches!(self.phase, Phase::HandingOver(_))
+        if matches!(
+            message,
+            FromVoter::Refused {
+                why: Refusal::NotCandidate,
+                ..
+            }
+        ) && !matches!(self.phase, Phase::HandingOver(_))
         {
             view.not_candidate = Some(now);
         }
         view.grants = match *message {
             FromVoter::Renewed { granted, .. } => granted,
             FromVoter::Accepted { .. } => true,
-            FromVoter::Refused { why: Refusal::Quarantine | Refusal::Parked, .. } => false,
+            FromVoter::Refused {
+                why: Refusal::Quarantine | Refusal::Parked,
+                ..
+            } => false,
             _ => view.grants && !matches!(self.phase, Phase::Watching),
         };
         let (counter, live) = match *message {
-            FromVoter::State { promised, accepted, live, peer_voter } => {
+            FromVoter::State {
+                promised,
+                accepted,
+                live,
+                peer_voter,
+            } => {
                 if peer_voter != view.peer_voter {
                     (view.credit, view.peer_boot_changed) = (false, Some(now)); // it is back, in another boot
                 }
@@ -121,18 +143,37 @@ impl Lease {
         sent: SendTime,
     ) -> bool {
         let now = self.now;
-        if self.peers.get(&from).is_some_and(|peer| !sent.is_after(&peer.sent)) {
+        if self
+            .peers
+            .get(&from)
+            .is_some_and(|peer| !sent.is_after(&peer.sent))
+        {
             return false; // overtaken on the way
         }
-        let known = self.peers.get(&from).filter(|peer| peer.ready.is_some() && ready.is_some());
+        let known = self
+            .peers
+            .get(&from)
+            .filter(|peer| peer.ready.is_some() && ready.is_some());
         // After a shared outage, the peer may merely be the first to notice that it is over.
-        let known =
-            known.filter(|peer| self.uplink || now.longest_since(peer.last_seen) <= self.config.timetable.lease / 2);
+        let known = known.filter(|peer| {
+            self.uplink || now.longest_since(peer.last_seen) <= self.config.timetable.lease / 2
+        });
         let ready_since = known.map_or(now, |peer| peer.ready_since);
-        self.peers.insert(from, PeerView { last_seen: now, ready, ready_since, holding, sent });
+        self.peers.insert(
+            from,
+            PeerView {
+                last_seen: now,
+                ready,
+                ready_since,
+                holding,
+                sent,
+            },
+        );
         // Two holders of one epoch use different registers; the node id breaks the tie.
         let twin = holding.is_some() && holding == self.epoch_of_phase() && from > self.config.me;
-        if (twin || holding.is_some() && holding > self.epoch_of_phase()) && !is_disabled(Fault::LaterEpochIgnored) {
+        if (twin || holding.is_some() && holding > self.epoch_of_phase())
+            && !is_disabled(Fault::LaterEpochIgnored)
+        {
             self.seen_holder = true;
             self.depose(from); // H6
         }
@@ -143,9 +184,13 @@ impl Lease {
     /// node must not bid (H6).
     pub(super) fn foreign_primary(&self, recorded: Option<LeaseRecord>) -> Option<NodeId> {
         let known = recorded.map(|value| (value.epoch, value.holder));
-        let unknown =
-            |peer: NodeId, epoch| known.is_none_or(|(last, holder)| epoch > last || epoch == last && peer != holder);
-        let held = self.peers.iter().filter(|(peer, _)| self.is_reachable(**peer));
+        let unknown = |peer: NodeId, epoch| {
+            known.is_none_or(|(last, holder)| epoch > last || epoch == last && peer != holder)
+        };
+        let held = self
+            .peers
+            .iter()
+            .filter(|(peer, _)| self.is_reachable(**peer));
         held.filter_map(|(peer, view)| Some((*peer, view.holding?)))
             .find(|(peer, epoch)| unknown(*peer, *epoch))
             .map(|(peer, _)| peer)
@@ -156,74 +201,123 @@ impl Lease {
     pub(super) fn ready_peer(&self, peer: NodeId) -> Option<Incarnation> {
         let view = self.peers.get(&peer)?;
         let fresh = self.now.longest_since(view.last_seen) <= self.config.timetable.lease;
-        let in_sync = self.copies().is_none() || self.has_current_data(peer) || is_disabled(Fault::HandoverToOutOfSync);
+        let in_sync = self.copies().is_none()
+            || self.has_current_data(peer)
+            || is_disabled(Fault::HandoverToOutOfSync);
         view.ready.filter(|_| fresh && in_sync)
     }
 
     pub(super) fn is_reachable(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|view| self.now.longest_since(view.last_seen) <= self.config.timetable.lease)
+        self.peers.get(&peer).is_some_and(|view| {
+            self.now.longest_since(view.last_seen) <= self.config.timetable.lease
+        })
     }
 
     /// Returns whether `peer` has been ready for the hold-down time and has not missed a hello. A dead node still counts
     /// as ready when its other groups fail over, which can make it look like the better place.
     pub(super) fn is_steady(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|view| {
-            self.now.any_past(view.ready_since.plus(self.config.hold_down))
+            self.now
+                .any_past(view.ready_since.plus(self.config.hold_down))
                 && self.now.longest_since(view.last_seen) <= self.config.timetable.lease / 2
         })
     }
 
     /// The preferred one among the other candidates that are ready.
     pub(super) fn best_peer(&self) -> Option<(NodeId, Incarnation)> {
-        self.config.candidates.iter().find_map(|node| Some((*node, self.ready_peer(*node)?)))
+        self.config
+            .candidates
+            .iter()
+            .find_map(|node| Some((*node, self.ready_peer(*node)?)))
     }
 
     pub(super) fn lease_view(&self) -> LeaseView {
         let fresh = |view: &&VoterView| {
-            view.read.is_some_and(|read| self.now.longest_since(read) <= self.config.timetable.lease / 2)
+            view.read
+                .is_some_and(|read| self.now.longest_since(read) <= self.config.timetable.lease / 2)
         };
         let views = || self.voters.values().filter(fresh);
         // In a fence pair, a voter replies only when its register is current (F2, F4).
-        let enough = if self.fence_votes() { 1 } else { self.majority() };
+        let enough = if self.fence_votes() {
+            1
+        } else {
+            self.majority()
+        };
         if views().count() < enough {
             return LeaseView::Unknown;
         }
         let live = views().filter_map(|view| view.live);
-        let running = live.filter(|(lease, until)| !self.now.both_past(*until) && lease.holder != self.config.me);
+        let running = live
+            .filter(|(lease, until)| !self.now.both_past(*until) && lease.holder != self.config.me);
         match running.max_by_key(|(lease, until)| (lease.epoch, until.boot)) {
-            Some((lease, until)) => LeaseView::Live(LiveLease { left: self.now.longest_until(until), ..lease }),
+            Some((lease, until)) => LeaseView::Live(LiveLease {
+                left: self.now.longest_until(until),
+                ..lease
+            }),
             None => LeaseView::Free,
         }
     }
 
     /// Returns whether a new lease has not reached a majority yet. A bid parked now could win the remaining voters.
     pub(super) fn is_being_granted(&self, lease: LiveLease) -> bool {
-        let same = |(known, _): &(LiveLease, Timestamp)| (known.holder, known.epoch) == (lease.holder, lease.epoch);
-        let granted = self.voters.values().filter_map(|view| view.live).filter(same).count() >= self.majority();
-        let bids = self.peers.get(&lease.holder).is_some_and(|peer| peer.holding.is_none());
+        let same = |(known, _): &(LiveLease, Timestamp)| {
+            (known.holder, known.epoch) == (lease.holder, lease.epoch)
+        };
+        let granted = self
+            .voters
+            .values()
+            .filter_map(|view| view.live)
+            .filter(same)
+            .count()
+            >= self.majority();
+        let bids = self
+            .peers
+            .get(&lease.holder)
+            .is_some_and(|peer| peer.holding.is_none());
         bids && !granted && lease.left > self.config.timetable.lease / 2
     }
 
     /// Returns whether a majority has recently reported its accepted value.
     pub(super) fn knows_recorded_value(&self) -> bool {
-        let enough = if self.fence_votes() { 1 } else { self.majority() };
-        self.voters.values().filter(|view| self.has_reported_recently(view)).count() >= enough
+        let enough = if self.fence_votes() {
+            1
+        } else {
+            self.majority()
+        };
+        self.voters
+            .values()
+            .filter(|view| self.has_reported_recently(view))
+            .count()
+            >= enough
     }
 
     pub(super) fn has_reported_recently(&self, view: &VoterView) -> bool {
-        view.reported.is_some_and(|reported| self.now.longest_since(reported) <= self.config.timetable.lease / 2)
+        view.reported.is_some_and(|reported| {
+            self.now.longest_since(reported) <= self.config.timetable.lease / 2
+        })
     }
 
     pub(super) fn answering(&self) -> usize {
-        self.voters.values().filter(|view| view.last_seen.is_some() && !view.silent).count()
+        self.voters
+            .values()
+            .filter(|view| view.last_seen.is_some() && !view.silent)
+            .count()
     }
 
     /// Returns whether the reachable voters, plus a fenced peer, form a majority (F3), or include one that
     /// suffices (P1).
     pub(super) fn has_quorum(&self) -> bool {
         let is_answering = |view: &&VoterView| view.last_seen.is_some() && !view.silent;
-        let solo = self.holder_quorum().solo.and_then(|own| self.voters.get(&own));
-        let votes: usize = self.voters.values().filter(is_answering).map(|view| 1 + usize::from(view.credit)).sum();
+        let solo = self
+            .holder_quorum()
+            .solo
+            .and_then(|own| self.voters.get(&own));
+        let votes: usize = self
+            .voters
+            .values()
+            .filter(is_answering)
+            .map(|view| 1 + usize::from(view.credit))
+            .sum();
         votes >= self.majority() || solo.filter(is_answering).is_some()
     }
 
@@ -241,9 +335,17 @@ impl Lease {
         let (answering, voters) = (self.answering(), self.config.voters.len());
         for (voter, silent) in changed {
             self.journal(if silent {
-                Event::VoterUnreachable { voter, answering, voters }
+                Event::VoterUnreachable {
+                    voter,
+                    answering,
+                    voters,
+                }
             } else {
-                Event::VoterBack { voter, answering, voters }
+                Event::VoterBack {
+                    voter,
+                    answering,
+                    voters,
+                }
             });
         }
     }
@@ -255,11 +357,18 @@ impl Lease {
         }
         let timetable = self.config.timetable;
         // Poll often enough that one lost reply does not make a voter look unreachable.
-        let every = if self.is_idle_lock() { timetable.hello_every() } else { timetable.read_every() };
+        let every = if self.is_idle_lock() {
+            timetable.hello_every()
+        } else {
+            timetable.read_every()
+        };
         self.next_read = self.now.next_turn(every);
         // Replies to a parked bid replace polling, except that fencing and volumes need the recorded value.
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
-        let parks = parks && self.config.fence.is_none() && !self.pinning.is_manual && self.config.data.is_none();
+        let parks = parks
+            && self.config.fence.is_none()
+            && !self.pinning.is_manual
+            && self.config.data.is_none();
         if self.reads() && !parks {
             self.send_to_voters(ToVoter::Read);
         }
@@ -280,7 +389,8 @@ impl Lease {
     pub(super) fn send_hello(&mut self) {
         let timetable = self.config.timetable;
         let every = timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 };
-        let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired()).then_some(self.incarnation);
+        let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired())
+            .then_some(self.incarnation);
         if self.now.boot < self.next_hello.boot && ready.is_some() == self.advertised_ready {
             return;
         }
@@ -289,13 +399,31 @@ impl Lease {
             Phase::Held(held) => Some(held.lease_term.value.epoch),
             _ => None,
         };
-        let (pause, sent) = (self.pause, SendTime { boot: self.boot, at: self.now.boot });
-        let message = PeerMessage::Hello { ready, holding, yielding: self.yielding(), pause, sent };
+        let (pause, sent) = (
+            self.pause,
+            SendTime {
+                boot: self.boot,
+                at: self.now.boot,
+            },
+        );
+        let message = PeerMessage::Hello {
+            ready,
+            holding,
+            yielding: self.yielding(),
+            pause,
+            sent,
+        };
         let pin = self.pin_message();
         for peer in self.config.candidates.clone() {
             if peer != self.config.me {
-                self.out.push(Command::ToPeer { to: peer, message: message.clone() });
-                self.out.extend(pin.clone().map(|message| Command::ToPeer { to: peer, message }));
+                self.out.push(Command::ToPeer {
+                    to: peer,
+                    message: message.clone(),
+                });
+                self.out.extend(
+                    pin.clone()
+                        .map(|message| Command::ToPeer { to: peer, message }),
+                );
             }
         }
     }

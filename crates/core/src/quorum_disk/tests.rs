@@ -8,7 +8,11 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
 const LEASE: Duration = Duration::from_secs(2);
 const INCARNATION: Incarnation = Incarnation { boot: 1, nonce: 1 };
-const RENEW: ToVoter = ToVoter::Renew { epoch: Epoch(1), incarnation: INCARNATION, round: 1 };
+const RENEW: ToVoter = ToVoter::Renew {
+    epoch: Epoch(1),
+    incarnation: INCARNATION,
+    round: 1,
+};
 
 /// A disk with the instances of nodes 0 and 1. Every request covers the same resource.
 struct Bench {
@@ -41,30 +45,62 @@ fn instance(era: u32, lease: Duration, nonce: u64) -> DiskVoter {
 }
 
 fn ballot(node: usize, counter: u64) -> Ballot {
-    Ballot { counter, node: NODES[node], nonce: 0 }
+    Ballot {
+        counter,
+        node: NODES[node],
+        nonce: 0,
+    }
 }
 
 fn accept(node: usize) -> ToVoter {
-    ToVoter::Accept { ballot: ballot(node, 1), value: LeaseRecord::lease_term(Epoch(1), NODES[node], INCARNATION) }
+    ToVoter::Accept {
+        ballot: ballot(node, 1),
+        value: LeaseRecord::lease_term(Epoch(1), NODES[node], INCARNATION),
+    }
 }
 
 fn prepare(node: usize) -> ToVoter {
-    ToVoter::Prepare { ballot: ballot(node, 2), park: false, fenced: None }
+    ToVoter::Prepare {
+        ballot: ballot(node, 2),
+        park: false,
+        fenced: None,
+    }
 }
 
 impl Bench {
     /// Bootstraps an empty disk with two fresh peers.
     fn new() -> Bench {
         let voters = [instance(0, LEASE, 1), instance(0, LEASE, 2)];
-        let mut bench = Bench { sectors: vec![None; 3], voters, now: Timestamp::default() };
+        let mut bench = Bench {
+            sectors: vec![None; 3],
+            voters,
+            now: Timestamp::default(),
+        };
         for stage in [JoinStage::Fresh, JoinStage::Ready] {
             for node in [0, 1, 0, 1, 0, 1] {
                 bench.wait(Duration::from_millis(100));
                 bench.cycle(node);
                 for (group, query) in bench.voters[node].take_messages() {
-                    if let DiskMessage::Peer { to, list, message: VoterMessage::Recall { round, .. } } = query {
-                        let message = VoterMessage::Recalled { round, stage, register: Register::default(), boot: 1 };
-                        bench.voters[node].submit(group, DiskRequest::Peer { from: to, list, message });
+                    if let DiskMessage::Peer {
+                        to,
+                        list,
+                        message: VoterMessage::Recall { round, .. },
+                    } = query
+                    {
+                        let message = VoterMessage::Recalled {
+                            round,
+                            stage,
+                            register: Register::default(),
+                            boot: 1,
+                        };
+                        bench.voters[node].submit(
+                            group,
+                            DiskRequest::Peer {
+                                from: to,
+                                list,
+                                message,
+                            },
+                        );
                     }
                 }
                 bench.cycle(node);
@@ -73,7 +109,12 @@ impl Bench {
         for node in [0, 1] {
             bench.cycle(node);
             bench.replies(node);
-            let votes = |group: &GroupId| matches!(bench.voters[node].state(*group), Some((VoterState::Voting(_), _)));
+            let votes = |group: &GroupId| {
+                matches!(
+                    bench.voters[node].state(*group),
+                    Some((VoterState::Voting(_), _))
+                )
+            };
             assert!(GROUPS.iter().all(votes));
         }
         assert_eq!(bench.sectors[2], None, "each group has one sector");
@@ -86,7 +127,12 @@ impl Bench {
 
     fn submit(&mut self, node: usize, group: usize, message: ToVoter) {
         let resources = ResourceSet::from([ResourceId(7)]);
-        let request = DiskRequest::Client { from: NODES[node], list: list().digest(), resources, message };
+        let request = DiskRequest::Client {
+            from: NODES[node],
+            list: list().digest(),
+            resources,
+            message,
+        };
         self.voters[node].submit(GROUPS[group], request);
     }
 
@@ -96,7 +142,12 @@ impl Bench {
     }
 
     fn write(&mut self, node: usize, writes: Vec<SectorWrite>) {
-        for SectorWrite { index, expected, new } in writes {
+        for SectorWrite {
+            index,
+            expected,
+            new,
+        } in writes
+        {
             let is_match = self.sectors[index] == expected;
             self.voters[node].on_written(new.group, is_match);
             if is_match {
@@ -120,7 +171,11 @@ impl Bench {
             DiskMessage::Reply { message, .. } => Some(message),
             _ => None,
         };
-        self.voters[node].take_messages().into_iter().filter_map(reply).collect()
+        self.voters[node]
+            .take_messages()
+            .into_iter()
+            .filter_map(reply)
+            .collect()
     }
 
     fn ask(&mut self, node: usize, group: usize, message: ToVoter) -> Vec<FromVoter> {
@@ -135,7 +190,10 @@ impl Bench {
             self.submit(node, groups[node], accept(node));
             self.read(node)
         });
-        writes.into_iter().enumerate().for_each(|(node, writes)| self.write(node, writes));
+        writes
+            .into_iter()
+            .enumerate()
+            .for_each(|(node, writes)| self.write(node, writes));
         let granted = [0, 1].map(|node| {
             self.cycle(node);
             is_granted(&self.replies(node))
@@ -145,7 +203,10 @@ impl Bench {
 }
 
 fn is_granted(replies: &[FromVoter]) -> bool {
-    matches!(replies, [FromVoter::Accepted { .. } | FromVoter::Renewed { granted: true, .. }])
+    matches!(
+        replies,
+        [FromVoter::Accepted { .. } | FromVoter::Renewed { granted: true, .. }]
+    )
 }
 
 fn is_promised(replies: &[FromVoter]) -> bool {
@@ -167,24 +228,36 @@ fn check(faults: &[Fault], holds: impl Fn(Bench) -> bool) {
 
 #[test]
 fn q1_only_one_of_two_concurrent_decisions_is_answered() {
-    check(&[Fault::DiskRepliesUnwritten], |mut bench| bench.race([0, 0]) == 1);
+    check(&[Fault::DiskRepliesUnwritten], |mut bench| {
+        bench.race([0, 0]) == 1
+    });
 }
 
 #[test]
 fn q2_a_renewal_through_the_other_instance_blocks_a_bid_until_it_has_expired() {
-    check(&[Fault::DiskGrantNotCounted, Fault::DiskChangeIgnored], |mut bench| {
-        assert!(is_granted(&bench.ask(0, 0, accept(0))));
-        bench.cycle(1);
-        bench.wait(LEASE * 2);
-        assert!(is_granted(&bench.ask(0, 0, RENEW)));
-        bench.cycle(1);
-        bench.wait(LEASE);
-        let early = bench.ask(1, 0, prepare(1));
-        bench.wait(LEASE / 5);
-        assert!(is_promised(&bench.ask(1, 0, prepare(1))));
-        assert!(!is_granted(&bench.ask(0, 0, RENEW)));
-        matches!(early[..], [FromVoter::Refused { why: Refusal::LeaseLive, live: Some(_), .. }])
-    });
+    check(
+        &[Fault::DiskGrantNotCounted, Fault::DiskChangeIgnored],
+        |mut bench| {
+            assert!(is_granted(&bench.ask(0, 0, accept(0))));
+            bench.cycle(1);
+            bench.wait(LEASE * 2);
+            assert!(is_granted(&bench.ask(0, 0, RENEW)));
+            bench.cycle(1);
+            bench.wait(LEASE);
+            let early = bench.ask(1, 0, prepare(1));
+            bench.wait(LEASE / 5);
+            assert!(is_promised(&bench.ask(1, 0, prepare(1))));
+            assert!(!is_granted(&bench.ask(0, 0, RENEW)));
+            matches!(
+                early[..],
+                [FromVoter::Refused {
+                    why: Refusal::LeaseLive,
+                    live: Some(_),
+                    ..
+                }]
+            )
+        },
+    );
 }
 
 #[test]
@@ -194,7 +267,10 @@ fn q2_a_write_with_an_unknown_outcome_may_have_granted_a_lease() {
     let write = bench.read(0).remove(0);
     bench.voters[0].on_written(GROUPS[0], false);
     bench.sectors[write.index] = Some(write.new);
-    assert!(matches!(bench.ask(0, 0, ToVoter::Read)[..], [FromVoter::State { live: Some(_), .. }]));
+    assert!(matches!(
+        bench.ask(0, 0, ToVoter::Read)[..],
+        [FromVoter::State { live: Some(_), .. }]
+    ));
 }
 
 #[test]
@@ -203,7 +279,14 @@ fn q2_a_new_instance_is_quarantined_until_the_term_is_released() {
     assert!(is_granted(&bench.ask(0, 0, accept(0))));
     bench.voters[1] = instance(0, LEASE, 3);
     assert!(!is_promised(&bench.ask(1, 0, prepare(1))));
-    bench.ask(0, 0, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
+    bench.ask(
+        0,
+        0,
+        ToVoter::Release {
+            epoch: Epoch(1),
+            incarnation: INCARNATION,
+        },
+    );
     bench.voters[0] = instance(0, LEASE, 4);
     assert!(!is_granted(&bench.ask(0, 0, RENEW)));
     assert!(is_promised(&bench.ask(1, 0, prepare(1))));
@@ -223,11 +306,17 @@ fn idle_instances_with_different_leases_do_not_write() {
 
 #[test]
 fn q3_two_groups_are_not_granted_the_same_resource() {
-    check(&[Fault::DiskIgnoresResources, Fault::DiskGrantUnconfirmed], |mut bench| bench.race([0, 1]) < 2);
+    check(
+        &[Fault::DiskIgnoresResources, Fault::DiskGrantUnconfirmed],
+        |mut bench| bench.race([0, 1]) < 2,
+    );
     let mut bench = Bench::new();
     assert!(is_granted(&bench.ask(0, 0, accept(0))));
     assert!(!is_granted(&bench.ask(1, 1, accept(1))));
-    assert!(is_granted(&bench.ask(0, 0, RENEW)), "the refused group does not disturb the holder");
+    assert!(
+        is_granted(&bench.ask(0, 0, RENEW)),
+        "the refused group does not disturb the holder"
+    );
     bench.cycle(1);
     bench.wait(LEASE * 2);
     assert!(is_granted(&bench.ask(1, 1, accept(1))));

@@ -27,7 +27,10 @@ impl Readiness {
     /// Classifies a standby by its own report.
     #[must_use]
     pub fn of(is_eligible: bool, reasons: &[Reason]) -> Readiness {
-        let restricting = reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.cause);
+        let restricting = reasons
+            .iter()
+            .filter(|reason| reason.restricts())
+            .map(|reason| reason.cause);
         match restriction(reasons) {
             _ if is_eligible && reasons.iter().all(Reason::is_advisory) => Readiness::Eligible,
             _ if is_eligible => Readiness::Faulty,
@@ -95,7 +98,10 @@ pub struct Loss {
 impl Loss {
     #[must_use]
     pub fn of(node: NodeId) -> Loss {
-        Loss { nodes: vec![node], ..Loss::default() }
+        Loss {
+            nodes: vec![node],
+            ..Loss::default()
+        }
     }
 }
 
@@ -124,7 +130,11 @@ impl ClusterFacts {
         for group in &self.groups {
             let (outlook, ready) = self.assess_votes(group, loss, writers);
             let primary_node = group.holder.filter(|_| outlook.keeps_lease);
-            let seen = ObservedGroup { primary_node, ready, up: primary_node.is_some() };
+            let seen = ObservedGroup {
+                primary_node,
+                ready,
+                up: primary_node.is_some(),
+            };
             observed.push((group.id, group.rules.clone(), seen));
             outlooks.insert(group.id, outlook);
         }
@@ -133,23 +143,38 @@ impl ClusterFacts {
         let settled = plan.settled();
         let full = plan.without_room();
         let contention = self.contention(loss, rooms.clone(), &outlooks, &settled);
-        let at_risk: BTreeMap<_, _> = contention.at_risk().map(|it| (it.group.id, &it.able)).collect();
+        let at_risk: BTreeMap<_, _> = contention
+            .at_risk()
+            .map(|it| (it.group.id, &it.able))
+            .collect();
         for group in &self.groups {
             let outlook = outlooks.get_mut(&group.id).expect("every group has one");
             outlook.primary = settled.get(&group.id).copied();
-            let Some(full) = full.get(&group.id) else { continue };
+            let Some(full) = full.get(&group.id) else {
+                continue;
+            };
             let contended = at_risk.get(&group.id).copied().into_iter().flatten();
-            outlook.obstacles.extend(full.iter().chain(contended).map(|node| (*node, Obstacle::NoRoom)));
-            let eligible = remaining(group, loss).filter(|standby| standby.readiness.is_unrestricted());
-            let (delayed, prompt): (Vec<_>, Vec<_>) =
-                eligible.map(|standby| standby.node).partition(|node| outlook.obstacles.contains_key(node));
+            outlook.obstacles.extend(
+                full.iter()
+                    .chain(contended)
+                    .map(|node| (*node, Obstacle::NoRoom)),
+            );
+            let eligible =
+                remaining(group, loss).filter(|standby| standby.readiness.is_unrestricted());
+            let (delayed, prompt): (Vec<_>, Vec<_>) = eligible
+                .map(|standby| standby.node)
+                .partition(|node| outlook.obstacles.contains_key(node));
             // A good standby is of no use if a worse one bids first. One with late replies even keeps winning leases
             // that it cannot renew.
             let is_reordered = contention.spreads || group.rules.follows.is_some();
-            let mut earlier =
-                group.rules.candidates.iter().take_while(|node| is_reordered || Some(**node) != outlook.primary);
-            let is_obstructed =
-                earlier.any(|node| delayed.contains(node) && matches!(outlook.obstacles[node], Obstacle::Voters(_)));
+            let mut earlier = group
+                .rules
+                .candidates
+                .iter()
+                .take_while(|node| is_reordered || Some(**node) != outlook.primary);
+            let is_obstructed = earlier.any(|node| {
+                delayed.contains(node) && matches!(outlook.obstacles[node], Obstacle::Voters(_))
+            });
             if !is_obstructed && outlook.primary.is_some_and(|node| !delayed.contains(&node)) {
                 outlook.successors = prompt;
             }
@@ -161,11 +186,19 @@ impl ClusterFacts {
     fn writers(&self, loss: &Loss) -> u32 {
         let is_affected = |nodes: &[NodeId]| nodes.iter().any(|node| loss.nodes.contains(node));
         let known = self.groups.iter().filter(|group| {
-            is_affected(if group.has_data { &group.rules.candidates } else { group.holder.as_slice() })
-                || loss.released.contains(&group.id)
+            is_affected(if group.has_data {
+                &group.rules.candidates
+            } else {
+                group.holder.as_slice()
+            }) || loss.released.contains(&group.id)
         });
-        let unknown = self.unknown.iter().filter(|candidates| is_affected(candidates));
-        u32::try_from(known.count() + unknown.count()).unwrap_or(u32::MAX).max(1)
+        let unknown = self
+            .unknown
+            .iter()
+            .filter(|candidates| is_affected(candidates));
+        u32::try_from(known.count() + unknown.count())
+            .unwrap_or(u32::MAX)
+            .max(1)
     }
 
     /// Collects the groups that lose their primary or are displaced, and the part of `rooms` that is free for them.
@@ -184,9 +217,14 @@ impl ClusterFacts {
                 *room = room.saturating_sub(1);
             }
             if holder.is_none() || settled.get(&group.id) != holder.as_ref() {
-                let standbys = || remaining(group, loss).filter(|it| it.readiness != Readiness::Ineligible);
-                let able = standbys().filter(|it| it.readiness.is_unrestricted()).map(|it| it.node);
-                let able = able.filter(|node| !outlook.obstacles.contains_key(node)).collect();
+                let standbys =
+                    || remaining(group, loss).filter(|it| it.readiness != Readiness::Ineligible);
+                let able = standbys()
+                    .filter(|it| it.readiness.is_unrestricted())
+                    .map(|it| it.node);
+                let able = able
+                    .filter(|node| !outlook.obstacles.contains_key(node))
+                    .collect();
                 let has_one_candidate = remaining(group, loss).count() == 1;
                 contenders.push(Contender {
                     group,
@@ -197,11 +235,20 @@ impl ClusterFacts {
             }
         }
         let spreads = self.groups.iter().any(|group| group.rules.apart.is_some());
-        Contention { contenders, free: rooms, spreads }
+        Contention {
+            contenders,
+            free: rooms,
+            spreads,
+        }
     }
 
     /// Applies the quorum rules to one group, and returns the standbys that could acquire its lease.
-    fn assess_votes(&self, group: &GroupFacts, loss: &Loss, writers: u32) -> (Outlook, Vec<NodeId>) {
+    fn assess_votes(
+        &self,
+        group: &GroupFacts,
+        loss: &Loss,
+        writers: u32,
+    ) -> (Outlook, Vec<NodeId>) {
         let quorum = Quorum {
             voters: &self.voters,
             fence_pair: self.fence_pair,
@@ -209,23 +256,38 @@ impl ClusterFacts {
             outage_budget: group.outage_budget,
             writers,
         };
-        let is_bound = group.has_promise && group.holder.is_some_and(|holder| loss.nodes.contains(&holder));
+        let is_bound = group.has_promise
+            && group
+                .holder
+                .is_some_and(|holder| loss.nodes.contains(&holder));
         let is_solo = (group.is_pinned || self.manual_pair) && !loss.released.contains(&group.id);
-        let solo = Quorum { voters: group.holder.as_slice(), ..quorum };
+        let solo = Quorum {
+            voters: group.holder.as_slice(),
+            ..quorum
+        };
         let assess = |node: NodeId, evidence: &Evidence| {
-            let quorum = if is_solo && group.holder == Some(node) { solo } else { quorum };
+            let quorum = if is_solo && group.holder == Some(node) {
+                solo
+            } else {
+                quorum
+            };
             quorum.assess_takeover(&loss.nodes, evidence).err()
         };
-        let lacks_majority =
-            |obstacle: &Obstacle| matches!(obstacle, Obstacle::TooFewVoters | Obstacle::Voters(_) | Obstacle::Promise);
+        let lacks_majority = |obstacle: &Obstacle| {
+            matches!(
+                obstacle,
+                Obstacle::TooFewVoters | Obstacle::Voters(_) | Obstacle::Promise
+            )
+        };
         let obstacle = |it: &CandidateFacts| {
             is_bound
                 .then_some(Obstacle::Promise)
                 .or(assess(it.node, &it.evidence))
                 .or((it.readiness == Readiness::Faulty).then_some(Obstacle::Faulty))
         };
-        let obstacles: BTreeMap<_, _> =
-            remaining(group, loss).filter_map(|it| Some((it.node, obstacle(it)?))).collect();
+        let obstacles: BTreeMap<_, _> = remaining(group, loss)
+            .filter_map(|it| Some((it.node, obstacle(it)?)))
+            .collect();
         let holder = remaining(group, loss).find(|it| Some(it.node) == group.holder);
         let keeps_lease = holder.is_some_and(|holder| {
             // A renewal needs a prompt answer, but no disk.
@@ -233,38 +295,76 @@ impl ClusterFacts {
             let answering = evidence.votes.values_mut().filter(|vote| {
                 !matches!(
                     vote,
-                    VoteEvidence::Unreachable | VoteEvidence::NotRenewing { .. } | VoteEvidence::Distant { .. }
+                    VoteEvidence::Unreachable
+                        | VoteEvidence::NotRenewing { .. }
+                        | VoteEvidence::Distant { .. }
                 )
             });
             answering.for_each(|vote| *vote = VoteEvidence::Written { ms: 0 });
-            !loss.released.contains(&group.id) && !assess(holder.node, &evidence).as_ref().is_some_and(lacks_majority)
+            !loss.released.contains(&group.id)
+                && !assess(holder.node, &evidence)
+                    .as_ref()
+                    .is_some_and(lacks_majority)
         });
         let bidders = |accepted: &[Readiness]| -> Vec<NodeId> {
-            let nodes = remaining(group, loss).filter(|it| accepted.contains(&it.readiness)).map(|it| it.node);
-            nodes.filter(|node| !obstacles.get(node).is_some_and(lacks_majority)).collect()
+            let nodes = remaining(group, loss)
+                .filter(|it| accepted.contains(&it.readiness))
+                .map(|it| it.node);
+            nodes
+                .filter(|node| !obstacles.get(node).is_some_and(lacks_majority))
+                .collect()
         };
         let mut ready = bidders(&[Readiness::Eligible, Readiness::Faulty, Readiness::NeedsRoom]);
         if ready.is_empty() && !loss.is_switchover {
             ready = bidders(&[Readiness::LastResort]);
         }
-        (Outlook { keeps_lease, obstacles, writers, ..Outlook::default() }, ready)
+        (
+            Outlook {
+                keeps_lease,
+                obstacles,
+                writers,
+                ..Outlook::default()
+            },
+            ready,
+        )
     }
 
     /// Returns the capacity that the known groups can rely on. Any unknown group may take a place on each candidate.
     fn known_rooms(&self, loss: &Loss) -> BTreeMap<NodeId, usize> {
         let reliable = |(node, room): (&NodeId, &usize)| {
-            let rivals = || self.unknown.iter().filter(|candidates| candidates.contains(node));
-            let running = self.groups.iter().filter(|group| group.holder == Some(*node)).count();
+            let rivals = || {
+                self.unknown
+                    .iter()
+                    .filter(|candidates| candidates.contains(node))
+            };
+            let running = self
+                .groups
+                .iter()
+                .filter(|group| group.holder == Some(*node))
+                .count();
             // An eligible standby has a free place, unless an unknown group fails over to it at the same time.
             let mut reports = self.groups.iter().flat_map(|group| &group.candidates);
             let has_place = reports.any(|it| it.node == *node && it.readiness.is_unrestricted())
-                && !rivals().flatten().any(|candidate| loss.nodes.contains(candidate));
-            (*node, room.saturating_sub(rivals().count()).max(running + usize::from(has_place)).min(*room))
+                && !rivals()
+                    .flatten()
+                    .any(|candidate| loss.nodes.contains(candidate));
+            (
+                *node,
+                room.saturating_sub(rivals().count())
+                    .max(running + usize::from(has_place))
+                    .min(*room),
+            )
         };
         self.rooms.iter().map(reliable).collect()
     }
 }
 
-fn remaining<'a>(group: &'a GroupFacts, loss: &'a Loss) -> impl Iterator<Item = &'a CandidateFacts> {
-    group.candidates.iter().filter(|candidate| !loss.nodes.contains(&candidate.node))
+fn remaining<'a>(
+    group: &'a GroupFacts,
+    loss: &'a Loss,
+) -> impl Iterator<Item = &'a CandidateFacts> {
+    group
+        .candidates
+        .iter()
+        .filter(|candidate| !loss.nodes.contains(&candidate.node))
 }

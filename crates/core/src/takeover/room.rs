@@ -33,13 +33,19 @@ pub(super) struct Contention<'a> {
 impl Contention<'_> {
     /// Returns the contenders whose places other groups could use up.
     pub fn at_risk(&self) -> impl Iterator<Item = &Contender<'_>> {
-        let destinations: Vec<_> = self.contenders.iter().map(|contender| self.destinations(contender)).collect();
+        let destinations: Vec<_> = self
+            .contenders
+            .iter()
+            .map(|contender| self.destinations(contender))
+            .collect();
         let all = 0..self.contenders.len();
         let is_at_risk = move |n: &usize| {
             let able = &self.contenders[*n].able;
             let places: Option<usize> = able.iter().map(|node| self.free.get(node)).sum();
             let rivals = destinations.iter().enumerate().filter(|(other, nodes)| {
-                other != n && nodes.iter().any(|node| able.contains(node)) && !self.precedes(*n, *other)
+                other != n
+                    && nodes.iter().any(|node| able.contains(node))
+                    && !self.precedes(*n, *other)
             });
             places.is_some_and(|places| rivals.count() >= places)
         };
@@ -49,7 +55,12 @@ impl Contention<'_> {
     /// Returns the nodes on which a contender may end up. It does not pass a standby that has room for every group.
     fn destinations<'b>(&self, contender: &'b Contender) -> &'b [NodeId] {
         let is_reordered = contender.group.rules.follows.is_some() || self.spreads;
-        let demand = |node: &NodeId| self.contenders.iter().filter(|it| it.standbys.contains(node)).count();
+        let demand = |node: &NodeId| {
+            self.contenders
+                .iter()
+                .filter(|it| it.standbys.contains(node))
+                .count()
+        };
         let accepts = |node: &NodeId| {
             !is_reordered
                 && contender.able.contains(node)
@@ -63,7 +74,13 @@ impl Contention<'_> {
     /// and its lease does not expire later.
     fn precedes(&self, first: usize, second: usize) -> bool {
         let group = |n: usize| self.contenders[n].group;
-        let rank = |n: usize| (group(n).rules.follows.is_some(), Reverse(group(n).rules.priority), n);
+        let rank = |n: usize| {
+            (
+                group(n).rules.follows.is_some(),
+                Reverse(group(n).rules.priority),
+                n,
+            )
+        };
         self.contenders[first].has_one_candidate
             && rank(first) < rank(second)
             && group(first).outage_budget <= group(second).outage_budget

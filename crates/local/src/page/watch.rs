@@ -29,7 +29,9 @@ impl LeaseWatch {
     /// Fails if the page is missing or the lease is not held.
     pub fn open(group: &str) -> Result<LeaseWatch, PageError> {
         let page = PageReader::open(&path(group))?;
-        LeaseWatch::on(page).ok_or_else(|| PageError::NotHeld { group: group.into() })
+        LeaseWatch::on(page).ok_or_else(|| PageError::NotHeld {
+            group: group.into(),
+        })
     }
 
     /// Watches the lease term on `page`, if it is held.
@@ -63,7 +65,10 @@ impl LeaseWatch {
         }
         self.last = current;
         let past = |span| now.any_past(current.sent.plus(span));
-        match (past(self.timetable().kill()), past(self.timetable().begin_stop())) {
+        match (
+            past(self.timetable().kill()),
+            past(self.timetable().begin_stop()),
+        ) {
             (true, _) => LeaseState::Expired,
             (false, true) => LeaseState::Expiring,
             (false, false) => LeaseState::Valid,
@@ -73,8 +78,15 @@ impl LeaseWatch {
     /// Returns the time until the lease expires without renewal or, with `hold`, until it starts expiring.
     #[must_use]
     pub fn until_step(&self, now: Timestamp, hold: bool) -> Duration {
-        let steps = [hold.then(|| self.timetable().begin_stop()), Some(self.timetable().kill())];
-        let next = steps.into_iter().flatten().map(|span| self.last.sent.plus(span)).find(|step| !now.any_past(*step));
+        let steps = [
+            hold.then(|| self.timetable().begin_stop()),
+            Some(self.timetable().kill()),
+        ];
+        let next = steps
+            .into_iter()
+            .flatten()
+            .map(|span| self.last.sent.plus(span))
+            .find(|step| !now.any_past(*step));
         let wait = next.map_or(0, |step| now.wake_before(step).saturating_sub(now.boot));
         Duration::from_nanos(wait).max(Duration::from_millis(1))
     }
@@ -91,8 +103,14 @@ mod tests {
     }
 
     fn lease_term(nonce: u64, sent: u64) -> LeaseTerm {
-        let value = LeaseRecord::lease_term(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
-        LeaseTerm { value, sent: at(sent), lease: Duration::from_millis(1200), held: true }
+        let value =
+            LeaseRecord::lease_term(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
+        LeaseTerm {
+            value,
+            sent: at(sent),
+            lease: Duration::from_millis(1200),
+            held: true,
+        }
     }
 
     #[test]
@@ -111,15 +129,28 @@ mod tests {
         writer.publish(&lease_term(1, 1850));
         assert_eq!(standing(1900), LeaseState::Valid, "renewed in time");
         assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(750));
-        assert_eq!(watch.until_step(at(1900), false), Duration::from_millis(850));
         assert_eq!(
-            watch.check(Timestamp { boot: at(9000).boot, raw: at(1900).raw }),
+            watch.until_step(at(1900), false),
+            Duration::from_millis(850)
+        );
+        assert_eq!(
+            watch.check(Timestamp {
+                boot: at(9000).boot,
+                raw: at(1900).raw
+            }),
             LeaseState::Expired,
             "a suspend counts"
         );
         writer.publish(&lease_term(2, 1900));
-        assert_eq!(watch.check(at(1950)), LeaseState::Expired, "the page is for another lease term");
-        writer.publish(&LeaseTerm { held: false, ..lease_term(2, 1900) });
+        assert_eq!(
+            watch.check(at(1950)),
+            LeaseState::Expired,
+            "the page is for another lease term"
+        );
+        writer.publish(&LeaseTerm {
+            held: false,
+            ..lease_term(2, 1900)
+        });
         assert!(follow().is_none());
     }
 }

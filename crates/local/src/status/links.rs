@@ -47,7 +47,9 @@ impl LinkQuality {
     /// Describes what is wrong, as a predicate for the link's name.
     #[must_use]
     pub fn problem(self) -> Option<String> {
-        let loss = self.loss_percent.map(|percent| format!("loses about {percent} % of its packets"));
+        let loss = self
+            .loss_percent
+            .map(|percent| format!("loses about {percent} % of its packets"));
         loss.or_else(|| self.slow.then(|| "is far slower than another link".into()))
     }
 }

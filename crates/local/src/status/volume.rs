@@ -103,5 +103,7 @@ pub fn path(volume: &str) -> PathBuf {
 /// # Errors
 /// Fails if the daemon does not reply in time, or if the reply is invalid.
 pub fn query(volume: &str, timeout: Duration) -> Result<VolumeStatus, ControlError> {
-    Ok(serde_json::from_str(&super::request(&path(volume), "hotspare-replicate", timeout)?.line()?)?)
+    Ok(serde_json::from_str(
+        &super::request(&path(volume), "hotspare-replicate", timeout)?.line()?,
+    )?)
 }

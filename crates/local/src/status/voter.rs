@@ -47,8 +47,15 @@ pub struct DuplicateNode {
 
 impl std::fmt::Display for DuplicateNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let DuplicateNode { node, admitted, refused } = self;
-        write!(f, "a second machine at {refused} has the key of {node} at {admitted} and is refused; shut it down")
+        let DuplicateNode {
+            node,
+            admitted,
+            refused,
+        } = self;
+        write!(
+            f,
+            "a second machine at {refused} has the key of {node} at {admitted} and is refused; shut it down"
+        )
     }
 }
 
@@ -63,13 +70,16 @@ impl ClusterStatus {
     #[must_use]
     pub fn quorum_disk_problem(&self, name: &str) -> Option<String> {
         let Some(disk) = self.quorum_disk(name) else {
-            return Some(format!("hotspare-quorum-disk@{name}.service is not running or is waiting for the device"));
+            return Some(format!(
+                "hotspare-quorum-disk@{name}.service is not running or is waiting for the device"
+            ));
         };
         disk.groups.iter().find_map(|group| match &group.state {
             VotingState::Refused { refused } => Some(refused.clone()),
-            VotingState::Joining { .. } => {
-                Some(format!("it is joining {}, which needs both nodes and can take 66 s", group.name))
-            }
+            VotingState::Joining { .. } => Some(format!(
+                "it is joining {}, which needs both nodes and can take 66 s",
+                group.name
+            )),
             VotingState::Voting(_) => None,
         })
     }
@@ -98,7 +108,11 @@ impl VoterGroup {
     /// Returns the voter's record, if it is voting.
     #[must_use]
     pub fn record(&self) -> Option<&VoterRecord> {
-        if let VotingState::Voting(record) = &self.state { Some(record) } else { None }
+        if let VotingState::Voting(record) = &self.state {
+            Some(record)
+        } else {
+            None
+        }
     }
 }
 
@@ -179,5 +193,7 @@ pub fn query(cluster: &str, timeout: Duration) -> Result<Option<ClusterStatus>, 
     let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter")?;
     client.wait(timeout, || {})?;
     let clusters: Vec<ClusterStatus> = serde_json::from_str(&client.line()?)?;
-    Ok(clusters.into_iter().find(|status| status.cluster == cluster))
+    Ok(clusters
+        .into_iter()
+        .find(|status| status.cluster == cluster))
 }

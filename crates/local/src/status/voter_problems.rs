@@ -18,9 +18,17 @@ impl VoterProblems {
     }
 
     /// Returns the recent problems by the voter's name.
-    pub fn current<'a>(&self, now: Timestamp, name: impl Fn(NodeId) -> &'a str) -> BTreeMap<String, Vec<Reason>> {
-        let recent =
-            self.0.iter().filter(|(_, (at, reasons))| !reasons.is_empty() && now.longest_since(*at) < LIFETIME);
-        recent.map(|(voter, (_, reasons))| (name(*voter).to_owned(), reasons.clone())).collect()
+    pub fn current<'a>(
+        &self,
+        now: Timestamp,
+        name: impl Fn(NodeId) -> &'a str,
+    ) -> BTreeMap<String, Vec<Reason>> {
+        let recent = self
+            .0
+            .iter()
+            .filter(|(_, (at, reasons))| !reasons.is_empty() && now.longest_since(*at) < LIFETIME);
+        recent
+            .map(|(voter, (_, reasons))| (name(*voter).to_owned(), reasons.clone()))
+            .collect()
     }
 }

@@ -14,11 +14,23 @@ fn with_async_peer() -> Harness {
 }
 
 fn durable(tag: u64) -> Request {
-    Request { op: Op::Write { what: WriteKind::Data, durable: true }, range: range(1 << 20, 4096), tag }
+    Request {
+        op: Op::Write {
+            what: WriteKind::Data,
+            durable: true,
+        },
+        range: range(1 << 20, 4096),
+        tag,
+    }
 }
 
 fn begun(harness: &Harness) -> Vec<DiskTask> {
-    harness.stalled_tasks.iter().filter(|(node, ..)| *node == B).map(|(.., task)| *task).collect()
+    harness
+        .stalled_tasks
+        .iter()
+        .filter(|(node, ..)| *node == B)
+        .map(|(.., task)| *task)
+        .collect()
 }
 
 #[test]
@@ -34,7 +46,9 @@ fn an_asynchronous_replica_never_delays_writes_or_joins_the_set() {
     harness.run(3000);
     assert_eq!(harness.completed.last(), Some(&(4, true)));
     assert_eq!(harness.requested_sets, []);
-    assert!(!harness.happened(|event| matches!(event, Event::Frozen { .. } | Event::Dropped { .. })));
+    assert!(
+        !harness.happened(|event| matches!(event, Event::Frozen { .. } | Event::Dropped { .. }))
+    );
 }
 
 #[test]
@@ -44,10 +58,19 @@ fn a_flush_is_a_barrier() {
     harness.tasks.clear();
     harness.submit(write(1));
     harness.submit(flush(2));
-    harness.submit(Request { range: range(1 << 20, 4096), ..write(3) });
+    harness.submit(Request {
+        range: range(1 << 20, 4096),
+        ..write(3)
+    });
     assert_eq!(harness.completed.len(), 3, "the primary does not wait");
     assert!(
-        matches!(begun(&harness)[..], [DiskTask::Write { range: Range { at: 4096, .. }, .. }]),
+        matches!(
+            begun(&harness)[..],
+            [DiskTask::Write {
+                range: Range { at: 4096, .. },
+                ..
+            }]
+        ),
         "{:?}",
         begun(&harness)
     );
@@ -56,13 +79,22 @@ fn a_flush_is_a_barrier() {
         harness.stalled.insert(B);
     };
     step(&mut harness);
-    let flushed = harness.tasks.iter().position(|task| *task == (B, DiskTask::Flush)).expect("it was flushed");
+    let flushed = harness
+        .tasks
+        .iter()
+        .position(|task| *task == (B, DiskTask::Flush))
+        .expect("it was flushed");
     let second = |(node, task): &(NodeId, DiskTask)| {
-        *node == B && matches!(task, DiskTask::Write { range: Range { at, .. }, .. } if *at == 1 << 20)
+        *node == B
+            && matches!(task, DiskTask::Write { range: Range { at, .. }, .. } if *at == 1 << 20)
     };
     step(&mut harness);
     step(&mut harness);
-    let written = harness.tasks.iter().position(second).expect("it was written");
+    let written = harness
+        .tasks
+        .iter()
+        .position(second)
+        .expect("it was written");
     assert!(flushed < written, "{:?}", harness.tasks);
 }
 
@@ -85,7 +117,8 @@ fn a_lagging_replica_is_disconnected_and_resynced_later() {
         harness.submit(write(tag)); // 4 KiB each, and 1 MiB is allowed
     }
     assert_eq!(harness.completed.len(), 299, "no request was delayed");
-    let bytes = |event: &Event| matches!(event, Event::LagExceeded { peer: B, lag } if lag.bytes > 1 << 20);
+    let bytes =
+        |event: &Event| matches!(event, Event::LagExceeded { peer: B, lag } if lag.bytes > 1 << 20);
     assert!(harness.happened(bytes) && !harness.connected);
     harness.events.clear();
     harness.release(B);
@@ -96,9 +129,21 @@ fn a_lagging_replica_is_disconnected_and_resynced_later() {
     harness.stalled.insert(B);
     harness.submit(write(400));
     harness.run(9000);
-    assert_eq!(harness.copies[&A].lags(), [(B, Lag { bytes: 4096, span: Duration::from_secs(9) })]);
+    assert_eq!(
+        harness.copies[&A].lags(),
+        [(
+            B,
+            Lag {
+                bytes: 4096,
+                span: Duration::from_secs(9)
+            }
+        )]
+    );
     harness.run(1100);
-    assert!(harness.happened(|event| matches!(event, Event::LagExceeded { lag, .. } if lag.bytes == 4096)));
+    assert!(
+        harness
+            .happened(|event| matches!(event, Event::LagExceeded { lag, .. } if lag.bytes == 4096))
+    );
 }
 
 #[test]
@@ -127,8 +172,15 @@ fn a_former_member_gets_a_new_asynchronous_session() {
     assert!(!harness.connected, "the session restarts in the new mode");
     harness.connect();
     assert!(matches!(
-        harness.sent.iter().rev().find(|sent| matches!(sent, ToReplica::Hello { .. })),
-        Some(ToReplica::Hello { terms: SessionMode::Asynchronous, .. })
+        harness
+            .sent
+            .iter()
+            .rev()
+            .find(|sent| matches!(sent, ToReplica::Hello { .. })),
+        Some(ToReplica::Hello {
+            terms: SessionMode::Asynchronous,
+            ..
+        })
     ));
     assert!(harness.copies[&A].is_joined(B));
 }

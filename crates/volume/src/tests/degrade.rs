@@ -20,9 +20,17 @@ fn writes_are_suspended_until_the_voters_remove_a_lost_replica() {
     harness.run(200);
     assert_eq!(harness.requested_sets, [set(&[A])]);
     harness.sets(1, &[A, B], &[A, B]);
-    assert_eq!(harness.completed.len(), 2, "the request is not confirmed yet");
+    assert_eq!(
+        harness.completed.len(),
+        2,
+        "the request is not confirmed yet"
+    );
     harness.run(1100);
-    assert_eq!(harness.requested_sets, [set(&[A]), set(&[A])], "the request is retried");
+    assert_eq!(
+        harness.requested_sets,
+        [set(&[A]), set(&[A])],
+        "the request is retried"
+    );
     harness.sets(1, &[A], &[A]);
     assert_eq!(harness.completed, [(1, true), (3, true), (2, true)]);
     assert!(harness.happened(|event| *event == Event::Dropped { peer: B }));
@@ -46,30 +54,49 @@ fn a_replica_that_returns_in_time_stays_in_the_set() {
     harness.completed.sort_unstable();
     assert_eq!(harness.completed, [(1, true), (2, true)]);
     assert_eq!(harness.requested_sets, []);
-    let copied = harness.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. })).count();
+    let copied = harness
+        .sent
+        .iter()
+        .filter(|message| matches!(message, ToReplica::Copy { .. }))
+        .count();
     assert_eq!(copied, 1, "only the missed block is copied");
 }
 
 #[test]
 fn matching_blocks_are_skipped_and_mismatches_reduce_comparisons() {
-    let mut harness =
-        Harness::new(replica(A, B, |_| {}), replica(B, A, |block| (block.generation, block.consistent) = (0, false)));
+    let mut harness = Harness::new(
+        replica(A, B, |_| {}),
+        replica(B, A, |block| {
+            (block.generation, block.consistent) = (0, false)
+        }),
+    );
     let blocks = SIZE / 65536;
-    harness.differing.extend((20..40).map(|block| (B, block * 65536)));
+    harness
+        .differing
+        .extend((20..40).map(|block| (B, block * 65536)));
     harness.promote(A, 1);
     harness.sets(1, &[A], &[A]);
     harness.connect();
     harness.run(200);
     assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().consistent);
-    let count = |like: fn(&ToReplica) -> bool| harness.sent.iter().filter(|message| like(message)).count() as u64;
+    let count = |like: fn(&ToReplica) -> bool| {
+        harness.sent.iter().filter(|message| like(message)).count() as u64
+    };
     let (sent, asked) = (
         count(|message| matches!(message, ToReplica::Copy { .. })),
         count(|message| matches!(message, ToReplica::Check { .. })),
     );
-    assert!(sent >= 20 && sent < blocks - 20, "{sent} of {blocks} blocks were sent, and 20 differ");
+    assert!(
+        sent >= 20 && sent < blocks - 20,
+        "{sent} of {blocks} blocks were sent, and 20 differ"
+    );
     assert!(asked < blocks - 10, "{asked} blocks were compared");
-    let differing =
-        |at: u64| harness.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == at));
+    let differing = |at: u64| {
+        harness
+            .sent
+            .iter()
+            .any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == at))
+    };
     assert!((20..40).all(|block| differing(block * 65536)));
 }
 
@@ -80,27 +107,53 @@ fn a_removed_replica_rejoins_after_resync_and_flush() {
     harness.run(2200);
     harness.sets(1, &[A], &[A]);
     harness.submit(write(1));
-    harness.submit(Request { range: range(1 << 20, 65536 * 3), ..write(2) });
+    harness.submit(Request {
+        range: range(1 << 20, 65536 * 3),
+        ..write(2)
+    });
     assert_eq!(harness.completed.len(), 2);
     harness.requested_sets.clear();
     harness.stalled.insert(B);
     harness.connect();
-    assert!(!harness.copies[&B].status().consistent, "the resync target is inconsistent");
+    assert!(
+        !harness.copies[&B].status().consistent,
+        "the resync target is inconsistent"
+    );
     assert_eq!(harness.requested_sets, []);
     harness.submit(write(3));
-    assert_eq!(harness.completed.last(), Some(&(3, true)), "B is not in sync yet");
+    assert_eq!(
+        harness.completed.last(),
+        Some(&(3, true)),
+        "B is not in sync yet"
+    );
     harness.release(B);
     assert!(harness.copies[&B].status().consistent && harness.copies[&A].is_joined(B));
     assert_eq!(harness.requested_sets, [set(&[A, B])]);
     harness.stalled.insert(B);
     harness.submit(write(4));
-    assert_eq!(harness.completed.last(), Some(&(3, true)), "writes wait for B as soon as it is requested (D4)");
+    assert_eq!(
+        harness.completed.last(),
+        Some(&(3, true)),
+        "writes wait for B as soon as it is requested (D4)"
+    );
     harness.release(B);
     assert_eq!(harness.completed.last(), Some(&(4, true)));
-    assert_eq!(harness.copies[&A].status().peers[0].2, 65536, "only the write that is not flushed yet is marked");
+    assert_eq!(
+        harness.copies[&A].status().peers[0].2,
+        65536,
+        "only the write that is not flushed yet is marked"
+    );
     harness.run(1200);
-    assert_eq!(harness.copies[&A].status().peers[0].2, 0, "the periodic flush clears the bit");
-    assert_eq!(harness.copies[&B].status().peers[0].2, 0, "B clears its bit too");
+    assert_eq!(
+        harness.copies[&A].status().peers[0].2,
+        0,
+        "the periodic flush clears the bit"
+    );
+    assert_eq!(
+        harness.copies[&B].status().peers[0].2,
+        0,
+        "B clears its bit too"
+    );
 }
 
 #[test]
@@ -109,10 +162,17 @@ fn an_unresponsive_replica_is_disconnected() {
     harness.stalled.insert(B);
     harness.submit(write(1));
     harness.run(1000);
-    assert_eq!(harness.copies[&A].status().waits_for, Some((B, Duration::from_secs(1))));
+    assert_eq!(
+        harness.copies[&A].status().waits_for,
+        Some((B, Duration::from_secs(1)))
+    );
     harness.run(1100);
     assert!(harness.happened(|event| *event == Event::TooSlow { peer: B }));
-    assert_eq!(harness.requested_sets, [set(&[A])], "a silent link failure costs only one grace period");
+    assert_eq!(
+        harness.requested_sets,
+        [set(&[A])],
+        "a silent link failure costs only one grace period"
+    );
     assert!(!harness.connected);
     harness.run(2100);
     assert_eq!(harness.requested_sets.first(), Some(&set(&[A])));
@@ -137,7 +197,10 @@ fn a_takeover_drops_an_unreachable_peer_at_once_and_takes_it_back() {
     harness.promote(A, 2);
     harness.sets(2, &[A, B], &[A, B]);
     assert_eq!(harness.requested_sets, [set(&[A])]);
-    assert!(!harness.copies[&A].status().serving, "the voters have not confirmed the request");
+    assert!(
+        !harness.copies[&A].status().serving,
+        "the voters have not confirmed the request"
+    );
     harness.sets(2, &[A], &[A]);
     assert!(harness.copies[&A].status().serving);
     harness.connect();
@@ -168,7 +231,10 @@ fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
     harness.run(200);
     assert!(harness.happened(|event| matches!(event, Event::DiskHangs { sealed: true, .. })));
     assert_eq!(harness.completed, [(1, false)]);
-    assert!(!harness.copies[&A].promotability().1, "a hung replica is not promotable");
+    assert!(
+        !harness.copies[&A].promotability().1,
+        "a hung replica is not promotable"
+    );
     harness.release(A);
     assert!(harness.copies[&A].promotability().1);
 
@@ -193,16 +259,33 @@ fn a_withdrawn_request_applies_until_it_is_processed() {
     harness.sets(1, &[A], &[A]);
     harness.connect();
     harness.run(200);
-    assert_eq!(harness.requested_sets, [set(&[A]), set(&[A, B])], "B is up to date again");
+    assert_eq!(
+        harness.requested_sets,
+        [set(&[A]), set(&[A, B])],
+        "B is up to date again"
+    );
     harness.disconnect();
     harness.run(2100);
     assert_eq!(harness.requested_sets.last(), Some(&set(&[A])));
     harness.submit(write(1));
-    let reported = |set_request| Input::AckSet { epoch: Epoch(1), set_request, acks: set(&[A]), chosen: set(&[A]) };
-    let [.., before, joins, leaves] = harness.request_numbers[..] else { panic!("expected at least three requests") };
-    assert_eq!(harness.requested_sets[harness.requested_sets.len() - 2], set(&[A, B]));
+    let reported = |set_request| Input::AckSet {
+        epoch: Epoch(1),
+        set_request,
+        acks: set(&[A]),
+        chosen: set(&[A]),
+    };
+    let [.., before, joins, leaves] = harness.request_numbers[..] else {
+        panic!("expected at least three requests")
+    };
+    assert_eq!(
+        harness.requested_sets[harness.requested_sets.len() - 2],
+        set(&[A, B])
+    );
     harness.input(A, reported(before));
-    assert!(harness.completed.is_empty(), "both requests are still in flight");
+    assert!(
+        harness.completed.is_empty(),
+        "both requests are still in flight"
+    );
     harness.input(A, reported(joins));
     assert!(leaves > joins);
     assert_eq!(harness.completed, [(1, true)]);

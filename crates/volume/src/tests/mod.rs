@@ -30,15 +30,30 @@ fn range(at: u64, len: u64) -> Range {
 }
 
 fn write(tag: u64) -> Request {
-    Request { tag, op: Op::Write { what: WriteKind::Data, durable: false }, range: range(4096, 4096) }
+    Request {
+        tag,
+        op: Op::Write {
+            what: WriteKind::Data,
+            durable: false,
+        },
+        range: range(4096, 4096),
+    }
 }
 
 fn flush(tag: u64) -> Request {
-    Request { tag, op: Op::Flush, range: range(0, 0) }
+    Request {
+        tag,
+        op: Op::Flush,
+        range: range(0, 0),
+    }
 }
 
 fn read(tag: u64) -> Request {
-    Request { tag, op: Op::Read, range: range(0, 512) }
+    Request {
+        tag,
+        op: Op::Read,
+        range: range(0, 512),
+    }
 }
 
 /// Creates a clean replica, or a fully dirty one if `change` sets the generation to zero.
@@ -46,7 +61,12 @@ fn replica(me: NodeId, other: NodeId, change: impl Fn(&mut Superblock)) -> Volum
     replica_with_capacity(me, other, SIZE, change)
 }
 
-fn replica_with_capacity(me: NodeId, other: NodeId, room: u64, change: impl Fn(&mut Superblock)) -> Volume {
+fn replica_with_capacity(
+    me: NodeId,
+    other: NodeId,
+    room: u64,
+    change: impl Fn(&mut Superblock),
+) -> Volume {
     let mut peers = [NodeId::default(); PEERS_MAX];
     peers[0] = other;
     let min_epoch = Epoch(0);
@@ -64,10 +84,16 @@ fn replica_with_capacity(me: NodeId, other: NodeId, room: u64, change: impl Fn(&
     };
     // The replicas were in sync before and know each other's marks.
     block.history.starts.enter(100 + me.0);
-    block.history.known[0] = HistoryMark { epoch: min_epoch, number: 1, start: 100 + other.0 };
+    block.history.known[0] = HistoryMark {
+        epoch: min_epoch,
+        number: 1,
+        start: 100 + other.0,
+    };
     change(&mut block);
     let clean = block.generation != 0;
-    let bits = DirtyBitmaps::new(block.geometry(room), 1, |_, _| clean.then(|| vec![0; layout::PAGE_WORDS]));
+    let bits = DirtyBitmaps::new(block.geometry(room), 1, |_, _| {
+        clean.then(|| vec![0; layout::PAGE_WORDS])
+    });
     Volume::new(config(vec![other]), Duration::ZERO, (1, block), bits)
 }
 
@@ -80,7 +106,10 @@ fn config(others: Vec<NodeId>) -> VolumeConfig {
         cool_after: Duration::from_secs(5),
         others,
         asynchronous: Vec::new(),
-        lag: Lag { bytes: 1 << 20, span: Duration::from_secs(10) },
+        lag: Lag {
+            bytes: 1 << 20,
+            span: Duration::from_secs(10),
+        },
         superblock_interval: Duration::from_secs(1),
         checkpoint_interval: Duration::from_secs(16),
         incarnation: 1,
@@ -154,16 +183,26 @@ impl Harness {
     }
 
     fn input(&mut self, node: NodeId, input: Input) {
-        let commands = self.copies.get_mut(&node).expect("a copy").handle(self.now, input);
-        self.queue.extend(commands.into_iter().map(|command| (node, command)));
+        let commands = self
+            .copies
+            .get_mut(&node)
+            .expect("a copy")
+            .handle(self.now, input);
+        self.queue
+            .extend(commands.into_iter().map(|command| (node, command)));
         while let Some((node, command)) = self.queue.pop_front() {
             self.execute(node, command);
         }
     }
 
     fn feed(&mut self, node: NodeId, input: Input) {
-        let commands = self.copies.get_mut(&node).expect("a copy").handle(self.now, input);
-        self.queue.extend(commands.into_iter().map(|command| (node, command)));
+        let commands = self
+            .copies
+            .get_mut(&node)
+            .expect("a copy")
+            .handle(self.now, input);
+        self.queue
+            .extend(commands.into_iter().map(|command| (node, command)));
     }
 
     fn execute(&mut self, node: NodeId, command: Command) {
@@ -182,24 +221,61 @@ impl Harness {
                 Some((of, stalled_tasks)) if *of == node => stalled_tasks.push(id),
                 _ => self.feed(node, Input::Done { id, ok }),
             },
-            Command::ToReplica { peer, session, message, .. } => {
+            Command::ToReplica {
+                peer,
+                session,
+                message,
+                ..
+            } => {
                 self.sent.push(message.clone());
                 if self.connected {
-                    self.feed(peer, Input::FromPrimary { peer: node, session, message, bytes: 0 });
+                    self.feed(
+                        peer,
+                        Input::FromPrimary {
+                            peer: node,
+                            session,
+                            message,
+                            bytes: 0,
+                        },
+                    );
                 }
             }
-            Command::ToPrimary { peer, session, message } if self.connected => {
-                self.feed(peer, Input::FromReplica { peer: node, session, message });
+            Command::ToPrimary {
+                peer,
+                session,
+                message,
+            } if self.connected => {
+                self.feed(
+                    peer,
+                    Input::FromReplica {
+                        peer: node,
+                        session,
+                        message,
+                    },
+                );
             }
             Command::ToPrimary { .. } => {}
             Command::Close { .. } => self.disconnect(),
             Command::Complete { tag, ok } => self.completed.push((tag, ok)),
-            Command::RequestInSync { epoch, set_request, set, noted } => {
+            Command::RequestInSync {
+                epoch,
+                set_request,
+                set,
+                noted,
+            } => {
                 let updates = std::mem::replace(&mut self.noted, noted) != noted;
                 match self.reported {
                     // Only the checkpoint has changed, which the voters accept immediately.
                     Some((acks, chosen)) if updates && set == chosen => {
-                        self.feed(node, Input::AckSet { epoch, set_request: u64::MAX, acks, chosen });
+                        self.feed(
+                            node,
+                            Input::AckSet {
+                                epoch,
+                                set_request: u64::MAX,
+                                acks,
+                                chosen,
+                            },
+                        );
                     }
                     _ if updates && self.requested_sets.last() == Some(&set) => {} // A repeated request with a new checkpoint.
                     _ => {
@@ -209,7 +285,9 @@ impl Harness {
                 }
             }
             Command::Record { index, value } => {
-                self.records.entry(node).or_insert_with(|| vec![0; crate::recovery::RECORD_WORDS])[index] = value;
+                self.records
+                    .entry(node)
+                    .or_insert_with(|| vec![0; crate::recovery::RECORD_WORDS])[index] = value;
             }
             Command::Journal(event) => self.events.push((node, event)),
         }
@@ -219,9 +297,10 @@ impl Harness {
     fn done(&self, node: NodeId, id: u64, task: DiskTask) -> Input {
         let ok = !self.failing.contains(&node);
         match task {
-            DiskTask::Digest { range } if ok => {
-                Input::Digested { id, digest: [u8::from(self.differing.contains(&(node, range.at))); 32] }
-            }
+            DiskTask::Digest { range } if ok => Input::Digested {
+                id,
+                digest: [u8::from(self.differing.contains(&(node, range.at))); 32],
+            },
             _ => Input::Done { id, ok },
         }
     }
@@ -230,8 +309,22 @@ impl Harness {
         self.session += 1;
         self.connected = true;
         let session = self.session;
-        self.feed(A, Input::Connected { peer: B, session, counts: self.counts }); // Notify both before delivering messages.
-        self.input(B, Input::Connected { peer: A, session, counts: self.counts });
+        self.feed(
+            A,
+            Input::Connected {
+                peer: B,
+                session,
+                counts: self.counts,
+            },
+        ); // Notify both before delivering messages.
+        self.input(
+            B,
+            Input::Connected {
+                peer: A,
+                session,
+                counts: self.counts,
+            },
+        );
     }
 
     fn disconnect(&mut self) {
@@ -245,16 +338,33 @@ impl Harness {
     fn promote(&mut self, node: NodeId, epoch: u64) {
         self.input(
             node,
-            Input::Promote { epoch: Epoch(epoch), generation: GENERATION, alone: false, noted: Checkpoint::default() },
+            Input::Promote {
+                epoch: Epoch(epoch),
+                generation: GENERATION,
+                alone: false,
+                noted: Checkpoint::default(),
+            },
         );
     }
 
     fn sets(&mut self, epoch: u64, acks: &[NodeId], chosen: &[NodeId]) {
         let set = |nodes: &[NodeId]| NodeSet::from_nodes(nodes.iter().copied()).expect("few");
-        let node = if self.copies[&A].status().primary == Some(Epoch(epoch)) { A } else { B };
+        let node = if self.copies[&A].status().primary == Some(Epoch(epoch)) {
+            A
+        } else {
+            B
+        };
         let (acks, chosen) = (set(acks), set(chosen));
         self.reported = Some((acks, chosen));
-        self.input(node, Input::AckSet { epoch: Epoch(epoch), set_request: u64::MAX, acks, chosen });
+        self.input(
+            node,
+            Input::AckSet {
+                epoch: Epoch(epoch),
+                set_request: u64::MAX,
+                acks,
+                chosen,
+            },
+        );
     }
 
     /// Returns a snapshot of the superblock of `node`.
@@ -266,8 +376,12 @@ impl Harness {
     fn restart(&mut self, node: NodeId, image: (u64, Superblock)) {
         let old = &self.copies[&node];
         let bits = DirtyBitmaps::new(old.shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
-        let config = VolumeConfig { incarnation: old.config.incarnation + 1, ..old.config.clone() };
-        self.copies.insert(node, Volume::new(config, Duration::ZERO, image, bits));
+        let config = VolumeConfig {
+            incarnation: old.config.incarnation + 1,
+            ..old.config.clone()
+        };
+        self.copies
+            .insert(node, Volume::new(config, Duration::ZERO, image, bits));
     }
 
     fn submit(&mut self, request: Request) {
@@ -286,7 +400,10 @@ impl Harness {
     /// Completes the stalled disk tasks of `node`.
     fn release(&mut self, node: NodeId) {
         self.stalled.remove(&node);
-        let (due, rest) = self.stalled_tasks.drain(..).partition(|(of, ..)| *of == node);
+        let (due, rest) = self
+            .stalled_tasks
+            .drain(..)
+            .partition(|(of, ..)| *of == node);
         self.stalled_tasks = rest;
         for (node, id, task) in Vec::from(due) {
             let done = self.done(node, id, task);
@@ -295,7 +412,11 @@ impl Harness {
     }
 
     fn last_event(&self, node: NodeId) -> Option<Event> {
-        self.events.iter().rev().find(|(of, _)| *of == node).map(|(_, event)| *event)
+        self.events
+            .iter()
+            .rev()
+            .find(|(of, _)| *of == node)
+            .map(|(_, event)| *event)
     }
 
     fn happened(&self, like: impl Fn(&Event) -> bool) -> bool {

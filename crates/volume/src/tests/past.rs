@@ -23,7 +23,10 @@ fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
     harness.disconnect();
     harness.restart(B, harness.image(B));
     harness.connect();
-    assert!(harness.copies[&A].is_joined(B), "a plain restart is not a rollback");
+    assert!(
+        harness.copies[&A].is_joined(B),
+        "a plain restart is not a rollback"
+    );
     harness.disconnect();
     harness.restart(B, image);
     harness.differing.insert((B, 7 * 65536)); // A block differs without being dirty.
@@ -32,10 +35,18 @@ fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
     assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
     assert_eq!(harness.copies[&B].promotability(), (false, false));
     harness.run(100);
-    assert_eq!(harness.requested_sets, [set(&[A])], "B gets no grace period");
+    assert_eq!(
+        harness.requested_sets,
+        [set(&[A])],
+        "B gets no grace period"
+    );
     harness.sets(1, &[A], &[A]);
     harness.run(1000);
-    let looked_at = harness.sent.iter().filter(|message| matches!(message, ToReplica::Check { .. })).count();
+    let looked_at = harness
+        .sent
+        .iter()
+        .filter(|message| matches!(message, ToReplica::Check { .. }))
+        .count();
     assert_eq!(looked_at as u64, SIZE / 65536, "every block is compared");
     let copied = |message: &&ToReplica| matches!(message, ToReplica::Copy { range, .. } if range.at == 7 * 65536);
     assert_eq!(harness.sent.iter().filter(copied).count(), 1);
@@ -83,7 +94,10 @@ fn a_primary_that_was_restored_with_its_memory_steps_down() {
     assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
     let status = harness.copies[&B].status();
     assert!(status.shut_down && !status.serving && !status.consistent);
-    assert!(harness.copies[&A].promotability().1, "the peer is still promotable");
+    assert!(
+        harness.copies[&A].promotability().1,
+        "the peer is still promotable"
+    );
 }
 
 #[test]
@@ -101,7 +115,10 @@ fn a_connected_peer_without_heartbeats_exposes_a_restored_primary_before_it_is_d
     harness.sets(2, &[A, B], &[A, B]);
     harness.run(300);
     assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
-    assert!(!harness.requested_sets.contains(&set(&[B])), "the only current replica stays in the in-sync set");
+    assert!(
+        !harness.requested_sets.contains(&set(&[B])),
+        "the only current replica stays in the in-sync set"
+    );
 }
 
 #[test]
@@ -131,7 +148,10 @@ fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     assert!(harness.happened(|event| *event == Event::RolledBack { by: B }));
     let a = harness.copies[&A].status();
     assert!(a.shut_down && !a.serving && !a.consistent);
-    assert!(harness.copies[&B].promotability().1, "the peer is still promotable");
+    assert!(
+        harness.copies[&B].promotability().1,
+        "the peer is still promotable"
+    );
 }
 
 #[test]
@@ -147,15 +167,32 @@ fn a_lone_restored_replica_is_detected_by_the_checkpoint() {
     let good = harness.image(A);
     harness.restart(A, image);
     let epoch = Epoch(2);
-    let promote = |noted| Input::Promote { epoch, generation: GENERATION, alone: false, noted };
+    let promote = |noted| Input::Promote {
+        epoch,
+        generation: GENERATION,
+        alone: false,
+        noted,
+    };
     harness.input(A, promote(noted));
-    assert_eq!(harness.last_event(A), Some(Event::PromotionRefused { epoch, why: PromotionError::RolledBack }));
+    assert_eq!(
+        harness.last_event(A),
+        Some(Event::PromotionRefused {
+            epoch,
+            why: PromotionError::RolledBack
+        })
+    );
     let (_, block) = harness.image(A);
-    assert!(!block.consistent && block.history.restored, "the rollback is recorded");
+    assert!(
+        !block.consistent && block.history.restored,
+        "the rollback is recorded"
+    );
     harness.input(A, promote(Checkpoint::default()));
     assert_eq!(
         harness.last_event(A),
-        Some(Event::PromotionRefused { epoch, why: PromotionError::RolledBack }),
+        Some(Event::PromotionRefused {
+            epoch,
+            why: PromotionError::RolledBack
+        }),
         "the refusal persists"
     );
     harness.restart(A, good);
@@ -175,7 +212,11 @@ fn checkpoints_keep_their_pace_after_a_restart_of_the_engine() {
     harness.promote(A, 1);
     harness.sets(1, &[A, B], &[A, B]);
     harness.run(70_000);
-    assert!(harness.noted.steps_in(epoch) >= 1_000_050, "{:?}", harness.noted);
+    assert!(
+        harness.noted.steps_in(epoch) >= 1_000_050,
+        "{:?}",
+        harness.noted
+    );
 }
 
 #[test]
@@ -188,7 +229,9 @@ fn a_checkpoint_waits_for_every_replica() {
     assert_eq!(harness.noted, first);
     assert!(!harness.copies[&A].is_checkpoint_complete());
     let (_, stalled_tasks) = harness.metadata.take().expect("set above");
-    stalled_tasks.into_iter().for_each(|id| harness.input(B, Input::Done { id, ok: true }));
+    stalled_tasks
+        .into_iter()
+        .for_each(|id| harness.input(B, Input::Done { id, ok: true }));
     assert!(harness.noted > first && harness.copies[&A].is_checkpoint_complete());
 }
 
@@ -209,11 +252,17 @@ fn a_peer_without_history_support_still_replicates() {
     for message in &harness.sent {
         match message {
             ToReplica::Hello { known, starts, .. } => {
-                assert_eq!((*known, *starts), (HistoryMark::default(), Incarnations::default()))
+                assert_eq!(
+                    (*known, *starts),
+                    (HistoryMark::default(), Incarnations::default())
+                )
             }
             ToReplica::Join { durable, .. } | ToReplica::Durable(durable) => {
                 assert!(
-                    durable.nodes.iter().all(|(.., mark)| *mark == HistoryMark::default())
+                    durable
+                        .nodes
+                        .iter()
+                        .all(|(.., mark)| *mark == HistoryMark::default())
                         && durable.noted == Checkpoint::default()
                 );
             }
@@ -230,8 +279,14 @@ fn a_peer_without_history_support_still_replicates() {
     image.1.history = History::default();
     harness.restart(B, image);
     harness.connect();
-    assert!(harness.copies[&A].is_joined(B) && !harness.happened(|event| matches!(event, Event::RolledBack { .. })));
-    assert_ne!(ReplicaProgress::default(), harness.copies[&B].replica_progress());
+    assert!(
+        harness.copies[&A].is_joined(B)
+            && !harness.happened(|event| matches!(event, Event::RolledBack { .. }))
+    );
+    assert_ne!(
+        ReplicaProgress::default(),
+        harness.copies[&B].replica_progress()
+    );
 }
 
 #[test]
@@ -241,7 +296,10 @@ fn a_write_waits_for_the_superblock_that_follows_its_intent() {
     harness.metadata = Some((A, Vec::new()));
     harness.submit(write(1));
     let wrote = |harness: &Harness| {
-        harness.tasks.iter().any(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. }))
+        harness
+            .tasks
+            .iter()
+            .any(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. }))
     };
     let mut orders = 0;
     while let Some(id) = harness
@@ -249,11 +307,17 @@ fn a_write_waits_for_the_superblock_that_follows_its_intent() {
         .as_mut()
         .and_then(|(_, stalled_tasks)| (!stalled_tasks.is_empty()).then(|| stalled_tasks.remove(0)))
     {
-        assert!(!wrote(&harness), "a rollback to this state would be undetectable");
+        assert!(
+            !wrote(&harness),
+            "a rollback to this state would be undetectable"
+        );
         orders += 1;
         harness.input(A, Input::Done { id, ok: true });
     }
-    assert!(wrote(&harness) && orders >= 2, "the page, then the superblock: {orders}");
+    assert!(
+        wrote(&harness) && orders >= 2,
+        "the page, then the superblock: {orders}"
+    );
 }
 
 #[test]
@@ -265,8 +329,15 @@ fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
         harness.run(70_000);
         harness.disconnect();
         harness.restart(A, image);
-        harness
-            .input(A, Input::Promote { epoch: Epoch(3), generation: GENERATION, alone: false, noted: harness.noted });
+        harness.input(
+            A,
+            Input::Promote {
+                epoch: Epoch(3),
+                generation: GENERATION,
+                alone: false,
+                noted: harness.noted,
+            },
+        );
         assert_eq!(harness.copies[&A].status().primary.is_some(), is_promoted);
     }
 }

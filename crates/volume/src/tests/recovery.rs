@@ -8,7 +8,10 @@ const BLOCK: u64 = 65536;
 const ALL: u64 = 64;
 
 fn write_block(block: u64) -> Request {
-    Request { range: range(block * BLOCK, 4096), ..write(block) }
+    Request {
+        range: range(block * BLOCK, 4096),
+        ..write(block)
+    }
 }
 
 /// Returns a pair that has completed writes to blocks 1 to 3, and has not flushed them.
@@ -31,8 +34,16 @@ fn crash_with(harness: &mut Harness, node: NodeId, change: impl Fn(&mut (u64, Su
     let mut image = harness.image(node);
     change(&mut image);
     let old = &harness.copies[&node];
-    let config = VolumeConfig { incarnation: old.config.incarnation + 1, ..old.config.clone() };
-    let mut volume = Volume::new(config, harness.now, image, DirtyBitmaps::new(old.shape, 1, |_, _| None));
+    let config = VolumeConfig {
+        incarnation: old.config.incarnation + 1,
+        ..old.config.clone()
+    };
+    let mut volume = Volume::new(
+        config,
+        harness.now,
+        image,
+        DirtyBitmaps::new(old.shape, 1, |_, _| None),
+    );
     volume.recover(&record);
     harness.copies.insert(node, volume);
     harness.stalled.remove(&node);
@@ -77,14 +88,32 @@ fn skipped_blocks_stay_dirty_until_both_sides_have_flushed() {
     crash(&mut harness, A);
     harness.stalled.insert(A);
     assert_eq!(resync(&mut harness, 1), 0);
-    assert_eq!((harness.copies[&A].marked(B, 0), harness.copies[&B].marked(A, 0)), (u64::MAX, 0b1110));
+    assert_eq!(
+        (
+            harness.copies[&A].marked(B, 0),
+            harness.copies[&B].marked(A, 0)
+        ),
+        (u64::MAX, 0b1110)
+    );
     harness.release(A);
-    assert_eq!((harness.copies[&A].marked(B, 0), harness.copies[&B].marked(A, 0)), (0, 0));
+    assert_eq!(
+        (
+            harness.copies[&A].marked(B, 0),
+            harness.copies[&B].marked(A, 0)
+        ),
+        (0, 0)
+    );
 }
 
 #[test]
 fn a_flush_with_an_unknown_outcome_adds_the_unflushed_writes() {
-    let fua = Request { op: Op::Write { what: WriteKind::Data, durable: true }, ..write_block(3) };
+    let fua = Request {
+        op: Op::Write {
+            what: WriteKind::Data,
+            durable: true,
+        },
+        ..write_block(3)
+    };
     for (node, request) in [(A, flush(7)), (B, flush(7)), (A, fua), (B, fua)] {
         let mut harness = busy();
         harness.stalled.insert(node);
@@ -104,10 +133,16 @@ fn a_missing_or_stale_record_causes_a_full_comparison() {
 
         let mut harness = busy();
         crash_with(&mut harness, node, |(sequence, _)| *sequence += 1);
-        assert_eq!(resync(&mut harness, 1), ALL, "another program wrote the superblock");
+        assert_eq!(
+            resync(&mut harness, 1),
+            ALL,
+            "another program wrote the superblock"
+        );
 
         let mut harness = busy();
-        crash_with(&mut harness, node, |(_, block)| _ = block.history.starts.enter(77));
+        crash_with(&mut harness, node, |(_, block)| {
+            _ = block.history.starts.enter(77)
+        });
         assert_eq!(resync(&mut harness, 1), ALL, "another engine ran");
 
         let mut harness = busy();

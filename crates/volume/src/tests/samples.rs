@@ -3,27 +3,47 @@
 use super::*;
 use crate::samples::Sample;
 
-const SHAPE: Geometry = Geometry { size: SIZE, block: 65536, page_extents: layout::PAGE_WORDS };
+const SHAPE: Geometry = Geometry {
+    size: SIZE,
+    block: 65536,
+    page_extents: layout::PAGE_WORDS,
+};
 
 /// Returns two in-sync replicas, of which A has external metadata.
 fn with_external_metadata() -> Harness {
     let mut harness = Harness::both();
-    harness.copies.get_mut(&A).unwrap().bits.samples.begin(Vec::new());
+    harness
+        .copies
+        .get_mut(&A)
+        .unwrap()
+        .bits
+        .samples
+        .begin(Vec::new());
     harness
 }
 
 fn samples(harness: &Harness) -> Vec<Range> {
     let bits = &harness.copies[&A].bits;
     let sheet = bits.page(7, 0, 0);
-    layout::read_samples(7, &bits.shape(), 0, &sheet).into_iter().map(|sample| sample.range).collect()
+    layout::read_samples(7, &bits.shape(), 0, &sheet)
+        .into_iter()
+        .map(|sample| sample.range)
+        .collect()
 }
 
 fn write_to(tag: u64, at: u64) -> Request {
-    Request { range: Range { at, len: 8192 }, ..write(tag) }
+    Request {
+        range: Range { at, len: 8192 },
+        ..write(tag)
+    }
 }
 
 fn writes(harness: &Harness) -> usize {
-    harness.tasks.iter().filter(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. })).count()
+    harness
+        .tasks
+        .iter()
+        .filter(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. }))
+        .count()
 }
 
 #[test]
@@ -41,7 +61,14 @@ fn flushed_idle_data_is_sampled() {
     harness.run(4000);
     assert_eq!(samples(&harness).len(), 1, "the range was overwritten");
     harness.run(4000);
-    assert_eq!(samples(&harness)[1], Range { at: 65536 - 512, len: 512 }, "a sample ends with its block");
+    assert_eq!(
+        samples(&harness)[1],
+        Range {
+            at: 65536 - 512,
+            len: 512
+        },
+        "a sample ends with its block"
+    );
 }
 
 #[test]
@@ -63,12 +90,19 @@ fn a_write_waits_until_its_sample_is_durably_removed() {
         .as_mut()
         .and_then(|(_, stalled_tasks)| (!stalled_tasks.is_empty()).then(|| stalled_tasks.remove(0)))
     {
-        assert_eq!(writes(&harness), 1, "a power failure would leave a stale sample");
+        assert_eq!(
+            writes(&harness),
+            1,
+            "a power failure would leave a stale sample"
+        );
         assert_eq!(samples(&harness), []);
         orders += 1;
         harness.input(A, Input::Done { id, ok: true });
     }
-    assert!(writes(&harness) == 3 && orders >= 2, "the page, then the superblock: {orders}");
+    assert!(
+        writes(&harness) == 3 && orders >= 2,
+        "the page, then the superblock: {orders}"
+    );
 }
 
 #[test]
@@ -89,7 +123,8 @@ fn quiescing_takes_a_sample_immediately_even_after_demotion() {
 
 /// Samples `range`, and optionally writes its page.
 fn sample(bits: &mut DirtyBitmaps, range: Range, on_disk: bool) {
-    bits.samples.write_completed(range, Duration::ZERO, &bits.shape());
+    bits.samples
+        .write_completed(range, Duration::ZERO, &bits.shape());
     bits.samples.flush_begins(1);
     bits.samples.ended(1, true);
     bits.samples.read(2);
@@ -101,19 +136,36 @@ fn sample(bits: &mut DirtyBitmaps, range: Range, on_disk: bool) {
 
 #[test]
 fn an_evicted_sample_applies_until_its_page_is_written() {
-    let shape = Geometry { size: 64 * 65536 * layout::PAGE_WORDS as u64, ..SHAPE };
-    assert_eq!(layout::spare_words(&shape, 0), 1, "all bits of the page are in use");
+    let shape = Geometry {
+        size: 64 * 65536 * layout::PAGE_WORDS as u64,
+        ..SHAPE
+    };
+    assert_eq!(
+        layout::spare_words(&shape, 0),
+        1,
+        "all bits of the page are in use"
+    );
     let clean = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
     let mut bits = clean.with_samples(Vec::new());
     let [first, second] = [0, 1 << 30].map(|at| Range { at, len: 4096 });
     sample(&mut bits, first, true);
     sample(&mut bits, second, false);
     let found = layout::read_samples(7, &shape, 0, &bits.page(7, 0, 0));
-    assert_eq!(found, [Sample { range: second, sum: 0x0707_0707 }]);
+    assert_eq!(
+        found,
+        [Sample {
+            range: second,
+            sum: 0x0707_0707
+        }]
+    );
     bits.enter(Range { at: 8192, len: 512 }, Duration::ZERO); // Make the extent hot.
     let due = bits.due();
-    assert!(!bits.are_durable(&bits.clone().enter(first, Duration::ZERO)), "the page on disk still has the first");
-    due.into_iter().for_each(|(page, version)| bits.written(page, version));
+    assert!(
+        !bits.are_durable(&bits.clone().enter(first, Duration::ZERO)),
+        "the page on disk still has the first"
+    );
+    due.into_iter()
+        .for_each(|(page, version)| bits.written(page, version));
     assert!(bits.enter(first, Duration::ZERO).is_empty());
     assert!(!bits.enter(second, Duration::ZERO).is_empty());
 }
@@ -122,10 +174,21 @@ fn an_evicted_sample_applies_until_its_page_is_written() {
 fn samples_are_a_compatible_extension_of_the_page() {
     let (at, words) = (|at| Range { at, len: 512 }, vec![5; SHAPE.extents()]);
     let plain = layout::page(7, 0, 0, words.iter().copied());
-    let samples = [at(512), Range { at: 65536, len: 4096 }, at(SIZE - 512)].map(|range| Sample { range, sum: 0 });
+    let samples = [
+        at(512),
+        Range {
+            at: 65536,
+            len: 4096,
+        },
+        at(SIZE - 512),
+    ]
+    .map(|range| Sample { range, sum: 0 });
     let sheet = layout::with_samples(plain.clone(), &SHAPE, 0, &samples);
     assert_eq!(layout::read_samples(7, &SHAPE, 0, &sheet), samples);
-    assert_eq!(layout::read_page(7, 0, 0, &sheet).unwrap()[..words.len()], words);
+    assert_eq!(
+        layout::read_page(7, 0, 0, &sheet).unwrap()[..words.len()],
+        words
+    );
     assert_eq!(layout::read_samples(7, &SHAPE, 0, &plain), []);
     let mut torn = sheet;
     torn[layout::METADATA_BLOCK - 1] ^= 1;

@@ -20,14 +20,33 @@ fn hello(epoch: u64) -> ToReplica {
 /// Returns B's replies to `message` in a new session with A.
 fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
     let mut harness = Harness::new(replica(A, B, |_| {}), b);
-    harness.input(B, Input::Connected { peer: A, session: 9, counts: false }); // History is tested separately.
+    harness.input(
+        B,
+        Input::Connected {
+            peer: A,
+            session: 9,
+            counts: false,
+        },
+    ); // History is tested separately.
     let mut reported = Vec::new();
-    let mut inputs = VecDeque::from([Input::FromPrimary { peer: A, session: 9, message, bytes: 0 }]);
+    let mut inputs = VecDeque::from([Input::FromPrimary {
+        peer: A,
+        session: 9,
+        message,
+        bytes: 0,
+    }]);
     while let Some(input) = inputs.pop_front() {
-        for command in harness.copies.get_mut(&B).unwrap().handle(harness.now, input) {
+        for command in harness
+            .copies
+            .get_mut(&B)
+            .unwrap()
+            .handle(harness.now, input)
+        {
             match command {
                 Command::ToPrimary { message, .. } => reported.push(message),
-                Command::Meta { id, .. } | Command::Disk { id, .. } => inputs.push_back(Input::Done { id, ok: true }),
+                Command::Meta { id, .. } | Command::Disk { id, .. } => {
+                    inputs.push_back(Input::Done { id, ok: true })
+                }
                 _ => {}
             }
         }
@@ -42,14 +61,35 @@ fn refused(why: SessionRefusal) -> Vec<ToPrimary> {
 #[test]
 fn invalid_sessions_are_refused() {
     let b = |change: fn(&mut Superblock)| replica(B, A, change);
-    assert!(matches!(answer(b(|_| {}), hello(1))[..], [ToPrimary::Welcome { .. }]));
-    assert_eq!(answer(b(|block| block.min_epoch = Epoch(2)), hello(1)), refused(SessionRefusal::LaterEpoch(Epoch(2))));
-    assert!(matches!(answer(b(|block| block.min_epoch = Epoch(1)), hello(1))[..], [ToPrimary::Welcome { .. }]));
-    assert_eq!(answer(b(|block| block.generation = 5), hello(1)), refused(SessionRefusal::OtherGeneration(5)));
-    assert_eq!(answer(b(|block| block.volume = 8), hello(1)), refused(SessionRefusal::OtherVolume));
+    assert!(matches!(
+        answer(b(|_| {}), hello(1))[..],
+        [ToPrimary::Welcome { .. }]
+    ));
+    assert_eq!(
+        answer(b(|block| block.min_epoch = Epoch(2)), hello(1)),
+        refused(SessionRefusal::LaterEpoch(Epoch(2)))
+    );
+    assert!(matches!(
+        answer(b(|block| block.min_epoch = Epoch(1)), hello(1))[..],
+        [ToPrimary::Welcome { .. }]
+    ));
+    assert_eq!(
+        answer(b(|block| block.generation = 5), hello(1)),
+        refused(SessionRefusal::OtherGeneration(5))
+    );
+    assert_eq!(
+        answer(b(|block| block.volume = 8), hello(1)),
+        refused(SessionRefusal::OtherVolume)
+    );
     let small = replica_with_capacity(B, A, SIZE / 2, |block| block.size = SIZE / 2);
-    assert_eq!(answer(small, hello(1)), refused(SessionRefusal::NoCapacity(SIZE / 2)));
-    assert_eq!(answer(b(|block| block.consistent = false), hello(1)), refused(SessionRefusal::Inconsistent));
+    assert_eq!(
+        answer(small, hello(1)),
+        refused(SessionRefusal::NoCapacity(SIZE / 2))
+    );
+    assert_eq!(
+        answer(b(|block| block.consistent = false), hello(1)),
+        refused(SessionRefusal::Inconsistent)
+    );
     assert_eq!(
         answer(b(|block| block.generation = 0), hello(1)),
         refused(SessionRefusal::OtherGeneration(0)),
@@ -65,12 +105,18 @@ fn invalid_sessions_are_refused() {
         starts: Incarnations::default(),
         sectors: None,
     };
-    let mut blank = answer(b(|block| (block.generation, block.consistent) = (0, false)), stranger);
+    let mut blank = answer(
+        b(|block| (block.generation, block.consistent) = (0, false)),
+        stranger,
+    );
     assert!(
         matches!(blank.pop(), Some(ToPrimary::Welcome { differs, .. }) if differs[0] == u64::MAX),
         "a new replica is fully dirty"
     );
-    assert!(answer(b(|_| {}), ToReplica::Flush { flush: 1 }).is_empty(), "before hello");
+    assert!(
+        answer(b(|_| {}), ToReplica::Flush { flush: 1 }).is_empty(),
+        "before hello"
+    );
 }
 
 #[test]
@@ -84,9 +130,18 @@ fn invalid_promotions_are_refused() {
         }
     };
     assert_eq!(refusal(|_| {}), None);
-    assert_eq!(refusal(|block| block.consistent = false), Some(PromotionError::Inconsistent));
-    assert_eq!(refusal(|block| block.min_epoch = Epoch(4)), Some(PromotionError::LaterEpoch(Epoch(4))));
-    assert_eq!(refusal(|block| block.generation = 5), Some(PromotionError::OtherGeneration(5)));
+    assert_eq!(
+        refusal(|block| block.consistent = false),
+        Some(PromotionError::Inconsistent)
+    );
+    assert_eq!(
+        refusal(|block| block.min_epoch = Epoch(4)),
+        Some(PromotionError::LaterEpoch(Epoch(4)))
+    );
+    assert_eq!(
+        refusal(|block| block.generation = 5),
+        Some(PromotionError::OtherGeneration(5))
+    );
     assert_eq!(
         refusal(|block| block.generation = 0),
         Some(PromotionError::OtherGeneration(0)),
@@ -100,21 +155,38 @@ fn invalid_promotions_are_refused() {
 
 #[test]
 fn newly_created_data_is_promoted_alone_and_never_overwritten() {
-    let mut harness =
-        Harness::new(replica(A, B, |block| block.generation = 0), replica(B, A, |block| block.generation = 0));
+    let mut harness = Harness::new(
+        replica(A, B, |block| block.generation = 0),
+        replica(B, A, |block| block.generation = 0),
+    );
     assert_eq!(harness.copies[&A].promotability(), (true, true));
     harness.connect();
     harness.input(
         A,
-        Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Checkpoint::default() },
+        Input::Promote {
+            epoch: Epoch(1),
+            generation: GENERATION,
+            alone: true,
+            noted: Checkpoint::default(),
+        },
     );
     assert_eq!(harness.copies[&A].status().generation, GENERATION);
     harness.sets(1, &[A], &[A]);
     harness.run(100);
     assert!(harness.copies[&A].status().serving);
-    let refused = Event::Refused { peer: B, why: SessionRefusal::OtherGeneration(0) };
-    assert!(harness.happened(|event| *event == refused), "B was also created with its own data");
-    assert_eq!(harness.copies[&B].promotability(), (true, true), "B's data is untouched");
+    let refused = Event::Refused {
+        peer: B,
+        why: SessionRefusal::OtherGeneration(0),
+    };
+    assert!(
+        harness.happened(|event| *event == refused),
+        "B was also created with its own data"
+    );
+    assert_eq!(
+        harness.copies[&B].promotability(),
+        (true, true),
+        "B's data is untouched"
+    );
 }
 
 #[test]
@@ -128,7 +200,10 @@ fn a_primary_stops_on_seeing_a_later_epoch() {
     assert!(harness.happened(|event| *event == Event::Deposed { by: Epoch(2) }));
     assert_eq!(harness.completed, [(1, false)]);
     harness.run(600);
-    assert!(!harness.copies[&B].is_joined(A), "A has not been demoted yet");
+    assert!(
+        !harness.copies[&B].is_joined(A),
+        "A has not been demoted yet"
+    );
     harness.input(A, Input::Demote);
     harness.run(600);
     assert!(harness.copies[&B].is_joined(A), "the retry succeeds");
@@ -153,15 +228,38 @@ fn unknown_nodes_and_old_sessions_are_ignored() {
     harness.stalled.insert(B);
     harness.submit(write(1));
     let (session, message) = (harness.session - 1, ToPrimary::Wrote { number: 1 });
-    harness.input(A, Input::FromReplica { peer: B, session, message: message.clone() });
-    harness.input(A, Input::FromReplica { peer: NodeId(99), session: harness.session, message });
+    harness.input(
+        A,
+        Input::FromReplica {
+            peer: B,
+            session,
+            message: message.clone(),
+        },
+    );
+    harness.input(
+        A,
+        Input::FromReplica {
+            peer: NodeId(99),
+            session: harness.session,
+            message,
+        },
+    );
     assert_eq!(harness.completed, []);
-    let commands = harness
-        .copies
-        .get_mut(&A)
-        .unwrap()
-        .handle(harness.now, Input::Connected { peer: NodeId(99), session: 50, counts: true });
-    assert_eq!(commands, [Command::Close { peer: NodeId(99), session: 50 }]);
+    let commands = harness.copies.get_mut(&A).unwrap().handle(
+        harness.now,
+        Input::Connected {
+            peer: NodeId(99),
+            session: 50,
+            counts: true,
+        },
+    );
+    assert_eq!(
+        commands,
+        [Command::Close {
+            peer: NodeId(99),
+            session: 50
+        }]
+    );
 }
 
 #[test]
@@ -171,7 +269,12 @@ fn a_cancelled_promotion_does_not_complete_later() {
         let now = Duration::from_secs(1);
         let asked = volume.handle(
             now,
-            Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: false, noted: Checkpoint::default() },
+            Input::Promote {
+                epoch: Epoch(1),
+                generation: GENERATION,
+                alone: false,
+                noted: Checkpoint::default(),
+            },
         );
         let saves = asked.iter().filter_map(|command| match command {
             Command::Meta { id, .. } => Some(*id),
@@ -190,10 +293,16 @@ fn a_cancelled_promotion_does_not_complete_later() {
 #[test]
 fn sector_sizes_are_learned_and_never_erased() {
     let (large, small) = (SectorSizes::new(4096, 4096), SectorSizes::new(512, 512));
-    for (reported, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)]
-    {
-        let mut harness =
-            Harness::new(replica(A, B, |block| block.sectors = reported), replica(B, A, |block| block.sectors = had));
+    for (reported, had, has) in [
+        (large, None, large),
+        (small, large, small),
+        (None, large, large),
+        (None, None, None),
+    ] {
+        let mut harness = Harness::new(
+            replica(A, B, |block| block.sectors = reported),
+            replica(B, A, |block| block.sectors = had),
+        );
         harness.connect();
         harness.promote(A, 1);
         harness.sets(1, &[A, B], &[A, B]);
@@ -204,25 +313,40 @@ fn sector_sizes_are_learned_and_never_erased() {
 
 #[test]
 fn discarded_blocks_are_not_resynced() {
-    let blank = replica(B, A, |block| (block.generation, block.consistent) = (0, false));
+    let blank = replica(B, A, |block| {
+        (block.generation, block.consistent) = (0, false)
+    });
     let mut harness = Harness::new(replica(A, B, |_| {}), blank);
     harness.promote(A, 1);
     harness.sets(1, &[A], &[A]);
     harness.stalled.insert(B);
     harness.input(A, Input::Request(read(1))); // an active client limits the resync to one block at a time
     harness.connect();
-    let op = Op::Write { what: WriteKind::Discard, durable: false };
-    harness.submit(Request { tag: 2, op, range: range(0, SIZE) });
+    let op = Op::Write {
+        what: WriteKind::Discard,
+        durable: false,
+    };
+    harness.submit(Request {
+        tag: 2,
+        op,
+        range: range(0, SIZE),
+    });
     assert_eq!(harness.completed, [(1, true), (2, true)]);
 
     // B finishes the first block, but not the discard.
     let (_, id, task) = harness.stalled_tasks.pop_front().unwrap();
     assert!(matches!(task, DiskTask::Digest { .. }), "{task:?}");
     harness.input(B, harness.done(B, id, task));
-    assert!(matches!(harness.sent.last(), Some(ToReplica::Write { .. })), "the resync has ended too early");
+    assert!(
+        matches!(harness.sent.last(), Some(ToReplica::Write { .. })),
+        "the resync has ended too early"
+    );
 
     harness.release(B);
     assert!(harness.copies[&A].is_joined(B));
-    let resynced = harness.sent.iter().filter(|sent| matches!(sent, ToReplica::Check { .. } | ToReplica::Copy { .. }));
+    let resynced = harness
+        .sent
+        .iter()
+        .filter(|sent| matches!(sent, ToReplica::Check { .. } | ToReplica::Copy { .. }));
     assert_eq!(resynced.count(), 1);
 }

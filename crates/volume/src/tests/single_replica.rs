@@ -16,7 +16,9 @@ fn only_copy() -> Volume {
         history: History::default(),
         sectors: None,
     };
-    let bits = DirtyBitmaps::new(block.geometry(SIZE), 0, |_, _| unreachable!("it has no pages"));
+    let bits = DirtyBitmaps::new(block.geometry(SIZE), 0, |_, _| {
+        unreachable!("it has no pages")
+    });
     Volume::new(config(Vec::new()), Duration::ZERO, (1, block), bits)
 }
 
@@ -26,7 +28,12 @@ fn a_single_replica_serves_verifies_and_quiesces() {
     assert_eq!(harness.copies[&A].status().crash_resync_bytes, 0);
     harness.input(
         A,
-        Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Checkpoint::default() },
+        Input::Promote {
+            epoch: Epoch(1),
+            generation: GENERATION,
+            alone: true,
+            noted: Checkpoint::default(),
+        },
     );
     harness.sets(1, &[A], &[A]);
     assert!(harness.copies[&A].status().serving);
@@ -36,7 +43,12 @@ fn a_single_replica_serves_verifies_and_quiesces() {
     assert_eq!(harness.completed, [(1, true), (2, true), (3, true)]);
     harness.input(A, Input::Verify);
     let missed = NodeSet::default();
-    assert!(harness.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed }));
+    assert!(harness.happened(|event| *event
+        == Event::Verified {
+            compared: 0,
+            differ: 0,
+            missed
+        }));
     harness.run(6000); // Let the extents cool.
     harness.input(A, Input::Quiesce);
     harness.run(200);
@@ -51,14 +63,31 @@ fn a_new_replica_only_covers_checkpoints_from_before_its_creation() {
         let mut harness = Harness::new(new, replica(B, A, |_| {}));
         harness.input(
             A,
-            Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Checkpoint::at(Epoch(5), 3) },
+            Input::Promote {
+                epoch: Epoch(6),
+                generation: GENERATION,
+                alone,
+                noted: Checkpoint::at(Epoch(5), 3),
+            },
         );
         harness.copies[&A].status().primary == Some(Epoch(6))
     };
-    assert!(is_promoted(Checkpoint::last_of(Epoch(5)), true), "a volume that is added to an existing group");
-    assert!(!is_promoted(Checkpoint::last_of(Epoch(5)), false), "the others have data");
-    assert!(!is_promoted(Checkpoint::last_of(Epoch(4)), true), "an image from before the first promotion");
-    assert!(!is_promoted(Checkpoint::default(), true), "an image from before the cluster existed");
+    assert!(
+        is_promoted(Checkpoint::last_of(Epoch(5)), true),
+        "a volume that is added to an existing group"
+    );
+    assert!(
+        !is_promoted(Checkpoint::last_of(Epoch(5)), false),
+        "the others have data"
+    );
+    assert!(
+        !is_promoted(Checkpoint::last_of(Epoch(4)), true),
+        "an image from before the first promotion"
+    );
+    assert!(
+        !is_promoted(Checkpoint::default(), true),
+        "an image from before the cluster existed"
+    );
 }
 
 #[test]
@@ -69,7 +98,15 @@ fn a_volume_that_is_added_after_a_quorum_override_can_be_promoted_again() {
     new.superblock.history.checkpoint = Checkpoint::last_of(forced);
     let mut harness = Harness::new(new, replica(B, A, |_| {}));
     for epoch in [forced.next(), forced.next().next()] {
-        harness.input(A, Input::Promote { epoch, generation: GENERATION, alone: true, noted });
+        harness.input(
+            A,
+            Input::Promote {
+                epoch,
+                generation: GENERATION,
+                alone: true,
+                noted,
+            },
+        );
         assert_eq!(harness.copies[&A].status().primary, Some(epoch));
     }
 }

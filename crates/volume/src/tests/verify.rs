@@ -7,7 +7,9 @@ fn set(nodes: &[NodeId]) -> NodeSet {
 }
 
 fn digested(harness: &Harness, node: NodeId, at: u64) -> bool {
-    harness.tasks.iter().any(|(by, task)| *by == node && matches!(task, DiskTask::Digest { range } if range.at == at))
+    harness.tasks.iter().any(|(by, task)| {
+        *by == node && matches!(task, DiskTask::Digest { range } if range.at == at)
+    })
 }
 
 #[test]
@@ -16,16 +18,35 @@ fn a_mismatch_is_reported_and_resynced() {
     harness.differing.insert((B, 3 * 65536));
     harness.input(A, Input::Verify);
     assert!(harness.happened(|event| *event == Event::VerifyBegins));
-    assert!(harness.happened(|event| *event == Event::Differs { peer: B, at: 3 * 65536, len: 65536 }));
-    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 1, missed: set(&[]) }));
-    assert_eq!(harness.copies[&A].status().peers[0].2, 65536, "only that block is dirty");
+    assert!(harness.happened(|event| *event
+        == Event::Differs {
+            peer: B,
+            at: 3 * 65536,
+            len: 65536
+        }));
+    assert!(harness.happened(|event| *event
+        == Event::Verified {
+            compared: 64,
+            differ: 1,
+            missed: set(&[])
+        }));
+    assert_eq!(
+        harness.copies[&A].status().peers[0].2,
+        65536,
+        "only that block is dirty"
+    );
     assert!(!harness.connected, "a new session copies it");
     harness.sent.clear();
     harness.connect();
-    let copies = harness.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. }));
+    let copies = harness
+        .sent
+        .iter()
+        .filter(|message| matches!(message, ToReplica::Copy { .. }));
     assert_eq!(copies.count(), 1);
     assert!(
-        harness.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == 3 * 65536))
+        harness.sent.iter().any(
+            |message| matches!(message, ToReplica::Copy { range, .. } if range.at == 3 * 65536)
+        )
     );
     assert!(harness.copies[&A].is_joined(B));
     harness.run(1200);
@@ -39,10 +60,19 @@ fn a_block_is_not_hashed_during_a_write() {
     harness.submit(write(1));
     harness.input(A, Input::Verify);
     assert!(!digested(&harness, A, 0) && digested(&harness, A, 65536));
-    assert_eq!(harness.copies[&A].verifying(), Some((2, 64)), "two at a time");
+    assert_eq!(
+        harness.copies[&A].verifying(),
+        Some((2, 64)),
+        "two at a time"
+    );
     harness.release(A);
     assert!(digested(&harness, A, 0));
-    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 0, missed: set(&[]) }));
+    assert!(harness.happened(|event| *event
+        == Event::Verified {
+            compared: 64,
+            differ: 0,
+            missed: set(&[])
+        }));
     assert_eq!(harness.copies[&A].verifying(), None);
 }
 
@@ -51,12 +81,24 @@ fn a_disconnected_peer_is_reported_as_missed() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);
     harness.input(A, Input::Verify);
-    assert!(digested(&harness, B, 0) && !harness.happened(|event| matches!(event, Event::Verified { .. })));
+    assert!(
+        digested(&harness, B, 0)
+            && !harness.happened(|event| matches!(event, Event::Verified { .. }))
+    );
     harness.disconnect();
     harness.run(100);
-    assert!(harness.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed: set(&[B]) }));
+    assert!(harness.happened(|event| *event
+        == Event::Verified {
+            compared: 0,
+            differ: 0,
+            missed: set(&[B])
+        }));
     harness.input(B, Input::Verify);
-    assert_eq!(harness.copies[&B].verifying(), None, "only the primary verifies");
+    assert_eq!(
+        harness.copies[&B].verifying(),
+        None,
+        "only the primary verifies"
+    );
 }
 
 #[test]
@@ -64,7 +106,12 @@ fn an_unreadable_block_on_the_peer_is_a_mismatch() {
     let mut harness = Harness::both();
     harness.failing.insert(B);
     harness.input(A, Input::Verify);
-    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 64, missed: set(&[]) }));
+    assert!(harness.happened(|event| *event
+        == Event::Verified {
+            compared: 64,
+            differ: 64,
+            missed: set(&[])
+        }));
 }
 
 /// A failed local write releases its lock, which must not let the verification of that block proceed.
@@ -77,8 +124,15 @@ fn verification_stops_after_a_local_disk_error() {
     harness.failing.insert(A);
     harness.release(A);
     assert!(harness.happened(|event| matches!(event, Event::IoShutDown { .. })));
-    assert!(!harness.sent.iter().any(|message| matches!(message, ToReplica::Check { range, .. } if range.at == 0)));
-    assert!(!harness.happened(|event| matches!(event, Event::Verified { .. } | Event::Differs { .. })));
+    assert!(
+        !harness
+            .sent
+            .iter()
+            .any(|message| matches!(message, ToReplica::Check { range, .. } if range.at == 0))
+    );
+    assert!(
+        !harness.happened(|event| matches!(event, Event::Verified { .. } | Event::Differs { .. }))
+    );
     assert_eq!(harness.copies[&A].verifying(), None);
 }
 
@@ -86,7 +140,11 @@ fn verification_stops_after_a_local_disk_error() {
 #[test]
 fn a_partly_written_page_is_not_durable() {
     let c = NodeId(3);
-    let shape = Geometry { size: 8 << 20, block: 65536, page_extents: 1 };
+    let shape = Geometry {
+        size: 8 << 20,
+        block: 65536,
+        page_extents: 1,
+    };
     let of = replica(A, B, |block| (block.size, block.peers[1]) = (shape.size, c));
     let mut volume = of;
     (volume.shape, volume.bits) = (shape, DirtyBitmaps::new(shape, 2, |_, _| Some(vec![0; 1])));
@@ -96,10 +154,19 @@ fn a_partly_written_page_is_not_durable() {
         let mut queue = VecDeque::from(volume.handle(now, input));
         while let Some(command) = queue.pop_front() {
             match command {
-                Command::Meta { id, at, .. } if at >= layout::page_at(&shape, 0, 0) => pages.push((id, at)),
-                Command::Meta { id, .. } => queue.extend(volume.handle(now, Input::Done { id, ok: true })),
-                Command::Disk { task: DiskTask::Write { range, .. }, .. } => begun.push(range.at),
-                Command::Disk { id, .. } => queue.extend(volume.handle(now, Input::Done { id, ok: true })),
+                Command::Meta { id, at, .. } if at >= layout::page_at(&shape, 0, 0) => {
+                    pages.push((id, at))
+                }
+                Command::Meta { id, .. } => {
+                    queue.extend(volume.handle(now, Input::Done { id, ok: true }))
+                }
+                Command::Disk {
+                    task: DiskTask::Write { range, .. },
+                    ..
+                } => begun.push(range.at),
+                Command::Disk { id, .. } => {
+                    queue.extend(volume.handle(now, Input::Done { id, ok: true }))
+                }
                 _ => {}
             }
         }
@@ -108,28 +175,90 @@ fn a_partly_written_page_is_not_durable() {
     let epoch = Epoch(1);
     drive(
         &mut volume,
-        Input::Promote { epoch, generation: GENERATION, alone: true, noted: Checkpoint::default() },
+        Input::Promote {
+            epoch,
+            generation: GENERATION,
+            alone: true,
+            noted: Checkpoint::default(),
+        },
         &mut pages,
     );
-    drive(&mut volume, Input::AckSet { epoch, set_request: 0, acks: set(&[A]), chosen: set(&[A]) }, &mut pages);
+    drive(
+        &mut volume,
+        Input::AckSet {
+            epoch,
+            set_request: 0,
+            acks: set(&[A]),
+            chosen: set(&[A]),
+        },
+        &mut pages,
+    );
     for (tag, at) in [(1, 0), (2, 4 << 20)] {
-        drive(&mut volume, Input::Request(Request { range: range(at, 4096), ..write(tag) }), &mut pages);
+        drive(
+            &mut volume,
+            Input::Request(Request {
+                range: range(at, 4096),
+                ..write(tag)
+            }),
+            &mut pages,
+        );
     }
     let [first, second] = [0, 1].map(|page| layout::page_at(&shape, 0, page));
     let id = |pages: &[(u64, u64)], at: u64, part: usize| {
         let at = at + layout::page_at(&shape, part, 0) - layout::page_at(&shape, 0, 0);
-        pages.iter().rev().find(|(_, other)| *other == at).expect("it was written").0
+        pages
+            .iter()
+            .rev()
+            .find(|(_, other)| *other == at)
+            .expect("it was written")
+            .0
     };
     let before = pages.clone();
     for (at, part, ok) in [(first, 0, false), (second, 0, true)] {
-        drive(&mut volume, Input::Done { id: id(&before, at, part), ok }, &mut pages);
+        drive(
+            &mut volume,
+            Input::Done {
+                id: id(&before, at, part),
+                ok,
+            },
+            &mut pages,
+        );
     }
-    let begun = drive(&mut volume, Input::Done { id: id(&before, second, 1), ok: true }, &mut pages);
-    assert_eq!(begun, [4 << 20], "only the second write's intent is durable");
-    let begun = drive(&mut volume, Input::Done { id: id(&before, first, 1), ok: true }, &mut pages);
+    let begun = drive(
+        &mut volume,
+        Input::Done {
+            id: id(&before, second, 1),
+            ok: true,
+        },
+        &mut pages,
+    );
+    assert_eq!(
+        begun,
+        [4 << 20],
+        "only the second write's intent is durable"
+    );
+    let begun = drive(
+        &mut volume,
+        Input::Done {
+            id: id(&before, first, 1),
+            ok: true,
+        },
+        &mut pages,
+    );
     assert_eq!(begun, [4 << 20], "one of two parts is not enough");
     for part in [0, 1] {
-        drive(&mut volume, Input::Done { id: id(&pages.clone(), first, part), ok: true }, &mut pages);
+        drive(
+            &mut volume,
+            Input::Done {
+                id: id(&pages.clone(), first, part),
+                ok: true,
+            },
+            &mut pages,
+        );
     }
-    assert_eq!(drive(&mut volume, Input::Tick, &mut pages), [4 << 20, 0], "the retry succeeds");
+    assert_eq!(
+        drive(&mut volume, Input::Tick, &mut pages),
+        [4 << 20, 0],
+        "the retry succeeds"
+    );
 }

@@ -17,7 +17,12 @@ prop_compose! { fn live()(holder: u64, epoch: u64, left: u64) -> LiveLease {
 LiveLease { holder: NodeId(holder), epoch: Epoch(epoch), left: Duration::from_nanos(left) } } }
 
 fn peer_voter() -> impl Strategy<Value = FrameBody> {
-    let recalled = (any::<u64>(), 0..4_u8, ballot(), proptest::option::of((ballot(), value())));
+    let recalled = (
+        any::<u64>(),
+        0..4_u8,
+        ballot(),
+        proptest::option::of((ballot(), value())),
+    );
     prop_oneof![
         (any::<u64>(), any::<u64>())
             .prop_map(|(round, boot)| FrameBody::PeerVoter(VoterMessage::Recall { round, boot })),
@@ -39,42 +44,72 @@ fn body() -> impl Strategy<Value = FrameBody> {
     prop_oneof![
         peer_voter(),
         Just(FrameBody::ToVoter(ToVoter::Read)),
-        (ballot(), any::<bool>(), proptest::option::of(fenced()))
-            .prop_map(|(ballot, park, fenced)| FrameBody::ToVoter(ToVoter::Prepare { ballot, park, fenced })),
-        (ballot(), value()).prop_map(|(ballot, value)| FrameBody::ToVoter(ToVoter::Accept { ballot, value })),
-        (any::<u64>(), incarnation_id(), any::<u64>()).prop_map(|(epoch, incarnation, round)| FrameBody::ToVoter(
-            ToVoter::Renew { epoch: Epoch(epoch), incarnation, round }
-        )),
-        (any::<u64>(), incarnation_id())
-            .prop_map(|(epoch, incarnation)| FrameBody::ToVoter(ToVoter::Release { epoch: Epoch(epoch), incarnation })),
-        (ballot(), accepted(), live()).prop_map(|(promised, accepted, live)| FrameBody::FromVoter(FromVoter::State {
-            promised,
-            accepted,
-            live,
-            peer_voter: promised.counter.is_multiple_of(2).then_some(promised.counter)
-        })),
-        (ballot(), accepted()).prop_map(|(ballot, accepted)| FrameBody::FromVoter(FromVoter::Promise {
-            ballot,
-            accepted,
-            credit: ballot.counter % 2 == 0
-        })),
-        (ballot(), ballot(), 0..6_u8, live()).prop_map(|(ballot, promised, why, live)| FrameBody::FromVoter(
-            FromVoter::Refused { ballot, promised, why: refusal_of(why).unwrap(), live }
-        )),
-        (ballot(), any::<u64>()).prop_map(|(ballot, ns)| FrameBody::FromVoter(FromVoter::Accepted {
-            ballot,
-            lease: Duration::from_nanos(ns),
-            credit: ns % 2 == 0
-        })),
-        (any::<u64>(), any::<u64>(), any::<bool>(), ballot()).prop_map(|(round, ns, granted, promised)| {
-            FrameBody::FromVoter(FromVoter::Renewed {
+        (ballot(), any::<bool>(), proptest::option::of(fenced())).prop_map(
+            |(ballot, park, fenced)| FrameBody::ToVoter(ToVoter::Prepare {
+                ballot,
+                park,
+                fenced
+            })
+        ),
+        (ballot(), value())
+            .prop_map(|(ballot, value)| FrameBody::ToVoter(ToVoter::Accept { ballot, value })),
+        (any::<u64>(), incarnation_id(), any::<u64>()).prop_map(|(epoch, incarnation, round)| {
+            FrameBody::ToVoter(ToVoter::Renew {
+                epoch: Epoch(epoch),
+                incarnation,
                 round,
-                lease: Duration::from_nanos(ns),
-                granted,
-                promised,
-                credit: !granted,
             })
         }),
+        (any::<u64>(), incarnation_id()).prop_map(|(epoch, incarnation)| FrameBody::ToVoter(
+            ToVoter::Release {
+                epoch: Epoch(epoch),
+                incarnation
+            }
+        )),
+        (ballot(), accepted(), live()).prop_map(|(promised, accepted, live)| FrameBody::FromVoter(
+            FromVoter::State {
+                promised,
+                accepted,
+                live,
+                peer_voter: promised
+                    .counter
+                    .is_multiple_of(2)
+                    .then_some(promised.counter)
+            }
+        )),
+        (ballot(), accepted()).prop_map(|(ballot, accepted)| FrameBody::FromVoter(
+            FromVoter::Promise {
+                ballot,
+                accepted,
+                credit: ballot.counter % 2 == 0
+            }
+        )),
+        (ballot(), ballot(), 0..6_u8, live()).prop_map(|(ballot, promised, why, live)| {
+            FrameBody::FromVoter(FromVoter::Refused {
+                ballot,
+                promised,
+                why: refusal_of(why).unwrap(),
+                live,
+            })
+        }),
+        (ballot(), any::<u64>()).prop_map(|(ballot, ns)| FrameBody::FromVoter(
+            FromVoter::Accepted {
+                ballot,
+                lease: Duration::from_nanos(ns),
+                credit: ns % 2 == 0
+            }
+        )),
+        (any::<u64>(), any::<u64>(), any::<bool>(), ballot()).prop_map(
+            |(round, ns, granted, promised)| {
+                FrameBody::FromVoter(FromVoter::Renewed {
+                    round,
+                    lease: Duration::from_nanos(ns),
+                    granted,
+                    promised,
+                    credit: !granted,
+                })
+            }
+        ),
         (
             proptest::option::of(incarnation_id()),
             proptest::option::of(any::<u64>()),
@@ -85,18 +120,42 @@ fn body() -> impl Strategy<Value = FrameBody> {
             .prop_map(|(ready, epoch, version, on, sent)| {
                 let pause = Pause { version, on };
                 let yielding = epoch.map(|epoch| NodeId(epoch ^ version));
-                FrameBody::Peer(PeerMessage::Hello { ready, holding: epoch.map(Epoch), yielding, pause, sent })
+                FrameBody::Peer(PeerMessage::Hello {
+                    ready,
+                    holding: epoch.map(Epoch),
+                    yielding,
+                    pause,
+                    sent,
+                })
             }),
-        (any::<u64>(), any::<u64>())
-            .prop_map(|(request, to)| FrameBody::Peer(PeerMessage::Ask { request, to: NodeId(to) })),
-        (any::<u64>(), 0..4_u8)
-            .prop_map(|(request, n)| FrameBody::Peer(PeerMessage::Answer { request, verdict: answer_of(n).unwrap() })),
-        (any::<u64>(), incarnation_id())
-            .prop_map(|(epoch, incarnation)| FrameBody::Peer(PeerMessage::Handed { epoch: Epoch(epoch), incarnation })),
-        (any::<[u64; 4]>(), any::<bool>()).prop_map(|([epoch, version, holder, wish], effective)| {
-            let pin = Pin { epoch: Epoch(epoch), version, holder: NodeId(holder) };
-            FrameBody::Peer(PeerMessage::Pin { pin, wish, effective })
-        }),
+        (any::<u64>(), any::<u64>()).prop_map(|(request, to)| FrameBody::Peer(PeerMessage::Ask {
+            request,
+            to: NodeId(to)
+        })),
+        (any::<u64>(), 0..4_u8).prop_map(|(request, n)| FrameBody::Peer(PeerMessage::Answer {
+            request,
+            verdict: answer_of(n).unwrap()
+        })),
+        (any::<u64>(), incarnation_id()).prop_map(|(epoch, incarnation)| FrameBody::Peer(
+            PeerMessage::Handed {
+                epoch: Epoch(epoch),
+                incarnation
+            }
+        )),
+        (any::<[u64; 4]>(), any::<bool>()).prop_map(
+            |([epoch, version, holder, wish], effective)| {
+                let pin = Pin {
+                    epoch: Epoch(epoch),
+                    version,
+                    holder: NodeId(holder),
+                };
+                FrameBody::Peer(PeerMessage::Pin {
+                    pin,
+                    wish,
+                    effective,
+                })
+            }
+        ),
     ]
 }
 

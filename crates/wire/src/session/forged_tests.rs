@@ -4,15 +4,31 @@ use super::tests::{A, B, exchange, ms, pair};
 use super::*;
 
 /// Sends `message` from `a` to `b`, replaying `tape` to both after each handshake step and delivering their responses.
-fn amid_replays(now: Duration, a: &mut Endpoint, b: &mut Endpoint, message: &[u8], tape: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let mut air: VecDeque<_> = a.send(now, B, message.to_vec()).into_iter().map(|bytes| (B, bytes)).collect();
+fn amid_replays(
+    now: Duration,
+    a: &mut Endpoint,
+    b: &mut Endpoint,
+    message: &[u8],
+    tape: &[Vec<u8>],
+) -> Vec<Vec<u8>> {
+    let mut air: VecDeque<_> = a
+        .send(now, B, message.to_vec())
+        .into_iter()
+        .map(|bytes| (B, bytes))
+        .collect();
     let mut arrived = Vec::new();
     while let Some((to, datagram)) = air.pop_front() {
-        let received = if to == A { a.receive(now, &datagram) } else { b.receive(now, &datagram) };
+        let received = if to == A {
+            a.receive(now, &datagram)
+        } else {
+            b.receive(now, &datagram)
+        };
         arrived.extend(received.message.map(|(_, bytes)| bytes));
         air.extend(received.send);
         for old in tape.iter().filter(|_| datagram[1] != 3) {
-            for (_, answer) in [a.receive(now, old), b.receive(now, old)].into_iter().flat_map(|received| received.send)
+            for (_, answer) in [a.receive(now, old), b.receive(now, old)]
+                .into_iter()
+                .flat_map(|received| received.send)
             {
                 assert_eq!(
                     a.receive(now, &answer),
@@ -44,7 +60,11 @@ fn replays_during_rekeying_lose_no_message() {
     for second in 1000..1130 {
         let now = Duration::from_secs(second);
         // There are no replies, so every message starts a handshake.
-        assert_eq!(amid_replays(now, &mut a, &mut b, b"tick", &tape), [b"tick"], "second {second}");
+        assert_eq!(
+            amid_replays(now, &mut a, &mut b, b"tick", &tape),
+            [b"tick"],
+            "second {second}"
+        );
     }
     assert!(a.sessions() <= SESSIONS_MAX && b.sessions() <= SESSIONS_MAX);
 }
@@ -59,11 +79,18 @@ fn a_node_whose_clock_was_set_back_reconnects_immediately() {
     for datagram in &tape {
         b.receive(now, datagram);
     }
-    assert_eq!(exchange(now, &mut a, &mut b, B, b"back", &mut Vec::new()), [b"back"]);
+    assert_eq!(
+        exchange(now, &mut a, &mut b, B, b"back", &mut Vec::new()),
+        [b"back"]
+    );
     for second in 1002..1130 {
         let now = Duration::from_secs(second);
         // The replayed initiations have later timestamps, but a few of them do not evict the real one.
-        assert_eq!(amid_replays(now, &mut a, &mut b, b"tick", &tape[tape.len() - 8..]), [b"tick"], "second {second}");
+        assert_eq!(
+            amid_replays(now, &mut a, &mut b, b"tick", &tape[tape.len() - 8..]),
+            [b"tick"],
+            "second {second}"
+        );
     }
 }
 
@@ -80,7 +107,10 @@ fn a_forged_response_does_not_abort_the_handshake() {
         assert_eq!(a.receive(ms(0), &forged), ReceiveResult::default());
     }
     let payload = a.receive(ms(1), &answer).send;
-    assert_eq!(b.receive(ms(1), &payload[0].1).message, Some((A, b"hello".to_vec())));
+    assert_eq!(
+        b.receive(ms(1), &payload[0].1).message,
+        Some((A, b"hello".to_vec()))
+    );
 }
 
 #[test]
@@ -94,8 +124,14 @@ fn the_session_index_cannot_be_modified_in_transit() {
     let (_, mut answer) = b.receive(ms(0), &first).send.remove(0);
     answer[6] ^= 1;
     let payload = a.receive(ms(1), &answer).send;
-    assert_eq!(b.receive(ms(1), &payload[0].1).message, Some((A, b"hello".to_vec())));
-    assert_eq!(exchange(ms(2), &mut b, &mut a, A, b"hello to you", &mut Vec::new()), [b"hello to you"]);
+    assert_eq!(
+        b.receive(ms(1), &payload[0].1).message,
+        Some((A, b"hello".to_vec()))
+    );
+    assert_eq!(
+        exchange(ms(2), &mut b, &mut a, A, b"hello to you", &mut Vec::new()),
+        [b"hello to you"]
+    );
 }
 
 #[test]
@@ -111,21 +147,46 @@ fn a_delayed_packet_does_not_revive_its_session() {
     let (_, used) = a.receive(ms(500), &answer).send.remove(0);
     b.receive(ms(500), &used);
     for second in 1..70 {
-        exchange(Duration::from_secs(second), &mut a, &mut b, B, b"tick", &mut Vec::new());
+        exchange(
+            Duration::from_secs(second),
+            &mut a,
+            &mut b,
+            B,
+            b"tick",
+            &mut Vec::new(),
+        );
     }
     let now = Duration::from_secs(70);
-    assert_eq!(b.receive(now, &held_up).message, Some((A, b"held up".to_vec())), "the late packet is still authentic");
-    assert_eq!(exchange(now, &mut b, &mut a, A, b"tock", &mut Vec::new()), [b"tock"]);
+    assert_eq!(
+        b.receive(now, &held_up).message,
+        Some((A, b"held up".to_vec())),
+        "the late packet is still authentic"
+    );
+    assert_eq!(
+        exchange(now, &mut b, &mut a, A, b"tock", &mut Vec::new()),
+        [b"tock"]
+    );
 }
 
 #[test]
 fn handshakes_of_the_first_release_are_accepted() {
     let (a, mut b) = pair();
     let prologue = a.prologue();
-    let mut state = a.builder(&prologue).remote_public_key(&b.public).unwrap().build_initiator().unwrap();
+    let mut state = a
+        .builder(&prologue)
+        .remote_public_key(&b.public)
+        .unwrap()
+        .build_initiator()
+        .unwrap();
     let mut noise = [0; 256];
     let length = state.write_message(&[], &mut noise).unwrap();
-    let head = [&[1, 1], a.cluster.tag.as_slice(), &[Service::Lease as u8], &7_u32.to_be_bytes()].concat();
+    let head = [
+        &[1, 1],
+        a.cluster.tag.as_slice(),
+        &[Service::Lease as u8],
+        &7_u32.to_be_bytes(),
+    ]
+    .concat();
     let mut first = [&head, &noise[..length]].concat();
     first.extend(initiation_mac(&b.public, &first));
     let (_, answer) = b.receive(ms(0), &first).send.remove(0);
@@ -133,5 +194,8 @@ fn handshakes_of_the_first_release_are_accepted() {
     state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.
     let remote = u32::from_be_bytes(answer[6..10].try_into().unwrap());
     let mut session = new_session(state, remote, ms(0), true, Introduction::default()).unwrap();
-    assert_eq!(b.receive(ms(1), &encrypt(&mut session, b"hello")).message, Some((A, b"hello".to_vec())));
+    assert_eq!(
+        b.receive(ms(1), &encrypt(&mut session, b"hello")).message,
+        Some((A, b"hello".to_vec()))
+    );
 }

@@ -28,7 +28,10 @@ pub struct InboundSessions(VecDeque<InboundSession>);
 impl InboundSessions {
     /// Returns the cached response to a duplicate initiation. Duplicates arrive on every link.
     pub fn cached_response(&self, ephemeral: &[u8; 32]) -> Option<&[u8]> {
-        self.0.iter().find(|session| session.ephemeral == *ephemeral).map(|session| session.answer.as_slice())
+        self.0
+            .iter()
+            .find(|session| session.ephemeral == *ephemeral)
+            .map(|session| session.answer.as_slice())
     }
 
     /// Adds a session and returns the index of the one that it evicted.
@@ -38,7 +41,11 @@ impl InboundSessions {
             return None;
         }
         let latest = self.0.iter().map(|session| session.timestamp).max();
-        let place = self.0.iter().position(|session| Some(session.timestamp) != latest).unwrap_or(0);
+        let place = self
+            .0
+            .iter()
+            .position(|session| Some(session.timestamp) != latest)
+            .unwrap_or(0);
         self.0.remove(place).map(|session| session.local)
     }
 

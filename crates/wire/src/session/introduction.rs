@@ -21,20 +21,34 @@ pub(super) struct Introduction {
 
 impl Introduction {
     pub fn parse(now: Duration, bytes: &[u8]) -> Introduction {
-        Introduction { boot: parse_boot(now, bytes), release: bytes.get(16..).and_then(Release::parse) }
+        Introduction {
+            boot: parse_boot(now, bytes),
+            release: bytes.get(16..).and_then(Release::parse),
+        }
     }
 }
 
 fn parse_boot(now: Duration, bytes: &[u8]) -> Option<Boot> {
     let (id, rest) = bytes.split_first_chunk()?;
     let uptime = Duration::from_nanos(u64::from_be_bytes(*rest.first_chunk()?));
-    Some(Boot { id: u64::from_be_bytes(*id), started: now.saturating_sub(uptime) })
+    Some(Boot {
+        id: u64::from_be_bytes(*id),
+        started: now.saturating_sub(uptime),
+    })
 }
 
 impl Peer {
     /// Records an authenticated packet, or returns `None` if it must be dropped.
-    pub(super) fn admit(&mut self, now: Duration, sender: Introduction, source: Source, step: Duration) -> Option<()> {
-        self.standing = self.machines.admit(now, sender.boot, source, step * STEPS_PER_LEASE);
+    pub(super) fn admit(
+        &mut self,
+        now: Duration,
+        sender: Introduction,
+        source: Source,
+        step: Duration,
+    ) -> Option<()> {
+        self.standing = self
+            .machines
+            .admit(now, sender.boot, source, step * STEPS_PER_LEASE);
         (self.standing != Standing::Refused).then(|| {
             self.last_seen = Some(now);
             self.unanswered_since = None;
@@ -52,22 +66,34 @@ impl Endpoint {
 
     /// Encodes the session index and the [`Introduction`] for a handshake payload.
     pub(super) fn introduce(&self, now: Duration, index: u32) -> Vec<u8> {
-        let boot = self.boot.iter().flat_map(|boot| [boot.id, nanos(now.saturating_sub(boot.started))]);
+        let boot = self
+            .boot
+            .iter()
+            .flat_map(|boot| [boot.id, nanos(now.saturating_sub(boot.started))]);
         let release = self.boot.iter().flat_map(|_| Release::CURRENT.to_bytes());
-        index.to_be_bytes().into_iter().chain(boot.flat_map(u64::to_be_bytes)).chain(release).collect()
+        index
+            .to_be_bytes()
+            .into_iter()
+            .chain(boot.flat_map(u64::to_be_bytes))
+            .chain(release)
+            .collect()
     }
 
     /// Returns the version of each peer that has sent a packet recently. It is `None` for releases up to 0.3.0.
     pub fn releases(&self, now: Duration) -> impl Iterator<Item = (NodeId, Option<Release>)> {
-        let recent =
-            self.peers.iter().filter(move |(_, it)| it.last_seen.is_some_and(|at| now < at + RELEASE_LIFETIME));
+        let recent = self
+            .peers
+            .iter()
+            .filter(move |(_, it)| it.last_seen.is_some_and(|at| now < at + RELEASE_LIFETIME));
         recent.map(|(node, peer)| (*node, peer.release))
     }
 
     /// Returns the standing of the machine that sent the latest packet of `node`.
     #[must_use]
     pub fn standing(&self, node: NodeId) -> Standing {
-        self.peers.get(&node).map_or(Standing::Refused, |peer| peer.standing)
+        self.peers
+            .get(&node)
+            .map_or(Standing::Refused, |peer| peer.standing)
     }
 
     /// Returns the ID of the boot that sent the latest admitted packet of `node`. Releases up to 0.3.0 name none.
@@ -78,7 +104,9 @@ impl Endpoint {
 
     /// Returns the nodes whose key a second machine is using.
     pub fn duplicates(&self, now: Duration) -> impl Iterator<Item = (NodeId, Duplicate)> {
-        self.peers.iter().filter_map(move |(node, peer)| Some((*node, peer.machines.duplicate(now)?)))
+        self.peers
+            .iter()
+            .filter_map(move |(node, peer)| Some((*node, peer.machines.duplicate(now)?)))
     }
 }
 
@@ -91,16 +119,36 @@ mod tests {
     fn each_side_learns_the_version_and_notices_an_upgrade() {
         let releases = |endpoint: &Endpoint, now| endpoint.releases(ms(now)).collect::<Vec<_>>();
         let (mut current, mut older) = pair();
-        current.set_boot(Boot { id: 1, started: ms(0) });
+        current.set_boot(Boot {
+            id: 1,
+            started: ms(0),
+        });
         assert_eq!(releases(&current, 0), []);
-        exchange(ms(1000), &mut current, &mut older, B, b"request", &mut Vec::new());
+        exchange(
+            ms(1000),
+            &mut current,
+            &mut older,
+            B,
+            b"request",
+            &mut Vec::new(),
+        );
         assert_eq!(releases(&current, 1000), [(B, None)]);
         assert_eq!(releases(&older, 1000), [(A, Some(Release::CURRENT))]);
         assert_eq!((current.boot_of(B), older.boot_of(A)), (None, Some(1)));
 
         let (_, mut upgraded) = pair();
-        upgraded.set_boot(Boot { id: 2, started: ms(0) });
-        exchange(ms(2000), &mut upgraded, &mut current, A, b"request", &mut Vec::new());
+        upgraded.set_boot(Boot {
+            id: 2,
+            started: ms(0),
+        });
+        exchange(
+            ms(2000),
+            &mut upgraded,
+            &mut current,
+            A,
+            b"request",
+            &mut Vec::new(),
+        );
         assert_eq!(releases(&current, 2000), [(B, Some(Release::CURRENT))]);
         assert_eq!(releases(&upgraded, 2000), [(A, Some(Release::CURRENT))]);
         assert_eq!(current.boot_of(B), Some(2));
@@ -111,15 +159,46 @@ mod tests {
     fn a_copy_does_not_take_over_the_session() {
         let (mut original, mut peer) = pair(); // The peer names no boot, like an older release.
         let (mut copy, _) = pair();
-        original.set_boot(Boot { id: 1, started: ms(0) });
-        copy.set_boot(Boot { id: 2, started: ms(500) });
+        original.set_boot(Boot {
+            id: 1,
+            started: ms(0),
+        });
+        copy.set_boot(Boot {
+            id: 2,
+            started: ms(500),
+        });
         for second in 1..9 {
             let now = ms(second * 1000);
-            assert_eq!(exchange(now, &mut original, &mut peer, B, b"original", &mut Vec::new()), [b"original"]);
+            assert_eq!(
+                exchange(
+                    now,
+                    &mut original,
+                    &mut peer,
+                    B,
+                    b"original",
+                    &mut Vec::new()
+                ),
+                [b"original"]
+            );
             let from_copy = exchange(now, &mut copy, &mut peer, B, b"copy", &mut Vec::new());
             assert!(second == 1 || from_copy.is_empty());
         }
-        assert_eq!(exchange(ms(8000), &mut peer, &mut original, A, b"reply", &mut Vec::new()), [b"reply"]);
-        assert_eq!(peer.duplicates(ms(8000)).map(|(node, _)| node).collect::<Vec<_>>(), [A]);
+        assert_eq!(
+            exchange(
+                ms(8000),
+                &mut peer,
+                &mut original,
+                A,
+                b"reply",
+                &mut Vec::new()
+            ),
+            [b"reply"]
+        );
+        assert_eq!(
+            peer.duplicates(ms(8000))
+                .map(|(node, _)| node)
+                .collect::<Vec<_>>(),
+            [A]
+        );
     }
 }

@@ -40,16 +40,25 @@ pub struct SshCluster {
 
 impl SshCluster {
     pub fn new() -> SshCluster {
-        SshCluster { id: clock::seed(), sessions: RefCell::default() }
+        SshCluster {
+            id: clock::seed(),
+            sessions: RefCell::default(),
+        }
     }
 }
 
 /// Runs a request, and passes on the lines that it prints while it runs.
-fn exchange(node: &str, request: &NodeRequest, on_line: impl FnMut(String)) -> Result<NodeReply, Failure> {
+fn exchange(
+    node: &str,
+    request: &NodeRequest,
+    on_line: impl FnMut(String),
+) -> Result<NodeReply, Failure> {
     let mut call = remote::spawn(node, request).map_err(|error| error.into_failure(node))?;
     if request.reports_progress() {
         let lines = std::iter::repeat_with(|| call.line());
-        lines.take_while(|line| !line.is_empty() && line != PROGRESS_END).for_each(on_line);
+        lines
+            .take_while(|line| !line.is_empty() && line != PROGRESS_END)
+            .for_each(on_line);
     }
     call.finish().map_err(|error| error.into_failure(node))
 }
@@ -69,9 +78,10 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
             VolumeAction::Create { .. } => ("preparing the replica", false),
             _ => return None,
         },
-        NodeRequest::Install { .. } | NodeRequest::Host { act: HostAction::Configure { .. } } => {
-            ("writing the configuration", false)
-        }
+        NodeRequest::Install { .. }
+        | NodeRequest::Host {
+            act: HostAction::Configure { .. },
+        } => ("writing the configuration", false),
         NodeRequest::Start => ("starting", false),
         _ => return None,
     };
@@ -88,27 +98,47 @@ impl Cluster for SshCluster {
 
     fn open(&self, node: &str) -> Result<(), Failure> {
         if !self.sessions.borrow().contains_key(node) {
-            let held = remote::hold(node, &NodeRequest::Session { id: self.id, act: SessionAction::Hold });
+            let held = remote::hold(
+                node,
+                &NodeRequest::Session {
+                    id: self.id,
+                    act: SessionAction::Hold,
+                },
+            );
             let held = held.map_err(|error| error.into_failure(node))?;
-            self.sessions.borrow_mut().insert(node.into(), held.map(PendingCall::keep_alive));
+            self.sessions
+                .borrow_mut()
+                .insert(node.into(), held.map(PendingCall::keep_alive));
         }
         Ok(())
     }
 
     fn send(&self, node: &str, act: SessionAction) -> Result<(), Failure> {
         self.open(node)?;
-        let mut bar = if let SessionAction::Step { request, .. } = &act { announce(node, request) } else { None };
+        let mut bar = if let SessionAction::Step { request, .. } = &act {
+            announce(node, request)
+        } else {
+            None
+        };
         let request = match act {
-            _ if self.sessions.borrow()[node].is_some() => NodeRequest::Session { id: self.id, act },
+            _ if self.sessions.borrow()[node].is_some() => {
+                NodeRequest::Session { id: self.id, act }
+            }
             // An earlier release can run the steps that need no recovery.
             SessionAction::Step { request, recovery } if recovery.is_empty() => *request,
             SessionAction::Resume { .. } => return Ok(()),
-            _ => return Err(refusal(format!("{node}: an earlier version of hotspare is installed; upgrade it"))),
+            _ => {
+                return Err(refusal(format!(
+                    "{node}: an earlier version of hotspare is installed; upgrade it"
+                )));
+            }
         };
         bar.iter_mut().for_each(|bar| bar.set(0));
-        exchange(node, &request, |line| match line.strip_prefix(PROGRESS).map(str::parse::<u64>) {
-            Some(Ok(percent)) => bar.iter_mut().for_each(|bar| bar.set(percent.min(99))),
-            _ => say!("{node}: {line}"),
+        exchange(node, &request, |line| {
+            match line.strip_prefix(PROGRESS).map(str::parse::<u64>) {
+                Some(Ok(percent)) => bar.iter_mut().for_each(|bar| bar.set(percent.min(99))),
+                _ => say!("{node}: {line}"),
+            }
         })?;
         bar.iter_mut().for_each(|bar| bar.set(100));
         Ok(())
@@ -119,21 +149,40 @@ impl Cluster for SshCluster {
     }
 
     fn preview(&self, text: &str) -> Result<(), Failure> {
-        Rollout::begin(&parse(text)?)?.apply(text, RolloutOptions { dry_run: true, ..Default::default() }).map(drop)
+        Rollout::begin(&parse(text)?)?
+            .apply(
+                text,
+                RolloutOptions {
+                    dry_run: true,
+                    ..Default::default()
+                },
+            )
+            .map(drop)
     }
 
     fn distribute(&self, base: &str, text: &str) -> Result<(), Failure> {
         let rollout = Rollout::begin(&parse(text)?)?;
         let newest = newest(&rollout.nodes)?;
         if !newest.runs(base) && !newest.runs(text) {
-            return Err(refusal("another command has changed the configuration meanwhile"));
+            return Err(refusal(
+                "another command has changed the configuration meanwhile",
+            ));
         }
         if rollout.nodes.iter().all(|(_, state)| state.active == text) {
             return Ok(());
         }
         let existing = newest.number().filter(|_| newest.active == text);
         rollout
-            .apply(text, RolloutOptions { dry_run: false, yes: true, force: true, existing, is_step: true })
+            .apply(
+                text,
+                RolloutOptions {
+                    dry_run: false,
+                    yes: true,
+                    force: true,
+                    existing,
+                    is_step: true,
+                },
+            )
             .map(drop)
     }
 

@@ -36,7 +36,10 @@ struct DeviceStack {
 
 impl DiskMonitor {
     pub fn new(sys: &Path) -> DiskMonitor {
-        DiskMonitor { sys: sys.into(), before: BTreeMap::new() }
+        DiskMonitor {
+            sys: sys.into(),
+            before: BTreeMap::new(),
+        }
     }
 
     /// Checks the disks below `devices`, given as major and minor numbers.
@@ -46,11 +49,21 @@ impl DiskMonitor {
         for (major, minor) in devices {
             let mut below = DeviceStack::default();
             below.add(&self.sys.join(format!("dev/block/{major}:{minor}")));
-            alone.extend(below.disks.first().filter(|_| below.disks.len() == 1).cloned());
+            alone.extend(
+                below
+                    .disks
+                    .first()
+                    .filter(|_| below.disks.len() == 1)
+                    .cloned(),
+            );
             all.disks.extend(below.disks);
             all.arrays.extend(below.arrays);
         }
-        let mut found: Vec<Finding> = all.arrays.iter().filter_map(|array| degraded(array)).collect();
+        let mut found: Vec<Finding> = all
+            .arrays
+            .iter()
+            .filter_map(|array| degraded(array))
+            .collect();
         let mut counts = BTreeMap::new();
         for disk in all.disks {
             let state = read(&disk.join("device/state"));
@@ -62,8 +75,15 @@ impl DiskMonitor {
                     "check `journalctl -k`, then replace the disk or its cable",
                 ));
             }
-            if let Some(now) = IoCounters::parse(&read(&disk.join("stat")), &read(&disk.join("device/ioerr_cnt"))) {
-                found.extend(self.before.get(&disk).and_then(|before| evaluate(&name(&disk), *before, now)));
+            if let Some(now) = IoCounters::parse(
+                &read(&disk.join("stat")),
+                &read(&disk.join("device/ioerr_cnt")),
+            ) {
+                found.extend(
+                    self.before
+                        .get(&disk)
+                        .and_then(|before| evaluate(&name(&disk), *before, now)),
+                );
                 counts.insert(disk, now);
             }
         }
@@ -75,14 +95,19 @@ impl DiskMonitor {
 impl DeviceStack {
     /// Adds a device, resolving partitions, LVM, encryption and RAID down to the disks.
     fn add(&mut self, device: &Path) {
-        let Ok(mut device) = std::fs::canonicalize(device) else { return };
+        let Ok(mut device) = std::fs::canonicalize(device) else {
+            return;
+        };
         if device.join("partition").exists() {
             device.pop();
         }
         if !device.join("stat").exists() || self.arrays.contains(&device) {
             return;
         }
-        let slaves = std::fs::read_dir(device.join("slaves")).into_iter().flatten().flatten();
+        let slaves = std::fs::read_dir(device.join("slaves"))
+            .into_iter()
+            .flatten()
+            .flatten();
         let slaves: Vec<PathBuf> = slaves.map(|entry| entry.path()).collect();
         if slaves.is_empty() {
             self.disks.insert(device);
@@ -94,39 +119,71 @@ impl DeviceStack {
 }
 
 fn read(file: &Path) -> String {
-    std::fs::read_to_string(file).unwrap_or_default().trim().to_owned()
+    std::fs::read_to_string(file)
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
 }
 
 fn name(disk: &Path) -> String {
-    disk.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    disk.file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned()
 }
 
 fn degraded(array: &Path) -> Option<Finding> {
-    let missing = read(&array.join("md/degraded")).parse::<u32>().ok().filter(|missing| *missing > 0)?;
+    let missing = read(&array.join("md/degraded"))
+        .parse::<u32>()
+        .ok()
+        .filter(|missing| *missing > 0)?;
     let name = name(array);
     let next = format!("find the failed disk with `mdadm --detail /dev/{name}` and replace it");
-    Some(warn(&name, format!("the array is degraded (missing disks: {missing})"), &next))
+    Some(warn(
+        &name,
+        format!("the array is degraded (missing disks: {missing})"),
+        &next,
+    ))
 }
 
 impl IoCounters {
     /// Parses the `stat` file (see the kernel's admin-guide/iostats) and the SCSI error counter.
     fn parse(stat: &str, errors: &str) -> Option<IoCounters> {
-        let numbers: Vec<u64> = stat.split_whitespace().map_while(|word| word.parse().ok()).collect();
-        let [reads, _, _, read_ms, writes, _, _, write_ms, in_flight, ..] = numbers.as_slice() else { return None };
-        let errors = errors.strip_prefix("0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        let numbers: Vec<u64> = stat
+            .split_whitespace()
+            .map_while(|word| word.parse().ok())
+            .collect();
+        let [reads, _, _, read_ms, writes, _, _, write_ms, in_flight, ..] = numbers.as_slice()
+        else {
+            return None;
+        };
+        let errors = errors
+            .strip_prefix("0x")
+            .and_then(|hex| u64::from_str_radix(hex, 16).ok());
         let (done, ms) = (reads.checked_add(*writes)?, read_ms.checked_add(*write_ms)?);
-        Some(IoCounters { done, ms, in_flight: *in_flight, errors: errors.unwrap_or_default() })
+        Some(IoCounters {
+            done,
+            ms,
+            in_flight: *in_flight,
+            errors: errors.unwrap_or_default(),
+        })
     }
 }
 
 /// Grades the interval between two samples. Returns `None` if a counter was reset.
 fn evaluate(disk: &str, before: IoCounters, now: IoCounters) -> Option<Finding> {
-    let (done, ms) = (now.done.checked_sub(before.done)?, now.ms.checked_sub(before.ms)?);
+    let (done, ms) = (
+        now.done.checked_sub(before.done)?,
+        now.ms.checked_sub(before.ms)?,
+    );
     let next = "the disk may be failing; check `journalctl -k` and its SMART data";
     if done == 0 && before.in_flight > 0 && now.in_flight > 0 {
         return Some(bad(disk, "I/O requests are not completing".into(), next));
     }
-    let mean = ms.checked_div(done).filter(|_| done >= REQUESTS).unwrap_or_default();
+    let mean = ms
+        .checked_div(done)
+        .filter(|_| done >= REQUESTS)
+        .unwrap_or_default();
     let text = || format!("the mean I/O latency is {mean} ms");
     match () {
         () if mean >= SLOW.1 => Some(bad(disk, text(), next)),
@@ -150,7 +207,9 @@ mod tests {
     #[test]
     fn grades_slow_and_hung_disks() {
         let sample = |before: (u64, u64, u64), now: (u64, u64, u64)| {
-            let of = |(reads, ms, in_flight)| IoCounters::parse(&stat(reads, ms, in_flight), "").unwrap();
+            let of = |(reads, ms, in_flight)| {
+                IoCounters::parse(&stat(reads, ms, in_flight), "").unwrap()
+            };
             evaluate("sda", of(before), of(now)).map(|finding| finding.grade)
         };
         assert_eq!(sample((0, 0, 0), (100, 9999, 9)), None);
@@ -159,17 +218,28 @@ mod tests {
         assert_eq!(sample((0, 0, 0), (9, 90_000, 0)), None, "too few");
         assert_eq!(sample((5, 5, 1), (5, 5, 1)), Some(Grade::Bad), "it hangs");
         assert_eq!(sample((5, 5, 0), (5, 5, 1)), None, "just asked");
-        assert_eq!(sample((5, 5, 0), (4, 5, 0)), None, "another disk of that name");
+        assert_eq!(
+            sample((5, 5, 0), (4, 5, 0)),
+            None,
+            "another disk of that name"
+        );
         let errors = |count| IoCounters::parse(&stat(1, 1, 0), count).unwrap();
-        assert_eq!(evaluate("sda", errors("0x9"), errors("0xa")).unwrap().grade, Grade::Warn);
+        assert_eq!(
+            evaluate("sda", errors("0x9"), errors("0xa")).unwrap().grade,
+            Grade::Warn
+        );
         assert_eq!(evaluate("sda", errors("0xa"), errors("nothing")), None);
     }
 
     #[test]
     fn ignores_malformed_counters() {
-        for malformed in
-            ["", "1 2 3", "x 0 0 0 0 0 0 0 0", "-1 0 0 0 0 0 0 0 0", "18446744073709551615 0 0 0 1 0 0 0 0"]
-        {
+        for malformed in [
+            "",
+            "1 2 3",
+            "x 0 0 0 0 0 0 0 0",
+            "-1 0 0 0 0 0 0 0 0",
+            "18446744073709551615 0 0 0 1 0 0 0 0",
+        ] {
             assert_eq!(IoCounters::parse(malformed, ""), None, "{malformed:?}");
         }
         // The format before Linux 4.18.
@@ -195,19 +265,36 @@ mod tests {
         std::fs::create_dir_all(sys.join("block/md0/slaves")).unwrap();
         std::fs::create_dir_all(sys.join("dev/block")).unwrap();
         ["sda", "sdb"].iter().for_each(|disk| {
-            symlink(sys.join(format!("block/{disk}/{disk}1")), sys.join(format!("block/md0/slaves/{disk}1"))).unwrap()
+            symlink(
+                sys.join(format!("block/{disk}/{disk}1")),
+                sys.join(format!("block/md0/slaves/{disk}1")),
+            )
+            .unwrap()
         });
         symlink(sys.join("block/md0"), sys.join("dev/block/9:0")).unwrap();
         symlink(sys.join("block/sda/sda1"), sys.join("dev/block/8:1")).unwrap();
         let mut disks = DiskMonitor::new(sys);
         let mut sample = |device| {
             let found = disks.sample(&BTreeSet::from([device, (0, 40)]));
-            found.into_iter().map(|finding| (finding.what, finding.grade)).collect::<Vec<_>>()
+            found
+                .into_iter()
+                .map(|finding| (finding.what, finding.grade))
+                .collect::<Vec<_>>()
         };
         assert_eq!(sample((9, 0)), [("md0".to_owned(), Grade::Warn)]);
         put("block/sda/device/state", "offline\n");
-        assert_eq!(sample((9, 0)), [("md0".to_owned(), Grade::Warn), ("sda".to_owned(), Grade::Warn)]);
-        assert_eq!(sample((8, 1)), [("sda".to_owned(), Grade::Bad)], "there is no other");
+        assert_eq!(
+            sample((9, 0)),
+            [
+                ("md0".to_owned(), Grade::Warn),
+                ("sda".to_owned(), Grade::Warn)
+            ]
+        );
+        assert_eq!(
+            sample((8, 1)),
+            [("sda".to_owned(), Grade::Bad)],
+            "there is no other"
+        );
         put("block/sda/device/state", "running\n");
         put("block/sda/stat", &stat(10, 10_000, 0));
         assert_eq!(sample((8, 1)), [("sda".to_owned(), Grade::Bad)], "slow");

@@ -26,10 +26,20 @@ struct History {
 impl Hysteresis {
     /// Restores the findings that were active before the monitor restarted.
     pub fn resume(held: &[Finding]) -> Hysteresis {
-        let history =
-            |finding: &Finding| History { last: [finding.grade].into(), held: finding.grade, finding: finding.clone() };
+        let history = |finding: &Finding| History {
+            last: [finding.grade].into(),
+            held: finding.grade,
+            finding: finding.clone(),
+        };
         Hysteresis(
-            held.iter().map(|finding| ((finding.what.clone(), finding.group.clone()), history(finding))).collect(),
+            held.iter()
+                .map(|finding| {
+                    (
+                        (finding.what.clone(), finding.group.clone()),
+                        history(finding),
+                    )
+                })
+                .collect(),
         )
     }
 
@@ -38,7 +48,10 @@ impl Hysteresis {
         let mut now: BTreeMap<Key, Finding> = BTreeMap::new();
         for finding in found {
             let key = (finding.what.clone(), finding.group.clone());
-            if now.get(&key).is_none_or(|other| other.grade < finding.grade) {
+            if now
+                .get(&key)
+                .is_none_or(|other| other.grade < finding.grade)
+            {
                 self.0.entry(key.clone()).or_default();
                 now.insert(key, finding);
             }
@@ -48,17 +61,30 @@ impl Hysteresis {
             history.last.iter().any(|grade| *grade > Grade::Good)
         });
         let held = self.0.values().filter(|history| history.held > Grade::Good);
-        held.map(|history| Finding { grade: history.held, ..history.finding.clone() }).collect()
+        held.map(|history| Finding {
+            grade: history.held,
+            ..history.finding.clone()
+        })
+        .collect()
     }
 }
 
 impl History {
     fn note(&mut self, now: Option<Finding>) {
-        self.last.push_front(now.as_ref().map_or(Grade::Good, |finding| finding.grade));
+        self.last
+            .push_front(now.as_ref().map_or(Grade::Good, |finding| finding.grade));
         self.last.truncate(FALL);
-        let lasting = self.last.iter().take(RISE).min().filter(|_| self.last.len() >= RISE);
+        let lasting = self
+            .last
+            .iter()
+            .take(RISE)
+            .min()
+            .filter(|_| self.last.len() >= RISE);
         let recent = self.last.iter().max().copied().unwrap_or_default();
-        self.held = self.held.min(recent).max(lasting.copied().unwrap_or_default());
+        self.held = self
+            .held
+            .min(recent)
+            .max(lasting.copied().unwrap_or_default());
         self.finding = now.unwrap_or(std::mem::take(&mut self.finding));
     }
 }
@@ -76,9 +102,21 @@ mod tests {
                 'b' => Grade::Bad,
                 _ => Grade::Good,
             };
-            let found = Finding { grade, what: "/var".into(), ..Finding::default() };
-            let found = if grade == Grade::Good { Vec::new() } else { vec![found] };
-            match hysteresis.sample(found).first().map(|finding| finding.grade) {
+            let found = Finding {
+                grade,
+                what: "/var".into(),
+                ..Finding::default()
+            };
+            let found = if grade == Grade::Good {
+                Vec::new()
+            } else {
+                vec![found]
+            };
+            match hysteresis
+                .sample(found)
+                .first()
+                .map(|finding| finding.grade)
+            {
                 Some(Grade::Warn) => 'w',
                 Some(Grade::Bad) => 'b',
                 _ => '.',
@@ -96,27 +134,64 @@ mod tests {
     #[test]
     fn intermittent_findings_do_not_flap() {
         assert_eq!(held("b.b.b.bb.b"), "..........");
-        assert_eq!(held("bbb..b....b...."), "..bbbbbbbbbbbbb", "one critical sample in six keeps the grade");
-        assert_eq!(held("bwwbww"), "..wwww", "isolated critical samples count as warnings");
-        assert_eq!(held("bbbwwwwww"), "..bbbbbbw", "it gets better one step at a time");
+        assert_eq!(
+            held("bbb..b....b...."),
+            "..bbbbbbbbbbbbb",
+            "one critical sample in six keeps the grade"
+        );
+        assert_eq!(
+            held("bwwbww"),
+            "..wwww",
+            "isolated critical samples count as warnings"
+        );
+        assert_eq!(
+            held("bbbwwwwww"),
+            "..bbbbbbw",
+            "it gets better one step at a time"
+        );
     }
 
     #[test]
     fn findings_survive_a_restart() {
-        let full = Finding { grade: Grade::Bad, what: "/".into(), ..Finding::default() };
+        let full = Finding {
+            grade: Grade::Bad,
+            what: "/".into(),
+            ..Finding::default()
+        };
         let mut hysteresis = Hysteresis::resume(std::slice::from_ref(&full));
-        let samples = (0..7).map(|_| hysteresis.sample(Vec::new()).len()).collect::<Vec<_>>();
+        let samples = (0..7)
+            .map(|_| hysteresis.sample(Vec::new()).len())
+            .collect::<Vec<_>>();
         assert_eq!(samples, [1, 1, 1, 1, 1, 0, 0]);
     }
 
     #[test]
     fn tracks_the_worst_grade_per_subject() {
-        let of = |grade, what: &str| Finding { grade, what: what.into(), ..Finding::default() };
+        let of = |grade, what: &str| Finding {
+            grade,
+            what: what.into(),
+            ..Finding::default()
+        };
         let mut hysteresis = Hysteresis::default();
-        let mut sample = || hysteresis.sample(vec![of(Grade::Bad, "/"), of(Grade::Warn, "/"), of(Grade::Warn, "sda")]);
+        let mut sample = || {
+            hysteresis.sample(vec![
+                of(Grade::Bad, "/"),
+                of(Grade::Warn, "/"),
+                of(Grade::Warn, "sda"),
+            ])
+        };
         sample();
         sample();
-        let held: Vec<_> = sample().into_iter().map(|finding| (finding.what, finding.grade)).collect();
-        assert_eq!(held, [("/".to_owned(), Grade::Bad), ("sda".to_owned(), Grade::Warn)]);
+        let held: Vec<_> = sample()
+            .into_iter()
+            .map(|finding| (finding.what, finding.grade))
+            .collect();
+        assert_eq!(
+            held,
+            [
+                ("/".to_owned(), Grade::Bad),
+                ("sda".to_owned(), Grade::Warn)
+            ]
+        );
     }
 }

@@ -24,16 +24,23 @@ const REPORT_FOR: Duration = Duration::from_secs(600);
 /// Checks pressure and memory. Statistics that the kernel does not provide are skipped.
 pub fn sample() -> Vec<Finding> {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
-    let [cpu, memory, io] = ["cpu", "memory", "io"].map(|what| read(&format!("/proc/pressure/{what}")));
+    let [cpu, memory, io] =
+        ["cpu", "memory", "io"].map(|what| read(&format!("/proc/pressure/{what}")));
     pressure(&cpu, &memory, &io)
         .into_iter()
-        .chain(available_memory(&read("/proc/meminfo"), &read("/proc/spl/kstat/zfs/arcstats")))
+        .chain(available_memory(
+            &read("/proc/meminfo"),
+            &read("/proc/spl/kstat/zfs/arcstats"),
+        ))
         .collect()
 }
 
 /// The average of one line of /proc/pressure, in percent.
 fn share(text: &str, line: &str, average: &str) -> Option<f64> {
-    let mut words = text.lines().find_map(|found| found.strip_prefix(line)?.strip_prefix(' '))?.split(' ');
+    let mut words = text
+        .lines()
+        .find_map(|found| found.strip_prefix(line)?.strip_prefix(' '))?
+        .split(' ');
     words.find_map(|word| word.strip_prefix(average)?.strip_prefix('=')?.parse().ok())
 }
 
@@ -49,11 +56,19 @@ fn pressure(cpu: &str, memory: &str, io: &str) -> Vec<Finding> {
     if let Some(waits) = share(memory, "full", "avg60").filter(|waits| *waits >= MEMORY.0) {
         let text = format!("all tasks stalled on memory for {waits:.0} % of the last minute");
         let grade = if waits >= MEMORY.1 { bad } else { warn };
-        found.push(grade("memory", text, "find the largest processes with `top -o %MEM`, or add memory"));
+        found.push(grade(
+            "memory",
+            text,
+            "find the largest processes with `top -o %MEM`, or add memory",
+        ));
     }
     if let Some(waits) = share(io, "full", "avg300").filter(|waits| *waits >= DISKS) {
         let text = format!("all tasks stalled on I/O for {waits:.0} % of the last 5 minutes");
-        found.push(warn("disks", text, "find the busy processes with `pidstat -d 5` (package sysstat)"));
+        found.push(warn(
+            "disks",
+            text,
+            "find the busy processes with `pidstat -d 5` (package sysstat)",
+        ));
     }
     found
 }
@@ -61,11 +76,14 @@ fn pressure(cpu: &str, memory: &str, io: &str) -> Vec<Finding> {
 /// Grades the available memory. Huge pages are excluded, because they are reserved, usually for a database.
 fn available_memory(meminfo: &str, arcstats: &str) -> Option<Finding> {
     let kib = |key: &str| {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
+        let line = meminfo
+            .lines()
+            .find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
     };
     let all = kib("MemTotal")?.saturating_sub(kib("Hugetlb").unwrap_or_default());
-    let left = kib("MemAvailable")?.saturating_add(reclaimable_arc(arcstats).unwrap_or_default() >> 10);
+    let left =
+        kib("MemAvailable")?.saturating_add(reclaimable_arc(arcstats).unwrap_or_default() >> 10);
     let under = |percent| left.saturating_mul(100) < all.saturating_mul(percent);
     let text = || format!("{} of {} MiB available", left >> 10, all >> 10);
     let next = "find the largest processes with `top -o %MEM`, or add memory";
@@ -79,7 +97,9 @@ fn available_memory(meminfo: &str, arcstats: &str) -> Option<Finding> {
 /// Returns the bytes by which the ZFS cache can shrink. `MemAvailable` does not include them.
 fn reclaimable_arc(arcstats: &str) -> Option<u64> {
     let bytes = |key: &str| {
-        let line = arcstats.lines().find(|line| line.split(' ').next() == Some(key))?;
+        let line = arcstats
+            .lines()
+            .find(|line| line.split(' ').next() == Some(key))?;
         line.split_whitespace().last()?.parse::<u64>().ok()
     };
     bytes("size")?.checked_sub(bytes("c_min")?)
@@ -105,14 +125,31 @@ impl ClockMonitor {
             && epoch.abs_diff(before) > STEP_MIN
         {
             let direction = if epoch > before { "forward" } else { "back" };
-            self.last_step = Some((now, format!("stepped {direction} by {} s", epoch.abs_diff(before).as_secs())));
+            self.last_step = Some((
+                now,
+                format!(
+                    "stepped {direction} by {} s",
+                    epoch.abs_diff(before).as_secs()
+                ),
+            ));
         }
-        self.last_step.take_if(|(at, _)| now.longest_since(*at) > REPORT_FOR);
+        self.last_step
+            .take_if(|(at, _)| now.longest_since(*at) > REPORT_FOR);
         if let Some((_, text)) = &self.last_step {
-            return Some(warn("clock", text.clone(), "check with `timedatectl` that only one program sets the clock"));
+            return Some(warn(
+                "clock",
+                text.clone(),
+                "check with `timedatectl` that only one program sets the clock",
+            ));
         }
         let unset = set == Some(false) && Duration::from_nanos(now.boot) > SYNC_TIMEOUT;
-        unset.then(|| warn("clock", "not synchronised", "run `timedatectl set-ntp true` or install chrony"))
+        unset.then(|| {
+            warn(
+                "clock",
+                "not synchronised",
+                "run `timedatectl set-ntp true` or install chrony",
+            )
+        })
     }
 }
 
@@ -122,17 +159,39 @@ mod tests {
     use hotspare_local::health::Grade;
 
     fn grades(found: impl IntoIterator<Item = Finding>) -> Vec<(String, Grade)> {
-        found.into_iter().map(|finding| (finding.what, finding.grade)).collect()
+        found
+            .into_iter()
+            .map(|finding| (finding.what, finding.grade))
+            .collect()
     }
 
     #[test]
     fn pressure_is_read_and_graded() {
-        let line = |kind: &str, share: f64| format!("{kind} avg10=0.00 avg60={share:.2} avg300={share:.2} total=1\n");
+        let line = |kind: &str, share: f64| {
+            format!("{kind} avg10=0.00 avg60={share:.2} avg300={share:.2} total=1\n")
+        };
         let both = |some, full| line("some", some) + &line("full", full);
-        assert_eq!(grades(pressure(&both(79.9, 0.0), &both(99.0, 9.9), &both(99.0, 79.0))), []);
-        let found = grades(pressure(&both(80.0, 0.0), &both(99.0, 10.0), &both(99.0, 80.0)));
-        assert_eq!(found, ["processors", "memory", "disks"].map(|what| (what.to_owned(), Grade::Warn)));
-        assert_eq!(grades(pressure("", &both(99.0, 40.0), "")), [("memory".into(), Grade::Bad)]);
+        assert_eq!(
+            grades(pressure(
+                &both(79.9, 0.0),
+                &both(99.0, 9.9),
+                &both(99.0, 79.0)
+            )),
+            []
+        );
+        let found = grades(pressure(
+            &both(80.0, 0.0),
+            &both(99.0, 10.0),
+            &both(99.0, 80.0),
+        ));
+        assert_eq!(
+            found,
+            ["processors", "memory", "disks"].map(|what| (what.to_owned(), Grade::Warn))
+        );
+        assert_eq!(
+            grades(pressure("", &both(99.0, 40.0), "")),
+            [("memory".into(), Grade::Bad)]
+        );
         // Kernels before 5.13 have no "full" line for CPUs, and others may omit or add lines.
         for malformed in [
             "",
@@ -143,7 +202,11 @@ mod tests {
             "some avg60=99\n",
             "\0\u{fffd}",
         ] {
-            assert_eq!(grades(pressure(malformed, malformed, malformed)), [], "{malformed:?}");
+            assert_eq!(
+                grades(pressure(malformed, malformed, malformed)),
+                [],
+                "{malformed:?}"
+            );
         }
     }
 
@@ -157,15 +220,28 @@ mod tests {
     #[test]
     fn grades_available_memory() {
         let of = |left: u64, huge: &str| {
-            left_of(&format!("MemTotal:  1000000 kB\nMemFree: 1 kB\nMemAvailable: {left} kB\n{huge}"))
+            left_of(&format!(
+                "MemTotal:  1000000 kB\nMemFree: 1 kB\nMemAvailable: {left} kB\n{huge}"
+            ))
         };
         fn left_of(text: &str) -> Option<Grade> {
             available_memory(text, "").map(|finding| finding.grade)
         }
-        assert_eq!([of(50_000, ""), of(49_999, ""), of(19_999, "")], [None, Some(Grade::Warn), Some(Grade::Bad)]);
-        assert_eq!(of(19_999, "Hugetlb:  900000 kB\n"), None, "a fifth of the unreserved memory");
-        for malformed in ["", "MemTotal:\nMemAvailable:\n", "MemTotal: 5 kB\n", "MemTotal: -5 kB\nMemAvailable: 0 kB\n"]
-        {
+        assert_eq!(
+            [of(50_000, ""), of(49_999, ""), of(19_999, "")],
+            [None, Some(Grade::Warn), Some(Grade::Bad)]
+        );
+        assert_eq!(
+            of(19_999, "Hugetlb:  900000 kB\n"),
+            None,
+            "a fifth of the unreserved memory"
+        );
+        for malformed in [
+            "",
+            "MemTotal:\nMemAvailable:\n",
+            "MemTotal: 5 kB\n",
+            "MemTotal: -5 kB\nMemAvailable: 0 kB\n",
+        ] {
             assert_eq!(left_of(malformed), None, "{malformed:?}");
         }
     }
@@ -176,13 +252,36 @@ mod tests {
         let epoch = Duration::from_secs;
         let mut clock = ClockMonitor::default();
         assert_eq!(clock.evaluate(at(10), epoch(5), Some(false)), None);
-        assert_eq!(clock.evaluate(at(20), epoch(1_000_000), Some(true)), None, "that was its setting");
-        assert_eq!(clock.evaluate(at(30), epoch(1_000_000) + STEP_MIN, Some(true)), None);
-        let text = clock.evaluate(at(40), epoch(999_000), Some(true)).unwrap().text;
+        assert_eq!(
+            clock.evaluate(at(20), epoch(1_000_000), Some(true)),
+            None,
+            "that was its setting"
+        );
+        assert_eq!(
+            clock.evaluate(at(30), epoch(1_000_000) + STEP_MIN, Some(true)),
+            None
+        );
+        let text = clock
+            .evaluate(at(40), epoch(999_000), Some(true))
+            .unwrap()
+            .text;
         assert_eq!(text, "stepped back by 1001 s");
-        assert!(clock.evaluate(at(640), epoch(999_000), Some(true)).is_some());
+        assert!(
+            clock
+                .evaluate(at(640), epoch(999_000), Some(true))
+                .is_some()
+        );
         assert_eq!(clock.evaluate(at(641), epoch(999_000), Some(true)), None);
-        assert!(clock.evaluate(at(700), epoch(999_000), Some(false)).is_some(), "nobody sets it");
-        assert_eq!(clock.evaluate(at(710), epoch(999_000), None), None, "it is not known");
+        assert!(
+            clock
+                .evaluate(at(700), epoch(999_000), Some(false))
+                .is_some(),
+            "nobody sets it"
+        );
+        assert_eq!(
+            clock.evaluate(at(710), epoch(999_000), None),
+            None,
+            "it is not known"
+        );
     }
 }

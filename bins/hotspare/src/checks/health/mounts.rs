@@ -10,14 +10,23 @@ use hotspare_local::health::Finding;
 pub fn sample(groups: &[&Group]) -> Vec<Finding> {
     let table = match MountTable::read() {
         Ok(table) => table,
-        Err(failure) => return vec![bad("mounts", failure.message, "systemctl cat hotspare-health")],
+        Err(failure) => {
+            return vec![bad(
+                "mounts",
+                failure.message,
+                "systemctl cat hotspare-health",
+            )];
+        }
     };
     let mut found = Vec::new();
     for group in node::as_generated(groups.iter().copied()) {
         for (mount, device) in with_devices(&group) {
             if let Some(text) = table.find_foreign(&mount.mount_point, &device) {
                 let next = "save any data on the other file system, unmount it, and remove its fstab entry or unit";
-                found.push(Finding { group: Some(group.name.clone()), ..bad(&mount.mount_point, text, next) });
+                found.push(Finding {
+                    group: Some(group.name.clone()),
+                    ..bad(&mount.mount_point, text, next)
+                });
             }
         }
     }

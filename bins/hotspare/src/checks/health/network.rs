@@ -26,20 +26,30 @@ impl NetworkMonitor {
     pub fn sample(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
         let here = crate::checks::host::interfaces();
         let mut found = Vec::new();
-        let links =
-            here.into_iter().filter(|(_, ip)| me.link_addresses().any(|link| link == *ip)).map(|(name, _)| name);
-        let addresses = config.groups_of(&me.name).flat_map(|group| &group.addresses);
-        let named: BTreeSet<String> =
-            links.chain(addresses.map(|address| address.interface_on(&me.name).to_owned())).collect();
+        let links = here
+            .into_iter()
+            .filter(|(_, ip)| me.link_addresses().any(|link| link == *ip))
+            .map(|(name, _)| name);
+        let addresses = config
+            .groups_of(&me.name)
+            .flat_map(|group| &group.addresses);
+        let named: BTreeSet<String> = links
+            .chain(addresses.map(|address| address.interface_on(&me.name).to_owned()))
+            .collect();
         let mut counts = BTreeMap::new();
         for name in named {
             // This is only a warning. The lease client reacts immediately for groups with an address on the interface.
             if Link::query(&name).is_ok_and(|link| !link.carrier) {
-                let next = format!("check the cable and the switch port, or run `ip link set {name} up`");
+                let next =
+                    format!("check the cable and the switch port, or run `ip link set {name} up`");
                 found.push(warn(&name, NO_CARRIER, &next));
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
-                found.extend(self.0.get(&name).and_then(|before| evaluate(&name, *before, now)));
+                found.extend(
+                    self.0
+                        .get(&name)
+                        .and_then(|before| evaluate(&name, *before, now)),
+                );
                 counts.insert(name, now);
             }
         }
@@ -50,7 +60,8 @@ impl NetworkMonitor {
 
 fn traffic(directory: &Path, name: &str) -> Option<(u64, u64)> {
     let of = |what: &str| {
-        let text = std::fs::read_to_string(directory.join(name).join("statistics").join(what)).ok()?;
+        let text =
+            std::fs::read_to_string(directory.join(name).join("statistics").join(what)).ok()?;
         text.trim().parse::<u64>().ok()
     };
     let both = |what: &str| of(&format!("rx_{what}"))?.checked_add(of(&format!("tx_{what}"))?);
@@ -60,7 +71,9 @@ fn traffic(directory: &Path, name: &str) -> Option<(u64, u64)> {
 fn evaluate(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
     let (packets, errors) = (now.0.checked_sub(before.0)?, now.1.checked_sub(before.1)?);
     let many = packets.saturating_add(errors) >= PACKETS && errors.saturating_mul(LOST) >= packets;
-    let next = format!("see `ethtool -S {name}`; check the cable, and that speed and duplex match at both ends");
+    let next = format!(
+        "see `ethtool -S {name}`; check the cable, and that speed and duplex match at both ends"
+    );
     many.then(|| warn(name, format!("{errors} errors in {packets} packets"), &next))
 }
 
@@ -83,10 +96,21 @@ mod tests {
         let of = directory.path().join("eth0/statistics");
         std::fs::create_dir_all(&of).unwrap();
         let put = |name: &str, text: &str| std::fs::write(of.join(name), text).unwrap();
-        [("rx_packets", "5\n"), ("tx_packets", "6\n"), ("rx_errors", "1\n"), ("tx_errors", "x\n")]
-            .iter()
-            .for_each(|(name, text)| put(name, text));
-        assert_eq!((traffic(directory.path(), "eth0"), traffic(directory.path(), "eth1")), (None, None));
+        [
+            ("rx_packets", "5\n"),
+            ("tx_packets", "6\n"),
+            ("rx_errors", "1\n"),
+            ("tx_errors", "x\n"),
+        ]
+        .iter()
+        .for_each(|(name, text)| put(name, text));
+        assert_eq!(
+            (
+                traffic(directory.path(), "eth0"),
+                traffic(directory.path(), "eth1")
+            ),
+            (None, None)
+        );
         put("tx_errors", "2\n");
         assert_eq!(traffic(directory.path(), "eth0"), Some((11, 3)));
     }

@@ -24,15 +24,27 @@ const BACKUP_SUFFIXES: [&str; 6] = ["~", ".bak", ".orig", ".rpmnew", ".rpmorig",
 const OUTPUT_MAX: usize = 150;
 
 /// Runs all checks concurrently within one timeout. `insecure` returns a reason if a file is writable by other users.
-fn run_directory(directory: &Path, insecure: &dyn Fn(&Path) -> Option<String>, timeout: Duration) -> Vec<Finding> {
-    let all = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+fn run_directory(
+    directory: &Path,
+    insecure: &dyn Fn(&Path) -> Option<String>,
+    timeout: Duration,
+) -> Vec<Finding> {
+    let all = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     let mut all: Vec<PathBuf> = all.filter(|path| !is_ignored(&name(path))).collect();
     all.sort();
     let (mut found, mut running) = (Vec::new(), Vec::new());
     for path in all {
         if is_still_blocked(&path, EXIT_TIMEOUT) {
             let text = "an earlier run timed out and cannot be killed".to_owned();
-            found.push(bad(&name(&path), text, "check the disks and mounts that it uses"));
+            found.push(bad(
+                &name(&path),
+                text,
+                "check the disks and mounts that it uses",
+            ));
             continue;
         }
         match start_if_safe(&path, insecure) {
@@ -42,7 +54,12 @@ fn run_directory(directory: &Path, insecure: &dyn Fn(&Path) -> Option<String>, t
     }
     let began = Instant::now();
     for (path, (child, message)) in running {
-        found.extend(collect(&path, child, message, timeout.saturating_sub(began.elapsed())));
+        found.extend(collect(
+            &path,
+            child,
+            message,
+            timeout.saturating_sub(began.elapsed()),
+        ));
     }
     found
 }
@@ -54,7 +71,10 @@ fn is_ignored(name: &str) -> bool {
 }
 
 fn name(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    path.file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Starts a check, or returns why it is skipped and how to fix that.
@@ -64,14 +84,26 @@ fn start_if_safe(
 ) -> Result<(Child, PipeReader), (String, String)> {
     let shown = shell_quote(path.display());
     if insecure(path).is_some() {
-        let next =
-            format!("run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories");
+        let next = format!(
+            "run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories"
+        );
         return Err(("writable by users other than root".into(), next));
     }
-    if !path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o001 != 0) {
-        return Err(("the user hotspare cannot run it".into(), format!("chmod a+rx {shown}")));
+    if !path
+        .metadata()
+        .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o001 != 0)
+    {
+        return Err((
+            "the user hotspare cannot run it".into(),
+            format!("chmod a+rx {shown}"),
+        ));
     }
-    start(path).map_err(|error| (error.to_string(), format!("check that {shown} begins with a valid #! line")))
+    start(path).map_err(|error| {
+        (
+            error.to_string(),
+            format!("check that {shown} begins with a valid #! line"),
+        )
+    })
 }
 
 fn collect(path: &Path, child: Child, message: PipeReader, timeout: Duration) -> Option<Finding> {
@@ -87,7 +119,11 @@ fn collect(path: &Path, child: Child, message: PipeReader, timeout: Duration) ->
             Some(code) => warning(format!("unknown result (exit status {code}): {text}")),
             None => warning(format!("terminated by {status}")),
         },
-        Ok(None) => Some(bad(&what, format!("timed out after {} s", TIMEOUT.as_secs()), &next)),
+        Ok(None) => Some(bad(
+            &what,
+            format!("timed out after {} s", TIMEOUT.as_secs()),
+            &next,
+        )),
         Err(error) => warning(format!("cannot wait for the check: {error}")),
     }
 }
@@ -100,7 +136,11 @@ pub fn run_all() -> Vec<Finding> {
 fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {
     let (message, pipe) = std::io::pipe()?;
     let mut command = Command::new(path);
-    command.stdin(Stdio::null()).stderr(pipe.try_clone()?).stdout(pipe).process_group(0);
+    command
+        .stdin(Stdio::null())
+        .stderr(pipe.try_clone()?)
+        .stdout(pipe)
+        .process_group(0);
     Ok((command.spawn()?, message))
 }
 
@@ -108,13 +148,27 @@ fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {
 fn first_line(mut message: PipeReader) -> String {
     let mut bytes = [0; 1024];
     let ready = fcntl(&message, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok();
-    let length = if ready { message.read(&mut bytes).unwrap_or_default() } else { 0 };
+    let length = if ready {
+        message.read(&mut bytes).unwrap_or_default()
+    } else {
+        0
+    };
     let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
     // Performance data follows a vertical bar.
     let text = text.split('|').next().unwrap_or_default();
-    let line: String =
-        text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().trim().chars().take(OUTPUT_MAX).collect();
-    if line.is_empty() { "no output".into() } else { line }
+    let line: String = text
+        .lines()
+        .find(|line| !line.trim().is_empty())
+        .unwrap_or_default()
+        .trim()
+        .chars()
+        .take(OUTPUT_MAX)
+        .collect();
+    if line.is_empty() {
+        "no output".into()
+    } else {
+        line
+    }
 }
 
 #[cfg(test)]
@@ -131,7 +185,10 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
             run_directory(directory.path(), &|_| None, timeout).remove(0)
         };
-        assert_eq!(run("echo 'LOAD WARNING | load1=9;8'; exit 1", TIMEOUT).text, "LOAD WARNING");
+        assert_eq!(
+            run("echo 'LOAD WARNING | load1=9;8'; exit 1", TIMEOUT).text,
+            "LOAD WARNING"
+        );
         assert_eq!(run("exec sleep 60", Duration::ZERO).grade, Grade::Bad);
     }
 
@@ -144,7 +201,11 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
         put("a-good", 0o755, "#!/bin/sh\necho fine\n");
-        put("b-warn", 0o755, "#!/bin/sh\necho\necho ' nearly full ' >&2\necho more\nexit 1\n");
+        put(
+            "b-warn",
+            0o755,
+            "#!/bin/sh\necho\necho ' nearly full ' >&2\necho more\nexit 1\n",
+        );
         put("c-bad", 0o755, "#!/bin/sh\nsleep 5 &\necho gone; exit 2\n");
         put("d-mute", 0o755, "#!/bin/sh\nexit 2\n");
         put("e-odd", 0o755, "#!/bin/sh\nexit 3\n");
@@ -155,11 +216,15 @@ mod tests {
         put("c-bad.dpkg-old", 0o755, "#!/bin/sh\nexit 2\n");
         put("README~", 0o644, "");
         put(".hidden", 0o755, "#!/bin/sh\nexit 2\n");
-        let open = |path: &Path| (path.metadata().unwrap().permissions().mode() & 0o002 != 0).then(String::new);
+        let open = |path: &Path| {
+            (path.metadata().unwrap().permissions().mode() & 0o002 != 0).then(String::new)
+        };
         let mut found = run_directory(directory.path(), &open, Duration::from_secs(60));
         found.sort_by(|one, other| one.what.cmp(&other.what));
-        let found: Vec<_> =
-            found.iter().map(|finding| (finding.what.as_str(), finding.grade, finding.text.as_str())).collect();
+        let found: Vec<_> = found
+            .iter()
+            .map(|finding| (finding.what.as_str(), finding.grade, finding.text.as_str()))
+            .collect();
         let expected = [
             ("b-warn", Grade::Warn, "nearly full"),
             ("c-bad", Grade::Bad, "gone"),
@@ -172,7 +237,10 @@ mod tests {
         ];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, (name, grade, text)) in found.iter().zip(expected) {
-            assert!(found.0 == name && found.1 == grade && found.2.contains(text), "{found:?}");
+            assert!(
+                found.0 == name && found.1 == grade && found.2.contains(text),
+                "{found:?}"
+            );
         }
         assert_eq!(run_directory(Path::new("/nowhere"), &open, TIMEOUT), []);
     }

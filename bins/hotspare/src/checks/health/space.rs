@@ -16,7 +16,9 @@ const IGNORED: [&str; 2] = ["/run/media", "/run/user"];
 /// These are never critical, because any user could fill them and so cause a failover.
 const WORLD_WRITABLE: [&str; 3] = ["/run/lock", "/tmp", "/var/tmp"];
 /// Local file systems, on which statvfs(3) cannot block on the network.
-const LOCAL: [&str; 10] = ["bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs"];
+const LOCAL: [&str; 10] = [
+    "bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs",
+];
 
 /// A line of /proc/self/mountinfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +50,19 @@ fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> 
         seen.insert(mount.place.clone(), mount);
     }
     let below = |place: &str, directory: &str| {
-        place.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        place
+            .strip_prefix(directory)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let matters = |mount: &Mount| {
-        let written = MONITORED.iter().any(|directory| below(&mount.place, directory)) && mount.kind != "overlay";
+        let written = MONITORED
+            .iter()
+            .any(|directory| below(&mount.place, directory))
+            && mount.kind != "overlay";
         mount.writable
-            && !IGNORED.iter().any(|directory| below(&mount.place, directory))
+            && !IGNORED
+                .iter()
+                .any(|directory| below(&mount.place, directory))
             && LOCAL.contains(&mount.kind.as_str())
             && (mount.place == "/" || written || mount.group.is_some())
     };
@@ -63,7 +72,8 @@ fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> 
 /// `36 35 98:0 /in/it /where rw,noatime master:1 - ext4 /dev/sda1 rw,errors=remount-ro`
 fn line(line: &str) -> Option<Mount> {
     let (mount, system) = line.split_once(" - ")?;
-    let (mount, system): (Vec<&str>, Vec<&str>) = (mount.split(' ').collect(), system.split(' ').collect());
+    let (mount, system): (Vec<&str>, Vec<&str>) =
+        (mount.split(' ').collect(), system.split(' ').collect());
     let (major, minor) = mount.get(2)?.split_once(':')?;
     let options = |text: &str, word: &str| text.split(',').any(|option| option == word);
     let state = system.get(2)?;
@@ -73,7 +83,9 @@ fn line(line: &str) -> Option<Mount> {
         source: unescaped(system.get(1)?),
         kind: (*system.first()?).to_owned(),
         writable: options(mount.get(5)?, "rw"),
-        read_only: options(state, "ro") || options(state, "emergency_ro") || options(state, "shutdown"),
+        read_only: options(state, "ro")
+            || options(state, "emergency_ro")
+            || options(state, "shutdown"),
         group: None,
     })
 }
@@ -83,7 +95,10 @@ fn unescaped(text: &str) -> String {
     let mut parts = text.split('\\');
     let mut out = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        match part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
+        match part
+            .get(..3)
+            .and_then(|digits| u8::from_str_radix(digits, 8).ok())
+        {
             Some(byte) => out.extend([&[byte], &part.as_bytes()[3..]].concat()),
             None => out.extend([b"\\", part.as_bytes()].concat()),
         }
@@ -100,14 +115,26 @@ pub fn sample(mounts: &[Mount]) -> Vec<Finding> {
                 shell_quote(&mount.source)
             );
             let text = "remounted read-only by the kernel".into();
-            return Some(Finding { group: mount.group.clone(), ..bad(place, text, &next) });
+            return Some(Finding {
+                group: mount.group.clone(),
+                ..bad(place, text, &next)
+            });
         }
         let found = statvfs(place.as_str()).ok()?;
         let used = found.blocks().saturating_sub(found.blocks_free());
         let unit = found.fragment_size();
-        let space = (found.blocks_available().saturating_mul(unit), used.saturating_mul(unit));
-        let files = (found.files_available(), found.files().saturating_sub(found.files_free()));
-        Some(Finding { group: mount.group.clone(), ..fullness(place, space, files)? })
+        let space = (
+            found.blocks_available().saturating_mul(unit),
+            used.saturating_mul(unit),
+        );
+        let files = (
+            found.files_available(),
+            found.files().saturating_sub(found.files_free()),
+        );
+        Some(Finding {
+            group: mount.group.clone(),
+            ..fullness(place, space, files)?
+        })
     };
     mounts.iter().filter_map(evaluate).collect()
 }
@@ -120,12 +147,15 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         (all > 0).then(|| u64::try_from((u128::from(used) * 100).div_ceil(all)).unwrap_or(100))
     };
     let grade = |full: u64, left: u64| match 100 - full {
-        percent if percent < PERCENT.1 && left < BYTES.1 && !WORLD_WRITABLE.contains(&place) => Some(Grade::Bad),
+        percent if percent < PERCENT.1 && left < BYTES.1 && !WORLD_WRITABLE.contains(&place) => {
+            Some(Grade::Bad)
+        }
         percent if percent < PERCENT.0 && left < BYTES.0 => Some(Grade::Warn),
         _ => None,
     };
     let word = shell_quote(place);
-    let next = format!("free some space or grow the file system; see `du -xh {word} | sort -h | tail`");
+    let next =
+        format!("free some space or grow the file system; see `du -xh {word} | sort -h | tail`");
     let of_space = full(space).and_then(|full| {
         let text = format!("{full} % full, {} MiB free", space.0 >> 20);
         Some(finding(grade(full, space.0)?, place, text, &next))
@@ -135,7 +165,10 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         let text = format!("{full} % of inodes in use");
         Some(finding(grade(full, 0)?, place, text, &next))
     });
-    of_space.into_iter().chain(of_files).max_by_key(|finding| finding.grade)
+    of_space
+        .into_iter()
+        .chain(of_files)
+        .max_by_key(|finding| finding.grade)
 }
 
 #[cfg(test)]
@@ -160,10 +193,27 @@ mod tests {
     fn selects_writable_local_mounts() {
         let groups = BTreeMap::from([("/data/shop".to_owned(), "shop".to_owned())]);
         let all = parse_mountinfo(MOUNTINFO, &groups);
-        let seen: Vec<_> = all.iter().map(|mount| (mount.place.as_str(), mount.read_only)).collect();
-        assert_eq!(seen, [("/", false), ("/data/shop", true), ("/tmp", false), ("/var/lib/my shop", true)]);
-        assert_eq!((all[1].group.as_deref(), all[0].device), (Some("shop"), (254, 1)));
-        assert_eq!((all[2].source.as_str(), all[3].source.as_str()), ("again", r"/dev/mapper/a\b"));
+        let seen: Vec<_> = all
+            .iter()
+            .map(|mount| (mount.place.as_str(), mount.read_only))
+            .collect();
+        assert_eq!(
+            seen,
+            [
+                ("/", false),
+                ("/data/shop", true),
+                ("/tmp", false),
+                ("/var/lib/my shop", true)
+            ]
+        );
+        assert_eq!(
+            (all[1].group.as_deref(), all[0].device),
+            (Some("shop"), (254, 1))
+        );
+        assert_eq!(
+            (all[2].source.as_str(), all[3].source.as_str()),
+            ("again", r"/dev/mapper/a\b")
+        );
         assert_eq!(sample(&all[3..])[0].grade, Grade::Bad);
     }
 
@@ -177,24 +227,48 @@ mod tests {
             "22 1 254:1 / /\n - ext4 a b",
             "22 1 254:1 / / rw",
         ] {
-            assert_eq!(parse_mountinfo(malformed, &BTreeMap::new()), [], "{malformed:?}");
+            assert_eq!(
+                parse_mountinfo(malformed, &BTreeMap::new()),
+                [],
+                "{malformed:?}"
+            );
         }
         assert_eq!(unescaped(r"a\0\04\777\x\040é\"), r"a\0\04\777\x é\");
     }
 
     #[test]
     fn grades_by_percentage_and_size() {
-        let grade = |left: u64, used: u64| fullness("/", (left << 20, used << 20), (0, 0)).map(|finding| finding.grade);
+        let grade = |left: u64, used: u64| {
+            fullness("/", (left << 20, used << 20), (0, 0)).map(|finding| finding.grade)
+        };
         assert_eq!(
-            [grade(5, 95), grade(4, 96), grade(3, 97), grade(2, 98), grade(0, 100)],
-            [None, Some(Grade::Warn), Some(Grade::Warn), Some(Grade::Bad), Some(Grade::Bad)]
+            [
+                grade(5, 95),
+                grade(4, 96),
+                grade(3, 97),
+                grade(2, 98),
+                grade(0, 100)
+            ],
+            [
+                None,
+                Some(Grade::Warn),
+                Some(Grade::Warn),
+                Some(Grade::Bad),
+                Some(Grade::Bad)
+            ]
         );
         assert_eq!(grade(40_000, 2_000_000), None, "a large one");
         assert_eq!(grade(4000, 2_000_000), Some(Grade::Warn));
-        assert_eq!(fullness("/tmp", (0, 100), (0, 100)).unwrap().grade, Grade::Warn);
+        assert_eq!(
+            fullness("/tmp", (0, 100), (0, 100)).unwrap().grade,
+            Grade::Warn
+        );
         assert_eq!(grade(0, 0), None, "one without a size");
         let files = fullness("/", (1 << 40, 0), (1, 99)).unwrap();
-        assert!(files.grade == Grade::Bad && files.text.contains("inodes"), "{files:?}");
+        assert!(
+            files.grade == Grade::Bad && files.text.contains("inodes"),
+            "{files:?}"
+        );
         assert_eq!(fullness("/", (u64::MAX, u64::MAX), (u64::MAX, 0)), None);
     }
 }

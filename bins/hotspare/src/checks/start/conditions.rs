@@ -22,11 +22,17 @@ pub enum Outcome {
 ///
 /// # Errors
 /// Fails if systemd-analyze gives no result.
-pub fn evaluate(text: &str, kind: &str, appears_later: &dyn Fn(&Path) -> bool) -> Result<Outcome, String> {
+pub fn evaluate(
+    text: &str,
+    kind: &str,
+    appears_later: &dyn Fn(&Path) -> bool,
+) -> Result<Outcome, String> {
     let text = unit_text::unit_section(text);
     let mut settings = unit_text::list(&text, kind);
     // hotspare's drop-ins test the gate.
-    settings.retain(|(_, value)| !value.contains("/run/hotspare") && !value.ends_with("/50-hotspare.conf"));
+    settings.retain(|(_, value)| {
+        !value.contains("/run/hotspare") && !value.ends_with("/50-hotspare.conf")
+    });
     let is_undecided = |key: &str, value: &str| {
         let path = Path::new(value.trim_start_matches(['|', '!', ' ']));
         // A running service may itself have created a file that must be absent.
@@ -36,14 +42,22 @@ pub fn evaluate(text: &str, kind: &str, appears_later: &dyn Fn(&Path) -> bool) -
             || is_lock
             || (path.is_absolute() && appears_later(path))
     };
-    let (undecided, mut decidable): (Vec<_>, Vec<_>) =
-        settings.into_iter().partition(|&(key, value)| is_undecided(key, value));
+    let (undecided, mut decidable): (Vec<_>, Vec<_>) = settings
+        .into_iter()
+        .partition(|&(key, value)| is_undecided(key, value));
     // One triggering condition is enough.
     if undecided.iter().any(|(_, value)| value.starts_with('|')) {
         decidable.retain(|(_, value)| !value.starts_with('|'));
     }
-    let passed = if undecided.is_empty() { Outcome::Met } else { Outcome::Undecided };
-    let arguments = decidable.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let passed = if undecided.is_empty() {
+        Outcome::Met
+    } else {
+        Outcome::Undecided
+    };
+    let arguments = decidable
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
     Ok(find_unmet(arguments)?.map_or(passed, Outcome::Failed))
 }
 
@@ -53,21 +67,32 @@ fn find_unmet(mut settings: Vec<String>) -> Result<Option<String>, String> {
         return Ok(None);
     }
     let mut analyze = Command::new("systemd-analyze");
-    analyze.arg("condition").args(&settings).envs([("SYSTEMD_LOG_TARGET", "console"), ("SYSTEMD_LOG_LEVEL", "info")]);
-    let output = analyze.output().map_err(|error| format!("cannot run systemd-analyze: {error}"))?;
+    analyze.arg("condition").args(&settings).envs([
+        ("SYSTEMD_LOG_TARGET", "console"),
+        ("SYSTEMD_LOG_LEVEL", "info"),
+    ]);
+    let output = analyze
+        .output()
+        .map_err(|error| format!("cannot run systemd-analyze: {error}"))?;
     if output.status.success() {
         return Ok(None);
     }
     let log = [output.stdout, output.stderr].concat();
     let log = String::from_utf8_lossy(&log);
     // In a unit, systemd ignores a setting that its version does not know.
-    if let Some(unknown) = settings.iter().position(|it| log.contains(&format!("Cannot parse \"{it}\""))) {
+    if let Some(unknown) = settings
+        .iter()
+        .position(|it| log.contains(&format!("Cannot parse \"{it}\"")))
+    {
         settings.remove(unknown);
         return find_unmet(settings);
     }
     match log.lines().rev().find_map(unmet_setting) {
         Some(setting) => Ok(Some(setting.to_owned())),
-        None => Err(format!("systemd-analyze condition failed: {}", log.lines().next().unwrap_or_default())),
+        None => Err(format!(
+            "systemd-analyze condition failed: {}",
+            log.lines().next().unwrap_or_default()
+        )),
     }
 }
 
@@ -88,21 +113,55 @@ mod tests {
     fn evaluates_only_what_a_standby_can_know() {
         let failed = || Outcome::Failed("ConditionPathExists=/nowhere".into());
         for (text, expected) in [
-            ("Description=Air Conditioning\n;ConditionHost=alpha\nAssertPathExists=/nowhere\n", Outcome::Met),
-            ("ConditionPathExists=/run/hotspare-gate/shop.open\nConditionPathExists=!/nowhere\n", Outcome::Met),
-            ("ConditionPathExists=/nowhere\nConditionHost=\n", Outcome::Met),
-            ("ConditionPathExists=|/nowhere\nConditionPathExists=|/etc\n", Outcome::Met),
+            (
+                "Description=Air Conditioning\n;ConditionHost=alpha\nAssertPathExists=/nowhere\n",
+                Outcome::Met,
+            ),
+            (
+                "ConditionPathExists=/run/hotspare-gate/shop.open\nConditionPathExists=!/nowhere\n",
+                Outcome::Met,
+            ),
+            (
+                "ConditionPathExists=/nowhere\nConditionHost=\n",
+                Outcome::Met,
+            ),
+            (
+                "ConditionPathExists=|/nowhere\nConditionPathExists=|/etc\n",
+                Outcome::Met,
+            ),
             ("ConditionPathExists=/nowhere\n", failed()),
             ("[Service]\nConditionPathExists=/nowhere\n", Outcome::Met),
-            ("[Service]\nType=simple\n[Unit]\nConditionPathExists=/nowhere\n", failed()),
+            (
+                "[Service]\nType=simple\n[Unit]\nConditionPathExists=/nowhere\n",
+                failed(),
+            ),
             ("ConditionNonsense=1\n", Outcome::Met),
-            ("ConditionNonsense=1\nConditionPathExists=/nowhere\n", failed()),
-            ("ConditionMemory=>=4GB\n", Outcome::Failed("ConditionMemory=>=4GB".into())),
-            ("ConditionPathExists=/srv/data/app\nConditionPathExists=/nowhere\n", failed()),
-            ("ConditionPathExists=|/srv/data/app\nConditionPathExists=|/nowhere\n", Outcome::Undecided),
-            ("ConditionPathExists=/nowhere/%H\nConditionPathExists=!/run\n", Outcome::Undecided),
+            (
+                "ConditionNonsense=1\nConditionPathExists=/nowhere\n",
+                failed(),
+            ),
+            (
+                "ConditionMemory=>=4GB\n",
+                Outcome::Failed("ConditionMemory=>=4GB".into()),
+            ),
+            (
+                "ConditionPathExists=/srv/data/app\nConditionPathExists=/nowhere\n",
+                failed(),
+            ),
+            (
+                "ConditionPathExists=|/srv/data/app\nConditionPathExists=|/nowhere\n",
+                Outcome::Undecided,
+            ),
+            (
+                "ConditionPathExists=/nowhere/%H\nConditionPathExists=!/run\n",
+                Outcome::Undecided,
+            ),
         ] {
-            assert_eq!(evaluate(text, "Condition", &|path| path.starts_with("/srv/data")), Ok(expected), "{text}");
+            assert_eq!(
+                evaluate(text, "Condition", &|path| path.starts_with("/srv/data")),
+                Ok(expected),
+                "{text}"
+            );
         }
     }
 }

@@ -9,10 +9,15 @@ const LINKS_MAX: usize = 40;
 pub fn leads_into(path: &Path, directories: &[impl AsRef<Path>]) -> bool {
     let mut path = path.to_path_buf();
     for _ in 0..LINKS_MAX {
-        if directories.iter().any(|directory| path.starts_with(directory)) {
+        if directories
+            .iter()
+            .any(|directory| path.starts_with(directory))
+        {
             return true;
         }
-        let Some(next) = follow_first_link(&path) else { break };
+        let Some(next) = follow_first_link(&path) else {
+            break;
+        };
         path = next;
     }
     false
@@ -21,9 +26,15 @@ pub fn leads_into(path: &Path, directories: &[impl AsRef<Path>]) -> bool {
 /// Replaces the first link in an absolute `path` by its target.
 fn follow_first_link(path: &Path) -> Option<PathBuf> {
     let ancestors: Vec<&Path> = path.ancestors().filter(|it| it.is_absolute()).collect();
-    let (link, target) = ancestors.into_iter().rev().find_map(|it| Some((it, it.read_link().ok()?)))?;
+    let (link, target) = ancestors
+        .into_iter()
+        .rev()
+        .find_map(|it| Some((it, it.read_link().ok()?)))?;
     let mut followed = link.parent()?.to_path_buf();
-    for component in target.components().chain(path.strip_prefix(link).ok()?.components()) {
+    for component in target
+        .components()
+        .chain(path.strip_prefix(link).ok()?.components())
+    {
         if component == Component::ParentDir {
             followed.pop();
         } else {
@@ -53,7 +64,11 @@ mod tests {
             ("var/run/other", false),
             ("loop/app", false),
         ] {
-            assert_eq!(leads_into(&root.join(path), &[root.join("run/app")]), expected, "{path}");
+            assert_eq!(
+                leads_into(&root.join(path), &[root.join("run/app")]),
+                expected,
+                "{path}"
+            );
         }
     }
 }

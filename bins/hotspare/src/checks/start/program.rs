@@ -13,13 +13,24 @@ const HEAD_BYTES: u64 = 256;
 pub fn check_program(program: &str, fix: &str) -> Option<Problem> {
     match std::fs::metadata(program) {
         // The escape shows the carriage return in the first line of a script with DOS line endings.
-        Err(error) => Some(Problem::new(format!("{}: {error}", program.escape_debug()), fix.into())),
-        Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => Some(Problem::new(
-            format!("{program} is not executable"),
-            format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
+        Err(error) => Some(Problem::new(
+            format!("{}: {error}", program.escape_debug()),
+            fix.into(),
         )),
-        Ok(_) if rustix::fs::statvfs(program).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::NOEXEC)) => {
-            Some(Problem::new(format!("{program} is on a noexec mount"), "move it, or change the mount options".into()))
+        Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
+            Some(Problem::new(
+                format!("{program} is not executable"),
+                format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
+            ))
+        }
+        Ok(_)
+            if rustix::fs::statvfs(program)
+                .is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::NOEXEC)) =>
+        {
+            Some(Problem::new(
+                format!("{program} is on a noexec mount"),
+                "move it, or change the mount options".into(),
+            ))
         }
         Ok(_) => None,
     }
@@ -28,8 +39,12 @@ pub fn check_program(program: &str, fix: &str) -> Option<Problem> {
 /// Reports a text file or an empty file without `#!`. Unlike a shell, systemd does not fall back to /bin/sh.
 pub fn check_format(program: &str) -> Option<Problem> {
     let head = read_head(program)?;
-    (!head.starts_with(b"#!") && !head.contains(&0))
-        .then(|| Problem::new(format!("{program} has no #! line"), "add one, or copy it from the primary".into()))
+    (!head.starts_with(b"#!") && !head.contains(&0)).then(|| {
+        Problem::new(
+            format!("{program} has no #! line"),
+            "add one, or copy it from the primary".into(),
+        )
+    })
 }
 
 /// Returns the interpreter that the `#!` line of a script names.
@@ -39,9 +54,13 @@ pub fn interpreter(program: &str) -> Option<String> {
 
 /// Returns the command that a line such as `#!/usr/bin/env python3` looks up in PATH.
 pub fn env_command(program: &str) -> Option<String> {
-    let mut words = interpreter_line(program)?.into_iter().filter(|word| !word.is_empty() && word != "-S");
+    let mut words = interpreter_line(program)?
+        .into_iter()
+        .filter(|word| !word.is_empty() && word != "-S");
     let is_env = words.next()?.ends_with("/env");
-    words.next().filter(|word| is_env && !word.starts_with('-') && !word.contains(['=', '/', '$', '"', '\'']))
+    words.next().filter(|word| {
+        is_env && !word.starts_with('-') && !word.contains(['=', '/', '$', '"', '\''])
+    })
 }
 
 /// Returns the words after `#!`.
@@ -55,6 +74,10 @@ fn interpreter_line(program: &str) -> Option<Vec<String>> {
 fn read_head(program: &str) -> Option<Vec<u8>> {
     let path = Some(Path::new(program)).filter(|path| path.is_absolute() && path.is_file())?;
     let mut head = Vec::new();
-    std::fs::File::open(path).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    std::fs::File::open(path)
+        .ok()?
+        .take(HEAD_BYTES)
+        .read_to_end(&mut head)
+        .ok()?;
     Some(head)
 }

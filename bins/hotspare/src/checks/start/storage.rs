@@ -22,26 +22,48 @@ const WRONG_KEY: i32 = 2;
 
 /// Returns each problem with its subject.
 pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
-    let disks = group.shared.iter().map(|disk| ("shared disk".into(), check_shared(group, &disk.device).err()));
-    let volumes = group.volumes.iter().map(|volume| (format!("volume {}", volume.name), check(volume, me).err()));
-    disks.chain(volumes).filter_map(|(subject, problem)| Some((subject, problem?))).collect()
+    let disks = group.shared.iter().map(|disk| {
+        (
+            "shared disk".into(),
+            check_shared(group, &disk.device).err(),
+        )
+    });
+    let volumes = group
+        .volumes
+        .iter()
+        .map(|volume| (format!("volume {}", volume.name), check(volume, me).err()));
+    disks
+        .chain(volumes)
+        .filter_map(|(subject, problem)| Some((subject, problem?)))
+        .collect()
 }
 
 /// Looks for mounts and holders, because an exclusive open could fail a takeover at the same moment.
 fn check_shared(group: &Group, device: &Path) -> Result<(), Problem> {
     read_head(device, BLOCK_BYTES)?;
     let mut users = hotspare_daemon::block::used_by(device).into_iter();
-    let user = users.find(|(user, mounted)| mounted.is_some() || user.starts_with("held by")).map(|(user, _)| user);
+    let user = users
+        .find(|(user, mounted)| mounted.is_some() || user.starts_with("held by"))
+        .map(|(user, _)| user);
     // btrfs has anonymous device numbers, so only the source of its mount names the disk.
     let by_source = || {
-        let place =
-            output("findmnt", &["--first-only", "--noheadings", "--output=TARGET", "--source", device.to_str()?])?;
+        let place = output(
+            "findmnt",
+            &[
+                "--first-only",
+                "--noheadings",
+                "--output=TARGET",
+                "--source",
+                device.to_str()?,
+            ],
+        )?;
         Some(format!("mounted on {}", place.trim()))
     };
     match user.or_else(by_source) {
-        Some(user) if !hotspare_local::health::runs_here(&group.name) => {
-            Err(Problem::new(format!("{} is {user}", device.display()), "unmount or release it".into()))
-        }
+        Some(user) if !hotspare_local::health::runs_here(&group.name) => Err(Problem::new(
+            format!("{} is {user}", device.display()),
+            "unmount or release it".into(),
+        )),
         _ => Ok(()),
     }
 }
@@ -51,19 +73,39 @@ fn check(volume: &Volume, me: &str) -> Result<(), Problem> {
     if !Path::new("/run/systemd/container").exists()
         && let Some(cause) = missing_driver(volume)
     {
-        return Err(Problem::new(cause, "install the modules of the running kernel".into()));
+        return Err(Problem::new(
+            cause,
+            "install the modules of the running kernel".into(),
+        ));
     }
     let stack = &volume.stack;
-    for (tool, is_needed) in [("cryptsetup", stack.key_file.is_some()), ("lvm", stack.volume_group.is_some())] {
+    for (tool, is_needed) in [
+        ("cryptsetup", stack.key_file.is_some()),
+        ("lvm", stack.volume_group.is_some()),
+    ] {
         if is_needed && find_tool(tool).is_none() {
-            return Err(Problem::new(format!("{tool} is not installed"), format!("install {tool}")));
+            return Err(Problem::new(
+                format!("{tool} is not installed"),
+                format!("install {tool}"),
+            ));
         }
     }
     // The replica reports missing storage itself.
-    let Some(backing) = volume.backings.get(me).filter(|backing| backing.path.exists()) else { return Ok(()) };
-    let Some(key) = &stack.key_file else { return read_head(&backing.path, BLOCK_BYTES).map(drop) };
+    let Some(backing) = volume
+        .backings
+        .get(me)
+        .filter(|backing| backing.path.exists())
+    else {
+        return Ok(());
+    };
+    let Some(key) = &stack.key_file else {
+        return read_head(&backing.path, BLOCK_BYTES).map(drop);
+    };
     test_key(key, &read_head(&backing.path, LUKS_HEADER_BYTES)?).map_err(|error| {
-        Problem::new(format!("cannot use the key file {}: {error}", key.display()), "copy it from the primary".into())
+        Problem::new(
+            format!("cannot use the key file {}: {error}", key.display()),
+            "copy it from the primary".into(),
+        )
     })
 }
 
@@ -71,31 +113,57 @@ fn check(volume: &Volume, me: &str) -> Result<(), Problem> {
 /// has a process of its own.
 fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Problem> {
     let mut dd = Command::new("dd");
-    dd.args([&format!("if={}", path.display()), &format!("bs={bytes}"), "count=1", "status=none"]);
-    dd.args(path.metadata().is_ok_and(|file| file.file_type().is_block_device()).then_some("iflag=direct"));
+    dd.args([
+        &format!("if={}", path.display()),
+        &format!("bs={bytes}"),
+        "count=1",
+        "status=none",
+    ]);
+    dd.args(
+        path.metadata()
+            .is_ok_and(|file| file.file_type().is_block_device())
+            .then_some("iflag=direct"),
+    );
     let (done, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || done.send(dd.output()));
     let cause = match result.recv_timeout(READ_TIMEOUT) {
-        Ok(Ok(output)) if output.status.success() && !output.stdout.is_empty() => return Ok(output.stdout),
+        Ok(Ok(output)) if output.status.success() && !output.stdout.is_empty() => {
+            return Ok(output.stdout);
+        }
         Ok(Ok(output)) if output.status.success() => "it is empty".into(),
-        Ok(Ok(output)) => String::from_utf8_lossy(&output.stderr).trim().rsplit(": ").take(1).collect(),
+        Ok(Ok(output)) => String::from_utf8_lossy(&output.stderr)
+            .trim()
+            .rsplit(": ")
+            .take(1)
+            .collect(),
         Ok(Err(error)) => format!("cannot run dd: {error}"),
         Err(_) => format!("no response within {} s", READ_TIMEOUT.as_secs()),
     };
     let fix = "check the disk and its connection (journalctl -k)";
-    Err(Problem::new(format!("cannot read {}: {cause}", path.display()), fix.into()))
+    Err(Problem::new(
+        format!("cannot read {}: {cause}", path.display()),
+        fix.into(),
+    ))
 }
 
 /// Tests `key` against a copy of the header, because cryptsetup may repair a header that it reads. A replica without a
 /// valid header is not in sync yet, which is reported separately.
 fn test_key(key: &Path, header: &[u8]) -> io::Result<()> {
-    if File::open(key)?.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
+    if File::open(key)?
+        .metadata()
+        .is_ok_and(|file| file.is_file() && file.len() == 0)
+    {
         return Err(io::Error::other("it is empty"));
     }
-    let mut copy = File::from(rustix::fs::memfd_create("luks-header", rustix::fs::MemfdFlags::CLOEXEC)?);
+    let mut copy = File::from(rustix::fs::memfd_create(
+        "luks-header",
+        rustix::fs::MemfdFlags::CLOEXEC,
+    )?);
     copy.write_all(header)?;
     let mut test = Command::new(find_tool("cryptsetup").ok_or(io::ErrorKind::NotFound)?);
-    test.args(["open", "--test-passphrase", "--disable-locks", "--key-file"]).arg(key).arg("/proc/self/fd/0");
+    test.args(["open", "--test-passphrase", "--disable-locks", "--key-file"])
+        .arg(key)
+        .arg("/proc/self/fd/0");
     match test.stdin(copy).output()?.status.code() {
         Some(WRONG_KEY) => Err(io::Error::other("it does not unlock the volume")),
         _ => Ok(()),

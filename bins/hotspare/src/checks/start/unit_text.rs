@@ -32,9 +32,19 @@ pub fn expand_specifiers(text: &str, unit: &str) -> String {
     let name = unit.rsplit_once('.').map_or(unit, |(name, _)| name);
     let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
     let unescaped = instance.replace('-', "/").replace("\\x2d", "-");
-    let values = [("%n", unit), ("%N", name), ("%p", prefix), ("%i", instance), ("%I", unescaped.as_str())];
-    let known = values.into_iter().filter(|(_, value)| !value.is_empty() && !value.contains('\\'));
-    known.fold(text.replace("%%", "%?"), |text, (specifier, value)| text.replace(specifier, value))
+    let values = [
+        ("%n", unit),
+        ("%N", name),
+        ("%p", prefix),
+        ("%i", instance),
+        ("%I", unescaped.as_str()),
+    ];
+    let known = values
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty() && !value.contains('\\'));
+    known.fold(text.replace("%%", "%?"), |text, (specifier, value)| {
+        text.replace(specifier, value)
+    })
 }
 
 #[cfg(test)]
@@ -43,7 +53,8 @@ mod tests {
 
     #[test]
     fn an_empty_value_resets_a_list() {
-        let text = "AssertHost=a\nAssertUser=\n# AssertHost=b\n AssertHost = c\nDescription=Assert\n";
+        let text =
+            "AssertHost=a\nAssertUser=\n# AssertHost=b\n AssertHost = c\nDescription=Assert\n";
         assert_eq!(list(text, "Assert"), [("AssertHost", "c")]);
     }
 

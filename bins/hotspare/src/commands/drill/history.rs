@@ -40,15 +40,27 @@ pub struct DrillResult {
 impl DrillResult {
     /// Returns the one-line verdict.
     pub fn summary(&self) -> String {
-        let why = self.why.iter().map(|why| format!(": {why}")).collect::<String>();
+        let why = self
+            .why
+            .iter()
+            .map(|why| format!(": {why}"))
+            .collect::<String>();
         let end = if self.passed { "passed" } else { "failed" };
-        format!("outage {}, of {} allowed: {end}{why}", seconds(self.outage_ms), seconds(self.allowed_ms))
+        format!(
+            "outage {}, of {} allowed: {end}{why}",
+            seconds(self.outage_ms),
+            seconds(self.allowed_ms)
+        )
     }
 
     /// Appends the result to the history file and the journal.
     pub fn save(&self) -> Result<(), Failure> {
         let (group, what) = (&self.group, &self.what);
-        let priority = if self.passed { Priority::Notice } else { Priority::Error };
+        let priority = if self.passed {
+            Priority::Notice
+        } else {
+            Priority::Error
+        };
         let fields = [
             ("GROUP", group.clone()),
             ("NODE", self.to.clone()),
@@ -56,13 +68,16 @@ impl DrillResult {
             ("REASON", self.summary()),
         ];
         let message = format!("{group}: drill {what}: {}", self.summary());
-        if let Err(error) = journal::record_operator_action(message_id::DRILL, priority, message, &fields) {
+        if let Err(error) =
+            journal::record_operator_action(message_id::DRILL, priority, message, &fields)
+        {
             eprintln!("hotspare: cannot log the result to the journal: {error}");
         }
         let path = Path::new(FILE);
         let text = append(&read(path)?, self);
         let put = || {
-            path.parent().map_or(Ok(()), atomic_file::create_directory)?;
+            path.parent()
+                .map_or(Ok(()), atomic_file::create_directory)?;
             atomic_file::write(path, text.as_bytes(), 0o644)
         };
         put().map_err(Exit::CantCreate.context(format!("cannot save the result to {FILE}")))
@@ -78,9 +93,10 @@ pub fn seconds(ms: u64) -> String {
 /// Reads the history. Invalid UTF-8 affects only its own line, and an unreadable file is an error.
 fn read(file: &Path) -> Result<String, Failure> {
     match std::fs::read(file) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(Exit::IoErr.context(format!("cannot read {}", file.display()))(error))
-        }
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Exit::IoErr
+            .context(format!("cannot read {}", file.display()))(
+            error
+        )),
         read => Ok(String::from_utf8_lossy(&read.unwrap_or_default()).into_owned()),
     }
 }
@@ -88,19 +104,28 @@ fn read(file: &Path) -> Result<String, Failure> {
 fn append(before: &str, result: &DrillResult) -> String {
     let line = serde_json::to_string(result).expect("plain data");
     // Copy only valid results, because root reads this path and writes a world-readable file.
-    let known = before.lines().filter(|line| serde_json::from_str::<DrillResult>(line).is_ok());
+    let known = before
+        .lines()
+        .filter(|line| serde_json::from_str::<DrillResult>(line).is_ok());
     let lines: Vec<&str> = known.chain([line.as_str()]).collect();
-    lines[lines.len().saturating_sub(HISTORY_MAX)..].iter().map(|line| format!("{line}\n")).collect()
+    lines[lines.len().saturating_sub(HISTORY_MAX)..]
+        .iter()
+        .map(|line| format!("{line}\n"))
+        .collect()
 }
 
 /// `hotspare drill --list`
 pub fn list(json: bool) -> Result<Exit, Failure> {
     let text = read(Path::new(FILE))?;
-    let all: Vec<DrillResult> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let all: Vec<DrillResult> = text
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok())
+        .collect();
     if json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&all).map_err(Exit::Software.context("cannot encode JSON"))?
+            serde_json::to_string_pretty(&all)
+                .map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else if all.is_empty() {
         print("no drill has been run from this node\n");
@@ -111,10 +136,26 @@ pub fn list(json: bool) -> Result<Exit, Failure> {
 }
 
 fn line(result: &DrillResult) -> String {
-    let at = i64::try_from(result.began_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    let at = at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string());
-    let DrillResult { what, group, from, to, .. } = result;
-    format!("{}  {what:<10}  {group}: {from} -> {to}  {}\n", at.unwrap_or_default(), result.summary())
+    let at = i64::try_from(result.began_ms)
+        .ok()
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    let at = at.map(|at| {
+        at.to_zoned(jiff::tz::TimeZone::system())
+            .strftime("%Y-%m-%d %H:%M")
+            .to_string()
+    });
+    let DrillResult {
+        what,
+        group,
+        from,
+        to,
+        ..
+    } = result;
+    format!(
+        "{}  {what:<10}  {group}: {from} -> {to}  {}\n",
+        at.unwrap_or_default(),
+        result.summary()
+    )
 }
 
 #[cfg(test)]
@@ -133,10 +174,22 @@ mod tests {
 
     #[test]
     fn summary_is_one_line() {
-        assert_eq!(result(1425).summary(), "outage 1.42 s, of 2.07 s allowed: passed");
-        let failed = DrillResult { why: Some("beta does not serve".into()), ..result(2100) };
-        assert_eq!(failed.summary(), "outage 2.1 s, of 2.07 s allowed: failed: beta does not serve");
-        assert_eq!((seconds(2000), seconds(0), seconds(30)), ("2 s".into(), "0 s".into(), "0.03 s".into()));
+        assert_eq!(
+            result(1425).summary(),
+            "outage 1.42 s, of 2.07 s allowed: passed"
+        );
+        let failed = DrillResult {
+            why: Some("beta does not serve".into()),
+            ..result(2100)
+        };
+        assert_eq!(
+            failed.summary(),
+            "outage 2.1 s, of 2.07 s allowed: failed: beta does not serve"
+        );
+        assert_eq!(
+            (seconds(2000), seconds(0), seconds(30)),
+            ("2 s".into(), "0 s".into(), "0.03 s".into())
+        );
     }
 
     #[test]
@@ -145,8 +198,14 @@ mod tests {
         for n in 0..150 {
             text = append(&text, &result(n));
         }
-        let read: Vec<DrillResult> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert_eq!((read.len(), &read[0], &read[99]), (HISTORY_MAX, &result(50), &result(149)));
+        let read: Vec<DrillResult> = text
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect();
+        assert_eq!(
+            (read.len(), &read[0], &read[99]),
+            (HISTORY_MAX, &result(50), &result(149))
+        );
         let grown: DrillResult = serde_json::from_str(r#"{"what":"link","more":1}"#).unwrap();
         assert_eq!(grown.what, "link", "another release wrote it");
     }

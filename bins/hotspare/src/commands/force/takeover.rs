@@ -24,7 +24,10 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
     let snapshot = Snapshot::collect()?;
     let Snapshot { config, me, .. } = &snapshot;
     if from == me || config.node(from).is_none() {
-        return Err(Failure::new(Exit::Usage, format!("\"{from}\" is not another node of this cluster")));
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{from}\" is not another node of this cluster"),
+        ));
     }
     let seen = Observation::listen(config, me)?;
     if seen.hears(from) {
@@ -32,7 +35,10 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
             "cannot take over from {from}: it is reachable\nUse `hotspare switchover`, or power it off first."
         )));
     }
-    let waiting = seen.groups().iter().filter(|group| group.depends_on.as_deref() == Some(from));
+    let waiting = seen
+        .groups()
+        .iter()
+        .filter(|group| group.depends_on.as_deref() == Some(from));
     let (mut groups, mut refused) = (Vec::new(), Vec::new());
     for (group, here) in waiting.filter_map(|here| Some((config.group(&here.name)?, here))) {
         match obstacle(config, me, from, group, here).filter(|_| !waits_for_peer(config, group)) {
@@ -41,20 +47,35 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
         }
     }
     if groups.is_empty() && refused.is_empty() {
-        return Err(refusal(format!("no group on this node waits for {from}; there is nothing to take over")));
+        return Err(refusal(format!(
+            "no group on this node waits for {from}; there is nothing to take over"
+        )));
     }
     // A lock alone is no reason to go on, because the advice for the other groups may be to bring the node back.
     if groups.iter().all(|(group, _)| group.is_lock()) && !refused.is_empty() {
         return Err(refusal(refused.join("\n")));
     }
-    let names: Vec<&str> = groups.iter().map(|(group, _)| group.name.as_str()).collect();
+    let names: Vec<&str> = groups
+        .iter()
+        .map(|(group, _)| group.name.as_str())
+        .collect();
     let names = names.join(", ");
     let mut plan = format!("{me} will take over {names} from {from}.\n");
-    plan.extend(groups.iter().filter_map(|(group, here)| missing_writes(&snapshot, from, group, here)));
+    plan.extend(
+        groups
+            .iter()
+            .filter_map(|(group, here)| missing_writes(&snapshot, from, group, here)),
+    );
     plan += &format!("{from} must be powered off. If it still runs, both nodes will be active.\n");
-    let confirmation = Confirmation { dry_run: !yes && !is_interactive(), yes };
+    let confirmation = Confirmation {
+        dry_run: !yes && !is_interactive(),
+        yes,
+    };
     if !confirmation.approve(&plan)? {
-        return Err(Failure::new(Exit::Usage, "a takeover must be confirmed\nRepeat the command with --yes."));
+        return Err(Failure::new(
+            Exit::Usage,
+            "a takeover must be confirmed\nRepeat the command with --yes.",
+        ));
     }
     let mut is_logged = false;
     groups.sort_by_key(|(group, _)| group.is_lock());
@@ -62,11 +83,21 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
         if group.is_lock() && !is_logged && !refused.is_empty() {
             break;
         }
-        let request = ControlRequest::Takeover { group: group.name.clone(), from: from.into() };
-        match resume_voter(config, me, from, group).and_then(|()| follow(&request, Some)).and_then(into_result) {
+        let request = ControlRequest::Takeover {
+            group: group.name.clone(),
+            from: from.into(),
+        };
+        match resume_voter(config, me, from, group)
+            .and_then(|()| follow(&request, Some))
+            .and_then(into_result)
+        {
             Ok(text) => {
                 if !std::mem::replace(&mut is_logged, true) {
-                    super::log(&format!("confirmed that {from} is off, and took over on {me}"), reason, "");
+                    super::log(
+                        &format!("confirmed that {from} is off, and took over on {me}"),
+                        reason,
+                        "",
+                    );
                 }
                 say!("{}: {text}", group.name);
             }
@@ -85,7 +116,15 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
 fn waits_for_peer(config: &Config, group: &Group) -> bool {
     let status = voter_status().filter(|_| config.is_manual_pair());
     let voter = status.as_ref().and_then(|status| status.group(&group.name));
-    voter.is_some_and(|voter| matches!(voter.state, VotingState::Joining { joining: JoinStage::Returning, .. }))
+    voter.is_some_and(|voter| {
+        matches!(
+            voter.state,
+            VotingState::Joining {
+                joining: JoinStage::Returning,
+                ..
+            }
+        )
+    })
 }
 
 /// Lets a waiting voter continue without `from` (P10), and returns once the lease client can use it.
@@ -128,15 +167,26 @@ fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result<
 /// Returns how long ago the lease client opened its socket, or zero if that is unknown.
 fn listening_time() -> Duration {
     let opened = std::fs::metadata(hotspare_local::LEASED).and_then(|socket| socket.modified());
-    opened.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
+    opened
+        .ok()
+        .and_then(|time| time.elapsed().ok())
+        .unwrap_or_default()
 }
 
 fn is_voting(here: &GroupStatus, node: &str) -> bool {
-    here.voters.iter().any(|voter| voter.name == node && voter.answering)
+    here.voters
+        .iter()
+        .any(|voter| voter.name == node && voter.answering)
 }
 
 /// Returns why this node cannot take over `group`.
-fn obstacle(config: &Config, me: &str, from: &str, group: &Group, here: &GroupStatus) -> Option<String> {
+fn obstacle(
+    config: &Config,
+    me: &str,
+    from: &str,
+    group: &Group,
+    here: &GroupStatus,
+) -> Option<String> {
     let name = &group.name;
     let lost = format!("`hotspare force --lost {from}`");
     if config.is_manual_pair() && !is_voting(here, me) {
@@ -145,13 +195,24 @@ fn obstacle(config: &Config, me: &str, from: &str, group: &Group, here: &GroupSt
              register\nStart hotspare-arbiter, or bring {from} back. If it is gone for good, see {lost}."
         ));
     }
-    let own = here.candidates.iter().filter(|node| node.name == me).flat_map(|node| &node.reasons).flatten();
-    let problem = own.into_iter().find(|reason| reason.cause == Cause::Replica)?;
+    let own = here
+        .candidates
+        .iter()
+        .filter(|node| node.name == me)
+        .flat_map(|node| &node.reasons)
+        .flatten();
+    let problem = own
+        .into_iter()
+        .find(|reason| reason.cause == Cause::Replica)?;
     let force = match group.volumes.first() {
         Some(volume) => format!("`hotspare force --volume {}`", volume.name),
         None => format!("`hotspare force --replica {name}`"),
     };
-    let steps = if config.is_manual_pair() { format!("{lost}, then {force}") } else { format!("{force} first") };
+    let steps = if config.is_manual_pair() {
+        format!("{lost}, then {force}")
+    } else {
+        format!("{force} first")
+    };
     Some(format!(
         "cannot take over {name} on {me}: {}\nBring {from} back, which loses nothing. If its data is gone for good, \
          run {steps}.",
@@ -160,7 +221,12 @@ fn obstacle(config: &Config, me: &str, from: &str, group: &Group, here: &GroupSt
 }
 
 /// States which writes the local replica may lack. `from` may have dropped it from the in-sync set on its own.
-fn missing_writes(snapshot: &Snapshot, from: &str, group: &Group, here: &GroupStatus) -> Option<String> {
+fn missing_writes(
+    snapshot: &Snapshot,
+    from: &str,
+    group: &Group,
+    here: &GroupStatus,
+) -> Option<String> {
     if !group.has_data() {
         return None;
     }
@@ -171,10 +237,18 @@ fn missing_writes(snapshot: &Snapshot, from: &str, group: &Group, here: &GroupSt
             group.name
         ));
     }
-    let contact = here.candidates.iter().find(|node| node.name == from).and_then(|node| node.silent_ms);
-    let mut volumes = group.volumes.iter().map(|volume| volume_status(&volume.name).ok()?.heard_seconds);
+    let contact = here
+        .candidates
+        .iter()
+        .find(|node| node.name == from)
+        .and_then(|node| node.silent_ms);
+    let mut volumes = group
+        .volumes
+        .iter()
+        .map(|volume| volume_status(&volume.name).ok()?.heard_seconds);
     // The oldest contact counts, and one that is unknown makes the time unknown.
-    let age = contact.and_then(|ms| volumes.try_fold(ms, |age, seconds| Some(age.max((seconds? + 1) * 1000))));
+    let age = contact
+        .and_then(|ms| volumes.try_fold(ms, |age, seconds| Some(age.max((seconds? + 1) * 1000))));
     let time = age.map(|ms| format!("{} ({} ago)", snapshot.clock_time(ms), span(ms)));
     Some(describe_loss(group, from, time))
 }
@@ -184,7 +258,8 @@ fn missing_writes(snapshot: &Snapshot, from: &str, group: &Group, here: &GroupSt
 fn describe_loss(group: &Group, from: &str, time: Option<String>) -> String {
     let name = &group.name;
     if let Some(replica) = &group.replica {
-        let contact = time.map(|time| format!(" It may have stopped before the last contact at {time}."));
+        let contact =
+            time.map(|time| format!(" It may have stopped before the last contact at {time}."));
         return format!(
             "{name}: it is unknown when {} last replicated from {from} (see its log).{} The writes that {from} \
              acknowledged after replication stopped are missing, and are discarded when it rejoins.\n",
@@ -209,8 +284,16 @@ mod tests {
             let config = Config::parse("cluster.kdl", text).unwrap();
             describe_loss(&config.groups[0], "alpha", Some("12:00:00".into()))
         };
-        assert!(describe(include_str!("../../../../../kdl-examples/volume.kdl")).contains("in sync at 12:00:00"));
-        let text = describe(include_str!("../../../../../kdl-examples/workloads/mariadb-replication.kdl"));
-        assert!(text.contains("before the last contact at 12:00:00") && !text.contains("in sync"), "{text}");
+        assert!(
+            describe(include_str!("../../../../../kdl-examples/volume.kdl"))
+                .contains("in sync at 12:00:00")
+        );
+        let text = describe(include_str!(
+            "../../../../../kdl-examples/workloads/mariadb-replication.kdl"
+        ));
+        assert!(
+            text.contains("before the last contact at 12:00:00") && !text.contains("in sync"),
+            "{text}"
+        );
     }
 }

@@ -19,15 +19,23 @@ const STATE: &str = "/var/lib/hotspare";
 pub fn leave(keep: &[String]) -> Result<(), Failure> {
     let config = node::config();
     stop_daemons()?;
-    let (kept, mut retired): (Vec<_>, Vec<_>) =
-        config.iter().flat_map(|config| &config.groups).partition(|group| keep.contains(&group.name));
-    let me = config.as_ref().and_then(|config| identity::this_node(config, None).ok());
+    let (kept, mut retired): (Vec<_>, Vec<_>) = config
+        .iter()
+        .flat_map(|config| &config.groups)
+        .partition(|group| keep.contains(&group.name));
+    let me = config
+        .as_ref()
+        .and_then(|config| identity::this_node(config, None).ok());
     retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
     if let Some((config, me)) = config.as_ref().zip(me) {
-        retire::block_former_units(config, &me.name)?.iter().for_each(|line| eprintln!("{line}"));
+        retire::block_former_units(config, &me.name)?
+            .iter()
+            .for_each(|line| eprintln!("{line}"));
     }
     retire::unblock_units(&kept);
-    retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
+    retire::disable_units(&retired)?
+        .iter()
+        .for_each(|line| eprintln!("{line}"));
     let own = [kept, retired].concat();
     retire::release_mount_points(&own)?;
     forget(config.as_ref())?;
@@ -49,14 +57,20 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure>
     if let Some((config, me)) = node::config_and_name() {
         let groups: Vec<_> = config.groups_of(&me).collect();
         stop_daemons()?;
-        systemctl(&["stop", "hotspare-replicate@*.service", "cluster-follow*.service"])?;
+        systemctl(&[
+            "stop",
+            "hotspare-replicate@*.service",
+            "cluster-follow*.service",
+        ])?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
             systemctl(&["stop", "--", &replica.unit])?;
         }
         retire::release_mount_points(&groups)?;
         forget(Some(&config))?;
     }
-    let released = database.map(|unit| process::run("hotspare-database", &["release", "--", unit])).transpose();
+    let released = database
+        .map(|unit| process::run("hotspare-database", &["release", "--", unit]))
+        .transpose();
     // The command checks the units when all nodes have left.
     service::start_units(units).unwrap_or_else(|failure| say!("{}", failure.message));
     released.map(drop)
@@ -73,15 +87,32 @@ fn stop_daemons() -> Result<(), Failure> {
         let failed = Exit::CantCreate.context(format!("cannot write {}", file::BACKUP));
         atomic_file::write(Path::new(file::BACKUP), active.as_bytes(), 0o600).map_err(failed)?;
     }
-    systemctl(&["stop", "hotspare-enter*.service", "cluster-standby*.target", "cluster-primary*.target"])?;
-    let mut units = vec!["hotspare-leased.service", "hotspare-heartbeat.service", "hotspare-doctor.timer"];
+    systemctl(&[
+        "stop",
+        "hotspare-enter*.service",
+        "cluster-standby*.target",
+        "cluster-primary*.target",
+    ])?;
+    let mut units = vec![
+        "hotspare-leased.service",
+        "hotspare-heartbeat.service",
+        "hotspare-doctor.timer",
+    ];
     if !votes_elsewhere() {
-        units.extend(["hotspare.target", "hotspare-arbiter.service", "hotspare-health.service"]);
+        units.extend([
+            "hotspare.target",
+            "hotspare-arbiter.service",
+            "hotspare-health.service",
+        ]);
     }
     for unit in units {
         systemctl(&["disable", "--now", unit])?;
     }
-    systemctl(&["stop", "hotspare-quorum-disk@*.service", crate::footprint::UNIT])?;
+    systemctl(&[
+        "stop",
+        "hotspare-quorum-disk@*.service",
+        crate::footprint::UNIT,
+    ])?;
     Ok(())
 }
 
@@ -89,17 +120,34 @@ fn stop_daemons() -> Result<(), Failure> {
 fn forget(config: Option<&Config>) -> Result<(), Failure> {
     let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend(active::previous_path(Path::new(PATH)));
-    files.extend([PATH, local_data::RECORD, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
+    files.extend(
+        [
+            PATH,
+            local_data::RECORD,
+            hotspare_generator::membership::DISCOVERED_FILE,
+        ]
+        .map(Into::into),
+    );
     let groups = config.iter().flat_map(|config| &config.groups);
     files.extend(groups.flat_map(|group| hotspare_local::health::start_check_files(&group.name)));
-    files.extend(config.iter().flat_map(|config| &config.groups).flat_map(crate::footprint::state_files));
-    files.iter().for_each(|file| drop(std::fs::remove_file(file)));
+    files.extend(
+        config
+            .iter()
+            .flat_map(|config| &config.groups)
+            .flat_map(crate::footprint::state_files),
+    );
+    files
+        .iter()
+        .for_each(|file| drop(std::fs::remove_file(file)));
     for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
         let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.
     }
     if let Some(config) = config {
         let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
-        Firewall::active().filter(|_| !votes_elsewhere()).iter().for_each(|firewall| firewall.close(config));
+        Firewall::active()
+            .filter(|_| !votes_elsewhere())
+            .iter()
+            .for_each(|firewall| firewall.close(config));
     }
     RevisionStore::system().clear();
     systemctl(&["daemon-reload"])?;

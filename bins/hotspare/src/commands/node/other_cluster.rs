@@ -22,29 +22,58 @@ use std::path::Path;
 const ARBITER: &str = "hotspare-arbiter.service";
 
 /// Handles `request` for the cluster in `file`. `of_machine` gets the requests that do not depend on a cluster.
-pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<NodeReply, Failure> {
-    let config = active_config::find(file, hotspare_config::load).ok().map(|found| found.config);
-    let voter = config.as_ref().and_then(|config| active::voter_status_of(&config.cluster));
-    let digest =
-        voter.as_ref().and_then(|it| it.config.clone()).or(config.as_ref().map(|it| format!("{:016x}", it.digest)));
+pub fn handle(
+    file: &Path,
+    request: NodeRequest,
+    of_machine: Handler,
+) -> Result<NodeReply, Failure> {
+    let config = active_config::find(file, hotspare_config::load)
+        .ok()
+        .map(|found| found.config);
+    let voter = config
+        .as_ref()
+        .and_then(|config| active::voter_status_of(&config.cluster));
+    let digest = voter
+        .as_ref()
+        .and_then(|it| it.config.clone())
+        .or(config.as_ref().map(|it| format!("{:016x}", it.digest)));
     let active = active::decode(&active_config::text(file, digest.as_deref()).unwrap_or_default());
 
     match request {
         NodeRequest::Key
         | NodeRequest::SpareKey
         | NodeRequest::Lock
-        | NodeRequest::Footprint { act: FootprintAction::Preview, .. }
+        | NodeRequest::Footprint {
+            act: FootprintAction::Preview,
+            ..
+        }
         | NodeRequest::Listen { .. }
         | NodeRequest::OpenPorts { .. } => return of_machine(request),
-        NodeRequest::Facts { units, addresses, port } => {
-            return Ok(NodeReply::Facts(Box::new(Facts::gather(file, &units, &addresses, port)?)));
+        NodeRequest::Facts {
+            units,
+            addresses,
+            port,
+        } => {
+            return Ok(NodeReply::Facts(Box::new(Facts::gather(
+                file, &units, &addresses, port,
+            )?)));
         }
         NodeRequest::Check { text } => {
-            return Ok(NodeReply::Problems { lines: checks::network_errors(&validate(file, &text)?) });
+            return Ok(NodeReply::Problems {
+                lines: checks::network_errors(&validate(file, &text)?),
+            });
         }
         // The journal does not tell the groups of different clusters apart.
-        NodeRequest::PrimaryGroups | NodeRequest::Journal { .. } => return Ok(NodeReply::Text { text: String::new() }),
-        NodeRequest::VoterStatus => return Ok(NodeReply::Text { text: serde_json::json!(voter).to_string() }),
+        NodeRequest::PrimaryGroups | NodeRequest::Journal { .. } => {
+            return Ok(NodeReply::Text {
+                text: String::new(),
+            });
+        }
+        NodeRequest::VoterStatus => {
+            return Ok(NodeReply::Text {
+                text: serde_json::json!(voter).to_string(),
+            });
+        }
         NodeRequest::ConfigState => return read_state(file, active).map(NodeReply::ConfigState),
         NodeRequest::Predict { text } => predict(&active, &validate(file, &text)?)?,
         NodeRequest::Record { number, text } => {
@@ -58,7 +87,9 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
             apply(file)?;
         }
         NodeRequest::Leave { .. } => leave(file, config)?,
-        NodeRequest::Host { act: HostAction::Withdraw { text, .. } } => {
+        NodeRequest::Host {
+            act: HostAction::Withdraw { text, .. },
+        } => {
             leave(file, config)?;
             text.map_or(Ok(()), |text| install(file, &text, false))?;
         }
@@ -70,7 +101,10 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
 fn validate(file: &Path, text: &str) -> Result<Config, Failure> {
     ensure_writable(file)?;
     let config = parse(text)?;
-    if let Some(group) = config.groups_of(&identity::this_node(&config, None)?.name).next() {
+    if let Some(group) = config
+        .groups_of(&identity::this_node(&config, None)?.name)
+        .next()
+    {
         return Err(refusal(format!(
             "it belongs to another cluster, so it can only be a witness, and not a candidate of {}\nRemove it from \
              that cluster first.",
@@ -85,16 +119,34 @@ fn read_state(file: &Path, active: String) -> Result<ConfigState, Failure> {
         return Ok(ConfigState::default());
     }
 
-    let edit = hotspare_config::read(file).ok().map(|bytes| active::decode(&bytes)).filter(|text| *text != active);
-    Ok(ConfigState { revisions: revisions::record(&revisions::path(file), None, &active)?, active, edit })
+    let edit = hotspare_config::read(file)
+        .ok()
+        .map(|bytes| active::decode(&bytes))
+        .filter(|text| *text != active);
+    Ok(ConfigState {
+        revisions: revisions::record(&revisions::path(file), None, &active)?,
+        active,
+        edit,
+    })
 }
 
 fn predict(active: &str, after: &Config) -> Result<(), Failure> {
     check_key(after)?;
-    let Ok(before) = parse(active) else { return Ok(()) };
+    let Ok(before) = parse(active) else {
+        return Ok(());
+    };
 
-    let refused = quorum_refusals(&before, after, &identity::this_node(after, None)?.name, None);
-    if refused.is_empty() { Ok(()) } else { Err(refusal(refused.join("\n"))) }
+    let refused = quorum_refusals(
+        &before,
+        after,
+        &identity::this_node(after, None)?.name,
+        None,
+    );
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(refusal(refused.join("\n")))
+    }
 }
 
 fn install(file: &Path, text: &str, open: bool) -> Result<(), Failure> {
@@ -104,9 +156,14 @@ fn install(file: &Path, text: &str, open: bool) -> Result<(), Failure> {
     }
 
     let failed = || Exit::CantCreate.context(format!("cannot write {}", file.display()));
-    file.parent().map_or(Ok(()), atomic_file::create_directory).map_err(failed())?;
-    let written =
-        if file.is_file() { replace(file, text).map(drop) } else { atomic_file::write(file, text.as_bytes(), 0o644) };
+    file.parent()
+        .map_or(Ok(()), atomic_file::create_directory)
+        .map_err(failed())?;
+    let written = if file.is_file() {
+        replace(file, text).map(drop)
+    } else {
+        atomic_file::write(file, text.as_bytes(), 0o644)
+    };
     written.map_err(failed())?;
     key::select(&config).map_err(Exit::IoErr.context("cannot activate the new key"))
 }
@@ -117,9 +174,14 @@ fn apply(file: &Path) -> Result<(), Failure> {
     systemctl(&["restart", ARBITER])?;
 
     match active::voter_status_of(&config.cluster) {
-        Some(voter) if voter.config == Some(format!("{:016x}", config.digest)) => check_voter_list(&voter),
+        Some(voter) if voter.config == Some(format!("{:016x}", config.digest)) => {
+            check_voter_list(&voter)
+        }
         None if !config.runs_voter(&identity::this_node(&config, None)?.name) => Ok(()),
-        _ => Err(refusal(format!("the arbiter has not loaded {}\nRun there: journalctl -u {ARBITER}", file.display()))),
+        _ => Err(refusal(format!(
+            "the arbiter has not loaded {}\nRun there: journalctl -u {ARBITER}",
+            file.display()
+        ))),
     }
 }
 
@@ -130,17 +192,30 @@ fn leave(file: &Path, config: Option<Config>) -> Result<(), Failure> {
     std::fs::rename(file, file.with_added_extension("backup")).map_err(failed)?;
 
     let remaining = clusters::installed();
-    if remaining.iter().any(|it| it.me.as_ref().is_some_and(|me| it.config.runs_voter(me))) {
+    if remaining
+        .iter()
+        .any(|it| it.me.as_ref().is_some_and(|me| it.config.runs_voter(me)))
+    {
         systemctl(&["try-restart", ARBITER])?;
     } else {
         systemctl(&["disable", "--now", ARBITER])?;
     }
     if remaining.is_empty() {
-        systemctl(&["disable", "--now", "hotspare.target", "hotspare-health.service"])?;
-        Firewall::active().iter().for_each(|firewall| firewall.close(&config));
+        systemctl(&[
+            "disable",
+            "--now",
+            "hotspare.target",
+            "hotspare-health.service",
+        ])?;
+        Firewall::active()
+            .iter()
+            .for_each(|firewall| firewall.close(&config));
     }
 
-    for copy in active_config::last_good_paths(file).into_iter().chain([revisions::path(file)]) {
+    for copy in active_config::last_good_paths(file)
+        .into_iter()
+        .chain([revisions::path(file)])
+    {
         let _ = std::fs::remove_file(copy);
     }
     let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));

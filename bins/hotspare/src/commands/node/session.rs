@@ -41,36 +41,66 @@ struct State {
 
 impl State {
     fn read() -> State {
-        fs::read(path(STATE)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+        fs::read(path(STATE))
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default()
     }
 
     fn of(id: u64) -> Result<State, Failure> {
         let state = Some(State::read()).filter(|state| state.id == Some(id));
-        state.ok_or_else(|| refusal("the node lost contact with this command and has ended its part"))
+        state.ok_or_else(|| {
+            refusal("the node lost contact with this command and has ended its part")
+        })
     }
 
     fn must_wait(&self, waited: Duration) -> bool {
-        let Some(wait) = self.pending.as_ref().and_then(|recovery| recovery.standby.as_ref()) else { return false };
+        let Some(wait) = self
+            .pending
+            .as_ref()
+            .and_then(|recovery| recovery.standby.as_ref())
+        else {
+            return false;
+        };
         let group = control::group_status(&wait.group).filter(|group| group.holder.is_some());
         wait.must_wait(group.map(|group| group.epoch > self.epoch), waited)
     }
 
     /// Makes the wait of a standby without the data durable. Starting the group removes the marker.
     fn mark_standby(&self) -> Result<(), Failure> {
-        let wait = self.pending.as_ref().and_then(|recovery| recovery.standby.as_ref());
-        let Some(marker) = wait.filter(|it| !it.has_data).map(|it| data_change::marker(&it.group)) else {
+        let wait = self
+            .pending
+            .as_ref()
+            .and_then(|recovery| recovery.standby.as_ref());
+        let Some(marker) = wait
+            .filter(|it| !it.has_data)
+            .map(|it| data_change::marker(&it.group))
+        else {
             return Ok(());
         };
-        let directory = marker.parent().map_or(Ok(()), atomic_file::create_directory);
-        let written = directory.and_then(|()| atomic_file::write(&marker, self.epoch.to_string().as_bytes(), 0o644));
+        let directory = marker
+            .parent()
+            .map_or(Ok(()), atomic_file::create_directory);
+        let written = directory
+            .and_then(|()| atomic_file::write(&marker, self.epoch.to_string().as_bytes(), 0o644));
         written.map_err(Exit::CantCreate.context(format!("cannot write {}", marker.display())))
     }
 
     /// Runs an adopted recovery before that of `request` replaces it, unless `request` stops the same group again.
     fn make_room_for(&mut self, request: &NodeRequest, handler: Handler) -> Result<(), Failure> {
         let is_adopted = std::mem::take(&mut self.is_adopted);
-        let group = self.pending.as_ref().and_then(|it| Some(it.standby.as_ref()?.group.clone()));
-        match group.filter(|group| is_adopted && *request != HostAction::StopGroup { group: group.clone() }.into()) {
+        let group = self
+            .pending
+            .as_ref()
+            .and_then(|it| Some(it.standby.as_ref()?.group.clone()));
+        match group.filter(|group| {
+            is_adopted
+                && *request
+                    != HostAction::StopGroup {
+                        group: group.clone(),
+                    }
+                    .into()
+        }) {
             Some(group) if self.must_wait(Duration::MAX) => Err(refusal(format!(
                 "an interrupted command has left group {group} stopped; finish that command first"
             ))),
@@ -82,7 +112,9 @@ impl State {
     fn recover(&mut self, handler: Handler) -> Result<(), Failure> {
         let is_installed = |text: &str| active::file_text().is_some_and(|file| file == text);
         let recovery = self.pending.take().unwrap_or_default();
-        recovery.run(is_installed, |request| handler(request.clone()).map(drop)).and(write(STATE, self))
+        recovery
+            .run(is_installed, |request| handler(request.clone()).map(drop))
+            .and(write(STATE, self))
     }
 }
 
@@ -97,13 +129,19 @@ fn write(name: &str, value: &impl Serialize) -> Result<(), Failure> {
 }
 
 fn lock(name: &str, timeout: Duration) -> Result<File, Failure> {
-    let file = fs::DirBuilder::new().recursive(true).mode(0o700).create(DIRECTORY);
+    let file = fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(DIRECTORY);
     let file = file.and_then(|()| File::create(path(name)));
-    let file = file.map_err(Exit::CantCreate.context(format!("cannot create {DIRECTORY}/{name}")))?;
+    let file =
+        file.map_err(Exit::CantCreate.context(format!("cannot create {DIRECTORY}/{name}")))?;
     let started = Instant::now();
     while file.try_lock().is_err() {
         if started.elapsed() >= timeout {
-            return Err(refusal("another command is working on this node; try again when it has finished"));
+            return Err(refusal(
+                "another command is working on this node; try again when it has finished",
+            ));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -117,26 +155,44 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
         SessionAction::Step { request, recovery } => {
             let _working = lock(WORKING, RECOVERY_TIMEOUT)?;
             let mut state = State::of(id)?;
-            if !recovery.is_empty() && (state.is_adopted || state.pending.as_ref() != Some(&recovery)) {
+            if !recovery.is_empty()
+                && (state.is_adopted || state.pending.as_ref() != Some(&recovery))
+            {
                 state.make_room_for(&request, handler)?;
                 start_watcher(id)?;
-                let group = recovery.standby.as_ref().and_then(|wait| control::group_status(&wait.group));
+                let group = recovery
+                    .standby
+                    .as_ref()
+                    .and_then(|wait| control::group_status(&wait.group));
                 state.epoch = group.map_or(u64::MAX, |group| group.epoch);
                 state.pending = Some(*recovery);
                 write(STATE, &state)?;
                 state.mark_standby()?;
             }
-            let leaves = matches!(*request, NodeRequest::Host { act: HostAction::Withdraw { .. } });
+            let leaves = matches!(
+                *request,
+                NodeRequest::Host {
+                    act: HostAction::Withdraw { .. }
+                }
+            );
             let result = handler(*request);
             if leaves && (result.is_ok() || active::file_text().is_none()) {
-                write(STATE, &State { pending: None, ..state })?; // No group is left to start.
+                write(
+                    STATE,
+                    &State {
+                        pending: None,
+                        ..state
+                    },
+                )?; // No group is left to start.
             }
             return result;
         }
         SessionAction::Resume { force } => {
             let _working = lock(WORKING, RECOVERY_TIMEOUT)?;
             let mut state = State::of(id)?;
-            if (force && !state.is_adopted) || !state.must_wait(if force { Duration::MAX } else { Duration::ZERO }) {
+            if (force && !state.is_adopted)
+                || !state.must_wait(if force { Duration::MAX } else { Duration::ZERO })
+            {
                 state.recover(handler)?;
             }
         }
@@ -147,7 +203,9 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
 /// Waits a while for the recovery from a command that has just died, so that the facts of this host are not transient.
 pub fn wait_for_recovery() {
     let started = Instant::now();
-    while State::read().pending.is_some_and(|recovery| recovery.standby.is_none())
+    while State::read()
+        .pending
+        .is_some_and(|recovery| recovery.standby.is_none())
         && started.elapsed() < RECOVERY_TIMEOUT
     {
         std::thread::sleep(POLL_INTERVAL);
@@ -158,7 +216,11 @@ pub fn wait_for_recovery() {
 fn hold(id: u64, handler: Handler) -> Result<(), Failure> {
     let _connected = lock(CONNECTED, 10 * POLL_INTERVAL)?;
     let working = lock(WORKING, RECOVERY_TIMEOUT)?;
-    let mut state = State { id: Some(id), is_adopted: true, ..State::read() };
+    let mut state = State {
+        id: Some(id),
+        is_adopted: true,
+        ..State::read()
+    };
     if state.must_wait(Duration::ZERO) {
         start_watcher(id)?;
         write(STATE, &state)?;
@@ -177,8 +239,15 @@ fn start_watcher(id: u64) -> Result<(), Failure> {
     if process::output("systemctl", &["is-active", "--quiet", &unit]).is_some() {
         return Ok(());
     }
-    write(WATCH_REQUEST, &NodeRequest::Session { id, act: SessionAction::Watch })?;
-    let program = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
+    write(
+        WATCH_REQUEST,
+        &NodeRequest::Session {
+            id,
+            act: SessionAction::Watch,
+        },
+    )?;
+    let program =
+        std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
     let arguments = [
         &format!("--unit={unit}"),
         "--description=Recovery from an interrupted hotspare command",
@@ -199,7 +268,9 @@ fn watch(id: u64, handler: Handler) -> Result<(), Failure> {
     let ended = Instant::now();
     loop {
         let working = lock(WORKING, Duration::MAX)?;
-        let Ok(mut state) = State::of(id) else { return Ok(()) };
+        let Ok(mut state) = State::of(id) else {
+            return Ok(());
+        };
         if !state.must_wait(ended.elapsed()) {
             if state.pending.is_some() {
                 say!("The command was interrupted. Returning this node to service.");

@@ -31,53 +31,82 @@ pub struct Queue {
 impl Queue {
     /// Loads the queue from `file`, or starts empty.
     pub fn open(file: PathBuf) -> Queue {
-        let pending = std::fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        Queue { file, pending: pending.unwrap_or_default() }
+        let pending = std::fs::read(&file)
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Queue {
+            file,
+            pending: pending.unwrap_or_default(),
+        }
     }
 
     /// Queues a notification.
     pub fn push(&mut self, now: Duration, notification: Notification) {
-        let same_group = |index: &usize| self.pending[*index].notification.group == notification.group;
+        let same_group =
+            |index: &usize| self.pending[*index].notification.group == notification.group;
         let earlier: Vec<usize> = (0..self.pending.len()).filter(same_group).collect();
         if earlier.len() >= PENDING_MAX {
             let Notification { group, event, .. } = self.pending.remove(earlier[0]).notification;
             eprintln!("{group}: dropped the \"{event}\" notification: too many are pending");
         }
-        self.pending.push(Pending { notification, created: now, retry_at: None });
+        self.pending.push(Pending {
+            notification,
+            created: now,
+            retry_at: None,
+        });
         self.save();
     }
 
     /// Tries all notifications of each group that has one due, in order. A failure does not hold back later
     /// notifications, because a hook may fail only for events that it ignores.
-    pub fn deliver(&mut self, now: Duration, mut send: impl FnMut(&Notification) -> Result<(), String>) {
-        let due = self.pending.iter().filter(|entry| entry.retry_at <= Some(now));
+    pub fn deliver(
+        &mut self,
+        now: Duration,
+        mut send: impl FnMut(&Notification) -> Result<(), String>,
+    ) {
+        let due = self
+            .pending
+            .iter()
+            .filter(|entry| entry.retry_at <= Some(now));
         let groups: Vec<String> = due.map(|entry| entry.notification.group.clone()).collect();
         if groups.is_empty() {
             return;
         }
         for entry in std::mem::take(&mut self.pending) {
-            let (mut notification, age) = (entry.notification.clone(), now.saturating_sub(entry.created));
+            let (mut notification, age) = (
+                entry.notification.clone(),
+                now.saturating_sub(entry.created),
+            );
             if !groups.contains(&notification.group) {
                 self.pending.push(entry);
                 continue;
             }
             if entry.retry_at.is_some() {
-                notification.text += &format!("\nThis notification was delayed by {}.", span(age.as_millis() as u64));
+                notification.text += &format!(
+                    "\nThis notification was delayed by {}.",
+                    span(age.as_millis() as u64)
+                );
             }
             let Notification { group, event, .. } = &notification;
             match send(&notification) {
                 // An alert must not arrive after the recovery that ended it.
                 Ok(()) => self.pending.retain(|older| {
-                    older.notification.group != *group || (older.notification.event == "moved") != (event == "moved")
+                    older.notification.group != *group
+                        || (older.notification.event == "moved") != (event == "moved")
                 }),
-                Err(why) if age >= LIFETIME => eprintln!("{group}: giving up on the \"{event}\" notification: {why}"),
+                Err(why) if age >= LIFETIME => {
+                    eprintln!("{group}: giving up on the \"{event}\" notification: {why}")
+                }
                 Err(why) => {
                     let delay = age.clamp(RETRY_MIN, RETRY_MAX);
                     eprintln!(
                         "{group}: cannot send the \"{event}\" notification: {why}; retrying in {} s",
                         delay.as_secs()
                     );
-                    self.pending.push(Pending { retry_at: Some(now + delay), ..entry });
+                    self.pending.push(Pending {
+                        retry_at: Some(now + delay),
+                        ..entry
+                    });
                 }
             }
         }
@@ -87,7 +116,10 @@ impl Queue {
     fn save(&self) {
         let bytes = serde_json::to_vec(&self.pending).expect("plain data");
         if let Err(error) = atomic_file::write(&self.file, &bytes, 0o644) {
-            eprintln!("cannot write {}: {error}; a restart would lose pending notifications", self.file.display());
+            eprintln!(
+                "cannot write {}: {error}; a restart would lose pending notifications",
+                self.file.display()
+            );
         }
     }
 }
@@ -97,7 +129,13 @@ mod tests {
     use super::*;
 
     fn push(queue: &mut Queue, second: u64, event: &str) {
-        queue.push(Duration::from_secs(second), Notification { event: event.into(), ..Notification::default() });
+        queue.push(
+            Duration::from_secs(second),
+            Notification {
+                event: event.into(),
+                ..Notification::default()
+            },
+        );
     }
 
     /// Returns the events that were attempted. The hook fails for those in `failing`.
@@ -105,7 +143,11 @@ mod tests {
         let mut attempted = Vec::new();
         queue.deliver(Duration::from_secs(second), |notification| {
             attempted.push(notification.event.clone());
-            if failing.contains(&notification.event.as_str()) { Err("refused".into()) } else { Ok(()) }
+            if failing.contains(&notification.event.as_str()) {
+                Err("refused".into())
+            } else {
+                Ok(())
+            }
         });
         attempted
     }
@@ -115,7 +157,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue::open(directory.path().join("queue"));
         push(&mut queue, 0, "down");
-        let attempts: Vec<u64> = (0..60).filter(|at| !deliver(&mut queue, *at, &["down"]).is_empty()).collect();
+        let attempts: Vec<u64> = (0..60)
+            .filter(|at| !deliver(&mut queue, *at, &["down"]).is_empty())
+            .collect();
         assert_eq!(attempts, [0, 5, 10, 20, 40]);
         let mut queue = Queue::open(queue.file);
         push(&mut queue, 60, "back");
@@ -127,9 +171,17 @@ mod tests {
     fn a_rejected_event_blocks_nothing_and_is_superseded_or_expires() {
         let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue::open(directory.path().join("queue"));
-        ["moved", "degraded", "down"].iter().for_each(|event| push(&mut queue, 0, event));
-        assert_eq!(deliver(&mut queue, 0, &["moved", "degraded"]), ["moved", "degraded", "down"]);
-        assert_eq!(deliver(&mut queue, LIFETIME.as_secs(), &["moved"]), ["moved"]);
+        ["moved", "degraded", "down"]
+            .iter()
+            .for_each(|event| push(&mut queue, 0, event));
+        assert_eq!(
+            deliver(&mut queue, 0, &["moved", "degraded"]),
+            ["moved", "degraded", "down"]
+        );
+        assert_eq!(
+            deliver(&mut queue, LIFETIME.as_secs(), &["moved"]),
+            ["moved"]
+        );
         assert!(queue.pending.is_empty());
     }
 }

@@ -13,7 +13,9 @@ fn is_routed(net: &IpNetwork) -> bool {
 /// Returns the interface in the subnet of `net`, the one that the user named, or that of the default route.
 fn interface<'a>(options: &'a SetupOptions, facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
     let routed = || facts.default_interface(net.ip()).filter(|_| is_routed(net));
-    interface_for(facts, net).or(options.interface.as_deref()).or_else(routed)
+    interface_for(facts, net)
+        .or(options.interface.as_deref())
+        .or_else(routed)
 }
 
 /// Lists the addresses for which the candidate `name` has no interface.
@@ -26,14 +28,24 @@ pub fn problems(options: &SetupOptions, name: &str, facts: &Facts) -> Vec<String
         };
         format!("{name} has no interface for {net}; {fix}")
     };
-    options.addresses.iter().filter(|net| interface(options, facts, net).is_none()).map(problem).collect()
+    options
+        .addresses
+        .iter()
+        .filter(|net| interface(options, facts, net).is_none())
+        .map(problem)
+        .collect()
 }
 
 /// Describes the addresses that ARP alone does not move.
 pub fn summary(options: &SetupOptions, candidates: &[String], all: &FactsByNode) -> String {
-    let is_outside =
-        |net: &IpNetwork| is_routed(net) && candidates.iter().any(|name| interface_for(&all[name], net).is_none());
-    let line = |net: &IpNetwork| match &options.attach {
+    let is_outside = |net: &IpNetwork| {
+        is_routed(net)
+            && candidates
+                .iter()
+                .any(|name| interface_for(&all[name], net).is_none())
+    };
+    let line = |net: &IpNetwork| {
+        match &options.attach {
         Some(program) => Some(format!("The primary will run {program} to attach {}.\n", net.ip())),
         None => is_outside(net).then(|| {
             format!(
@@ -42,14 +54,22 @@ pub fn summary(options: &SetupOptions, candidates: &[String], all: &FactsByNode)
                 net.ip()
             )
         }),
+    }
     };
     options.addresses.iter().filter_map(line).collect()
 }
 
 /// Renders the line of one address that applies to all nodes.
 pub fn default_line(options: &SetupOptions, net: &IpNetwork, interface: &str) -> String {
-    let block = options.attach.as_ref().map(|program| format!(" {{ attach {}; }}", quoted(program)));
-    format!("    address \"{net}\" interface={}{}\n", quoted(interface), block.unwrap_or_default())
+    let block = options
+        .attach
+        .as_ref()
+        .map(|program| format!(" {{ attach {}; }}", quoted(program)));
+    format!(
+        "    address \"{net}\" interface={}{}\n",
+        quoted(interface),
+        block.unwrap_or_default()
+    )
 }
 
 /// Renders the `address` lines, with overrides for nodes whose interface has a different name.
@@ -60,7 +80,11 @@ pub fn render(options: &SetupOptions, candidates: &[String], all: &FactsByNode) 
         let usual = on(&candidates[0]);
         text.push_str(&default_line(options, net, usual));
         for name in candidates.iter().filter(|name| on(name) != usual) {
-            text.push_str(&format!("    address \"{net}\" interface={} node={}\n", quoted(on(name)), quoted(name)));
+            text.push_str(&format!(
+                "    address \"{net}\" interface={} node={}\n",
+                quoted(on(name)),
+                quoted(name)
+            ));
         }
     }
     text

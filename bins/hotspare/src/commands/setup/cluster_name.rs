@@ -14,8 +14,13 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result<(), F
     for (name, facts) in all.iter() {
         for text in facts.clusters.iter().flatten() {
             let Ok(config) = parse(text) else { continue };
-            let mut candidates = config.nodes.iter().filter(|node| config.groups_of(&node.name).next().is_some());
-            if has_same_nodes(text, &options.nodes) && candidates.any(|node| is_machine_of(node, &all[&node.name])) {
+            let mut candidates = config
+                .nodes
+                .iter()
+                .filter(|node| config.groups_of(&node.name).next().is_some());
+            if has_same_nodes(text, &options.nodes)
+                && candidates.any(|node| is_machine_of(node, &all[&node.name]))
+            {
                 existing = Some(config.cluster);
             } else if !options.is_candidate(name, facts) || facts.text.as_ref() != Some(text) {
                 taken.push(config.cluster);
@@ -24,7 +29,9 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result<(), F
     }
 
     let is_taken = |name: &str| taken.iter().any(|other| other == name);
-    let cluster = existing.or(options.name.clone()).unwrap_or_else(|| unused_name(options.cluster(), is_taken));
+    let cluster = existing
+        .or(options.name.clone())
+        .unwrap_or_else(|| unused_name(options.cluster(), is_taken));
     if is_taken(&cluster) {
         return Err(preflight_error(&[format!(
             "one of these machines belongs to another cluster with the name {cluster}; choose a different --name"
@@ -48,5 +55,7 @@ fn is_machine_of(node: &Node, facts: &Facts) -> bool {
     let key = identity::format_public_key(&node.key);
     facts.key.as_ref() == Some(&key)
         || facts.text.as_ref().is_some_and(|text| text.contains(&key))
-        || node.link_addresses().any(|link| facts.networks().iter().any(|(_, net)| net.ip() == link))
+        || node
+            .link_addresses()
+            .any(|link| facts.networks().iter().any(|(_, net)| net.ip() == link))
 }

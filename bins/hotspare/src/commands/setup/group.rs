@@ -3,7 +3,9 @@
 //! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
 //! source as its only candidate, and gains the others together with its volume.
 
-use super::{FactsByNode, Findings, Plan, SetupOptions, preflight_error, render_group, render_plan};
+use super::{
+    FactsByNode, Findings, Plan, SetupOptions, preflight_error, render_group, render_plan,
+};
 use crate::args::Confirmation;
 use crate::change::edit::{edited, parse};
 use crate::change::migration::Migration;
@@ -16,9 +18,19 @@ use hotspare_config::{Group, PATH};
 use hotspare_daemon::{Exit, Failure};
 
 /// Returns the configuration of a running cluster, if `--group` names another group than it was created with.
-pub(super) fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a str> {
-    let name = options.group.group.as_ref().filter(|_| options.database.is_none())?;
-    let mut texts = all.values().filter(|facts| facts.runs).filter_map(|facts| facts.text.as_deref());
+pub(super) fn cluster_to_extend<'a>(
+    options: &SetupOptions,
+    all: &'a FactsByNode,
+) -> Option<&'a str> {
+    let name = options
+        .group
+        .group
+        .as_ref()
+        .filter(|_| options.database.is_none())?;
+    let mut texts = all
+        .values()
+        .filter(|facts| facts.runs)
+        .filter_map(|facts| facts.text.as_deref());
     texts.find(|text| parse(text).is_ok_and(|config| config.groups[0].name != *name))
 }
 
@@ -40,15 +52,19 @@ pub(super) fn add(
         options.check_budget(&before)?;
         options.check_members(&before)?;
     } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
-        return Err(preflight_error(&[format!("{ip} is already in use; release it or choose another address")]));
+        return Err(preflight_error(&[format!(
+            "{ip} is already in use; release it or choose another address"
+        )]));
     }
     let has_data = !options.data.data.is_empty();
     if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
-        volume_add::plan(cluster, &configs, base, name, name, &options.data)?.execute(cluster, confirmation)?;
+        volume_add::plan(cluster, &configs, base, name, name, &options.data)?
+            .execute(cluster, confirmation)?;
         return Ok(Exit::Done);
     }
     // An interrupted run has already chosen the source.
-    plan.candidates.sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
+    plan.candidates
+        .sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
     let plan = &plan;
     let complete = with_group(base, name, &render_group(options, plan, all))?;
     let source = &plan.candidates[0];
@@ -67,8 +83,14 @@ pub(super) fn add(
             preview.clone_from(&draft);
         }
         let volume = ClusterVolume::read(cluster, &draft, name)?;
-        stops.extend(plan.candidates[1..].iter().map(|node| (node, volume.request(node, VolumeAction::StopUnits))));
-        summary += &migration.insert(Migration::check(cluster, volume, source, &options.data)?).summary;
+        stops.extend(
+            plan.candidates[1..]
+                .iter()
+                .map(|node| (node, volume.request(node, VolumeAction::StopUnits))),
+        );
+        summary += &migration
+            .insert(Migration::check(cluster, volume, source, &options.data)?)
+            .summary;
         summary += "The service restarts a second time when its data moves to the volume.\n";
     } else if existing.is_some() {
         first.clone_from(base);
@@ -89,9 +111,15 @@ pub(super) fn add(
 
     let roll_out = || -> Result<(), Failure> {
         // No gate stops the service on the nodes that are not candidates yet.
-        stops.iter().try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
+        stops
+            .iter()
+            .try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
         cluster.distribute(base, &first)?;
-        let candidates = parse(&first)?.group(name).expect("it was added").candidates.clone();
+        let candidates = parse(&first)?
+            .group(name)
+            .expect("it was added")
+            .candidates
+            .clone();
         if let Some(mut failure) = service_failure(cluster, &candidates, Some(name))? {
             failure.message += &format!(
                 "\nCorrect the cause and run the command again, or remove group {name} from {PATH} and run: hotspare push"
@@ -106,7 +134,8 @@ pub(super) fn add(
                     "the configuration has changed meanwhile\nRun the command again.",
                 ));
             }
-            volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?.carry_out(cluster)?;
+            volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?
+                .carry_out(cluster)?;
         }
         Ok(())
     };
@@ -131,7 +160,12 @@ fn mention_ungated(mut failure: Failure, name: &str, nodes: &[&str]) -> Failure 
 
 /// Returns the configuration of the first step, in which `source` is the only candidate. It keeps the `removed-data`
 /// line of a reversed run, which stops other commands from adding a candidate without the data.
-fn restrict_to_source(complete: &str, name: &str, source: &str, existing: Option<&Group>) -> Result<String, Failure> {
+fn restrict_to_source(
+    complete: &str,
+    name: &str,
+    source: &str,
+    existing: Option<&Group>,
+) -> Result<String, Failure> {
     let mut text = volume_config::remove(complete, name, name, Some(source))?;
     if let Some(generation) = existing.and_then(|group| group.removed_data) {
         text = volume_config::confirm_removal(&text, name, &format!("{generation:x}"))?;
@@ -147,9 +181,12 @@ fn restrict_to_source(complete: &str, name: &str, source: &str, existing: Option
 
 /// Appends the `block` of group `name`, in place of an earlier one.
 fn with_group(text: &str, name: &str, block: &str) -> Result<String, Failure> {
-    let is_earlier =
-        |node: &kdl::KdlNode| node.name().value() == "group" && node.get(0).and_then(|it| it.as_string()) == Some(name);
-    let others = edited(text, |document| document.nodes_mut().retain(|node| !is_earlier(node)))?;
+    let is_earlier = |node: &kdl::KdlNode| {
+        node.name().value() == "group" && node.get(0).and_then(|it| it.as_string()) == Some(name)
+    };
+    let others = edited(text, |document| {
+        document.nodes_mut().retain(|node| !is_earlier(node))
+    })?;
     let text = format!("{}\n{block}", others.trim_end());
     parse(&text).map(|_| text)
 }
@@ -161,37 +198,61 @@ mod tests {
     #[test]
     fn a_group_is_added_once_and_takes_no_unit_of_another() {
         let base = include_str!("../../../../../kdl-examples/three-node.kdl");
-        let block = |unit: &str| format!("group \"mail\" {{\n    candidates \"beta\"\n    unit \"{unit}\"\n}}\n");
+        let block = |unit: &str| {
+            format!("group \"mail\" {{\n    candidates \"beta\"\n    unit \"{unit}\"\n}}\n")
+        };
         let added = with_group(base, "mail", &block("mail.service")).unwrap();
         assert!(added.starts_with(base));
-        assert_eq!(with_group(&added, "mail", &block("mail.service")).unwrap(), added);
+        assert_eq!(
+            with_group(&added, "mail", &block("mail.service")).unwrap(),
+            added
+        );
         let taken = &parse(base).unwrap().groups[0].units[0];
-        assert!(with_group(base, "mail", &block(taken)).unwrap_err().message.contains("already belongs"));
+        assert!(
+            with_group(base, "mail", &block(taken))
+                .unwrap_err()
+                .message
+                .contains("already belongs")
+        );
     }
 
     #[test]
     fn a_failure_names_the_nodes_on_which_the_service_has_no_gate() {
-        let message = |nodes: &[&str]| mention_ungated(Failure::new(Exit::No, "failed"), "mail", nodes).message;
+        let message = |nodes: &[&str]| {
+            mention_ungated(Failure::new(Exit::No, "failed"), "mail", nodes).message
+        };
         assert_eq!(message(&[]), "failed");
-        assert!(message(&["beta"]).starts_with("failed\nThe service has no gate on beta until group mail"));
+        assert!(
+            message(&["beta"])
+                .starts_with("failed\nThe service has no gate on beta until group mail")
+        );
     }
 
     #[test]
     fn a_run_after_a_reversal_keeps_the_data_local_until_the_volume_is_added() {
         let base = include_str!("../../../../../kdl-examples/three-node.kdl");
-        let block = "group \"mail\" {\n    candidates \"alpha\" \"beta\"\n    unit \"mail.service\"\n}\n";
+        let block =
+            "group \"mail\" {\n    candidates \"alpha\" \"beta\"\n    unit \"mail.service\"\n}\n";
         let complete = with_group(base, "mail", block).unwrap();
         let first = restrict_to_source(&complete, "mail", "alpha", None).unwrap();
         let reversed = volume_config::confirm_removal(&first, "mail", "1f").unwrap();
         let before = parse(&reversed).unwrap();
         let existing = before.group("mail");
-        assert_eq!(restrict_to_source(&complete, "mail", "alpha", existing).unwrap(), reversed);
+        assert_eq!(
+            restrict_to_source(&complete, "mail", "alpha", existing).unwrap(),
+            reversed
+        );
         assert!(restrict_to_source(&complete, "mail", "beta", existing).is_err());
 
-        let options =
-            crate::args::DataOptions { data: vec!["/srv/mail".into()], format: "ext4".into(), ..Default::default() };
+        let options = crate::args::DataOptions {
+            data: vec!["/srv/mail".into()],
+            format: "ext4".into(),
+            ..Default::default()
+        };
         let draft = volume_config::add(&complete, "mail", "mail", &options).unwrap();
-        let refusal = |text: &str| crate::checks::local_data::check(&before, existing.unwrap(), &parse(text).unwrap());
+        let refusal = |text: &str| {
+            crate::checks::local_data::check(&before, existing.unwrap(), &parse(text).unwrap())
+        };
         assert!(refusal(&complete).is_some());
         assert_eq!(refusal(&draft), None);
     }

@@ -17,13 +17,28 @@ pub struct ProbeLine {
 
 impl ProbeLine {
     pub fn parse_all(options: &GroupOptions) -> Result<Vec<ProbeLine>, Failure> {
-        let probes = options.probe.iter().map(|value| ProbeLine::parse("probe", value));
-        probes.chain(options.uplink.iter().map(|value| ProbeLine::parse("uplink", value))).collect()
+        let probes = options
+            .probe
+            .iter()
+            .map(|value| ProbeLine::parse("probe", value));
+        probes
+            .chain(
+                options
+                    .uplink
+                    .iter()
+                    .map(|value| ProbeLine::parse("uplink", value)),
+            )
+            .collect()
     }
 
     /// Validates `value` by the rules of the configuration, in a minimal cluster.
     fn parse(keyword: &str, value: &str) -> Result<ProbeLine, Failure> {
-        let invalid = |cause: &str| Failure::new(Exit::Usage, format!("invalid --{keyword} {value:?}: {cause}"));
+        let invalid = |cause: &str| {
+            Failure::new(
+                Exit::Usage,
+                format!("invalid --{keyword} {value:?}: {cause}"),
+            )
+        };
         let text = render(keyword, value).map_err(invalid)?;
 
         let (_, key) = identity::format_key(&Key::generate());
@@ -32,20 +47,34 @@ impl ProbeLine {
              group \"a\" {{ candidates \"a\"; unit \"a.service\"; {text}; }}\n"
         );
         match Config::parse(keyword, &cluster) {
-            Ok(mut config) => Ok(ProbeLine { text, group: config.groups.remove(0) }),
-            Err(found) => Err(invalid(&format!("{}\nhelp: {}", found.problems[0], found.problems[0].help))),
+            Ok(mut config) => Ok(ProbeLine {
+                text,
+                group: config.groups.remove(0),
+            }),
+            Err(found) => Err(invalid(&format!(
+                "{}\nhelp: {}",
+                found.problems[0], found.problems[0].help
+            ))),
         }
     }
 
     pub fn is_in(&self, group: &Group) -> bool {
-        self.group.probes.iter().all(|probe| group.probes.contains(probe))
-            && self.group.uplinks.iter().all(|uplink| group.uplinks.contains(uplink))
+        self.group
+            .probes
+            .iter()
+            .all(|probe| group.probes.contains(probe))
+            && self
+                .group
+                .uplinks
+                .iter()
+                .all(|uplink| group.uplinks.contains(uplink))
     }
 }
 
 /// Renders `[TYPE] TARGET [ARGUMENT...] [SETTING=VALUE...]` as KDL.
 fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
-    let mut words = shlex::split(value).ok_or("a quotation mark is not closed\nQuote arguments as in a shell.")?;
+    let mut words = shlex::split(value)
+        .ok_or("a quotation mark is not closed\nQuote arguments as in a shell.")?;
 
     let mut settings = String::new();
     while let Some(setting) = words.last().and_then(|word| render_setting(word)) {
@@ -59,10 +88,18 @@ fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
         word if word.starts_with("http://") || word.starts_with("https://") => Some("http"),
         word if keyword == "uplink" && word.parse::<IpAddr>().is_ok() => Some("ping"),
         word if word.contains(':') => Some("tcp"),
-        _ => return Err("unknown kind of check\nUse a URL, ADDRESS:PORT or the absolute path of a program."),
+        _ => {
+            return Err(
+                "unknown kind of check\nUse a URL, ADDRESS:PORT or the absolute path of a program.",
+            );
+        }
     };
 
-    let arguments: Vec<String> = kind.into_iter().chain(words.iter().map(String::as_str)).map(quoted).collect();
+    let arguments: Vec<String> = kind
+        .into_iter()
+        .chain(words.iter().map(String::as_str))
+        .map(quoted)
+        .collect();
     Ok(format!("{keyword} {}{settings}", arguments.join(" ")))
 }
 
@@ -70,7 +107,9 @@ fn render_setting(word: &str) -> Option<String> {
     let (name, value) = word.split_once('=')?;
     match (name, value.parse::<i64>()) {
         ("rise" | "fall", Ok(count)) => Some(format!(" {name}={count}")),
-        ("rise" | "fall" | "interval" | "timeout" | "user", _) => Some(format!(" {name}={}", quoted(value))),
+        ("rise" | "fall" | "interval" | "timeout" | "user", _) => {
+            Some(format!(" {name}={}", quoted(value)))
+        }
         _ => None,
     }
 }
@@ -82,13 +121,27 @@ mod tests {
     #[test]
     fn the_target_determines_the_type() {
         for (value, line) in [
-            ("http://127.0.0.1/?user=a", r#"probe "http" "http://127.0.0.1/?user=a""#),
+            (
+                "http://127.0.0.1/?user=a",
+                r#"probe "http" "http://127.0.0.1/?user=a""#,
+            ),
             ("tcp [::1]:53", r#"probe "tcp" "[::1]:53""#),
-            (r#"/bin/sh -c 'a "b"; }' user=root"#, r#"probe "exec" "/bin/sh" "-c" "a \"b\"; }" user="root""#),
+            (
+                r#"/bin/sh -c 'a "b"; }' user=root"#,
+                r#"probe "exec" "/bin/sh" "-c" "a \"b\"; }" user="root""#,
+            ),
             ("2001:db8::1", r#"uplink "ping" "2001:db8::1""#),
-            ("192.0.2.11:80 timeout=500ms rise=8", r#"uplink "tcp" "192.0.2.11:80" timeout="500ms" rise=8"#),
+            (
+                "192.0.2.11:80 timeout=500ms rise=8",
+                r#"uplink "tcp" "192.0.2.11:80" timeout="500ms" rise=8"#,
+            ),
         ] {
-            assert_eq!(ProbeLine::parse(line.split(' ').next().unwrap(), value).unwrap().text, line);
+            assert_eq!(
+                ProbeLine::parse(line.split(' ').next().unwrap(), value)
+                    .unwrap()
+                    .text,
+                line
+            );
         }
     }
 
@@ -103,7 +156,11 @@ mod tests {
             ("uplink", "/bin/true user=root", "does not support `user`"),
         ] {
             let failure = ProbeLine::parse(keyword, value).err().unwrap();
-            assert!(failure.exit == Exit::Usage && failure.message.contains(cause), "{}", failure.message);
+            assert!(
+                failure.exit == Exit::Usage && failure.message.contains(cause),
+                "{}",
+                failure.message
+            );
         }
     }
 }

@@ -9,7 +9,10 @@ use std::cmp::Reverse;
 pub fn check() -> Exit {
     let (exit, text) = match Snapshot::collect() {
         Ok(snapshot) => render(&assess(&snapshot)),
-        Err(failure) => (Exit::Unknown, format!("UNKNOWN: {}\n", escape_pipes(&failure.message))),
+        Err(failure) => (
+            Exit::Unknown,
+            format!("UNKNOWN: {}\n", escape_pipes(&failure.message)),
+        ),
     };
     print(text);
     exit
@@ -17,19 +20,35 @@ pub fn check() -> Exit {
 
 pub fn render(verdict: &Verdict) -> (Exit, String) {
     let line = |group: &Assessment| {
-        (group.grade(), if group.grade() == Grade::Protected { group.headline() } else { group.text() })
+        (
+            group.grade(),
+            if group.grade() == Grade::Protected {
+                group.headline()
+            } else {
+                group.text()
+            },
+        )
     };
     if let Some(unknown) = verdict.unknown() {
-        return (Exit::Unknown, format!("UNKNOWN: {}\n", escape_pipes(&unknown.text)));
+        return (
+            Exit::Unknown,
+            format!("UNKNOWN: {}\n", escape_pipes(&unknown.text)),
+        );
     }
     format_plugin_output(
         verdict.groups.iter().map(line).collect(),
-        verdict.ungrouped_faults().map(|finding| (finding.grade, finding.note())).collect(),
+        verdict
+            .ungrouped_faults()
+            .map(|finding| (finding.grade, finding.note()))
+            .collect(),
     )
 }
 
 /// Puts the worst problem and the performance data on the first line, and other problems below it.
-fn format_plugin_output(mut output: Vec<(Grade, String)>, notes: Vec<(Grade, String)>) -> (Exit, String) {
+fn format_plugin_output(
+    mut output: Vec<(Grade, String)>,
+    notes: Vec<(Grade, String)>,
+) -> (Exit, String) {
     let count = |grade| output.iter().filter(|(of, _)| *of == grade).count();
     let [ok, degraded, down] = [Grade::Protected, Grade::Unprotected, Grade::Down].map(count);
     let ok_summary = match output.as_slice() {
@@ -41,14 +60,20 @@ fn format_plugin_output(mut output: Vec<(Grade, String)>, notes: Vec<(Grade, Str
     output.retain(|(grade, _)| *grade > Grade::Protected);
     output.sort_by_key(|(grade, _)| Reverse(*grade));
     let grade = output.first().map_or(Grade::Protected, |(worst, _)| *worst);
-    let wrong: String = output.iter().map(|(_, text)| escape_pipes(text) + "\n").collect();
+    let wrong: String = output
+        .iter()
+        .map(|(_, text)| escape_pipes(text) + "\n")
+        .collect();
     let (first, rest) = wrong.split_once('\n').unwrap_or((&ok_summary, ""));
     let word = match grade {
         Grade::Protected => "OK",
         Grade::Unprotected => "WARNING",
         Grade::Down => "CRITICAL",
     };
-    (grade.exit(), format!("{word}: {first} | protected={ok} degraded={degraded} down={down}\n{rest}"))
+    (
+        grade.exit(),
+        format!("{word}: {first} | protected={ok} degraded={degraded} down={down}\n{rest}"),
+    )
 }
 
 /// Replaces `|`, which would start the performance data.
@@ -67,10 +92,16 @@ mod tests {
         let note = || vec![(Grade::Unprotected, "no vote".to_owned())];
         assert_eq!(
             format_plugin_output(vec![ok()], vec![]),
-            (Exit::Done, "OK: a runs | protected=1 degraded=0 down=0\n".into())
+            (
+                Exit::Done,
+                "OK: a runs | protected=1 degraded=0 down=0\n".into()
+            )
         );
         assert_eq!(format_plugin_output(vec![ok()], note()).0, Exit::No);
         let text = "CRITICAL: DOWN b runs nowhere | protected=1 degraded=0 down=1\nwhy: x\u{a6}y=1\nno vote\n";
-        assert_eq!(format_plugin_output(vec![ok(), down], note()), (Exit::Down, text.into()));
+        assert_eq!(
+            format_plugin_output(vec![ok(), down], note()),
+            (Exit::Down, text.into())
+        );
     }
 }

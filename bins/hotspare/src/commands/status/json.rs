@@ -10,7 +10,11 @@ use serde_json::{Value, json};
 
 pub fn answers(snapshot: &Snapshot, verdict: &Verdict) -> Vec<Value> {
     let links = snapshot.links();
-    verdict.groups.iter().map(|assessment| answer(snapshot, assessment, &links)).collect()
+    verdict
+        .groups
+        .iter()
+        .map(|assessment| answer(snapshot, assessment, &links))
+        .collect()
 }
 
 fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -> Value {
@@ -19,7 +23,10 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
     let at = |ms| snapshot.clock_time(ms);
     let answering = state.answering();
     let node = |node: &hotspare_config::Node| {
-        let candidate = state.candidates.iter().find(|candidate| candidate.name == node.name);
+        let candidate = state
+            .candidates
+            .iter()
+            .find(|candidate| candidate.name == node.name);
         json!({
             "node": node.name,
             "condition": candidate.and_then(|candidate| candidate.condition).map(CandidateCondition::as_str),
@@ -32,7 +39,9 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
             "links": links.iter().find(|links| links.node == node.name),
         })
     };
-    let moved = state.primary().and_then(|candidate| Some((&candidate.name, candidate.moved.as_ref()?)));
+    let moved = state
+        .primary()
+        .and_then(|candidate| Some((&candidate.name, candidate.moved.as_ref()?)));
     let moved =
         moved.map(|(to, it)| json!({"from": it.from, "to": to, "at": at(it.ms), "ms": it.ms, "out_ms": it.out_ms}));
     let mut answer = json!({
@@ -51,7 +60,10 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
     });
     if assessment.is_manual {
         answer["failover"] = "manual".into();
-    } else if state.primary().is_some_and(|primary| primary.has(Cause::Pinned)) {
+    } else if state
+        .primary()
+        .is_some_and(|primary| primary.has(Cause::Pinned))
+    {
         answer["failover"] = "pinned".into();
     }
     answer
@@ -65,7 +77,9 @@ fn legacy_cell(node: &CandidateState) -> String {
         }
         (_, Some(CandidateCondition::Unready)) => "not ready".into(),
         (_, Some(CandidateCondition::Incomplete)) => "leads in part".into(),
-        (_, condition) => condition.map_or("silent", CandidateCondition::as_str).into(),
+        (_, condition) => condition
+            .map_or("silent", CandidateCondition::as_str)
+            .into(),
     }
 }
 

@@ -15,12 +15,27 @@ pub fn render(
     colour: bool,
 ) -> String {
     let paint = Paint(colour);
-    let mut text = format!("cluster {}, seen from {}\n", paint.bold(&status.cluster), paint.bold(&status.node));
+    let mut text = format!(
+        "cluster {}, seen from {}\n",
+        paint.bold(&status.cluster),
+        paint.bold(&status.node)
+    );
     if status.paused {
         // The operator may have to choose a replica first, which the verdict explains.
-        let is_data_down = status.groups.iter().any(|group| group.holder.is_none() && !group.copies.is_empty());
-        let hint = if is_data_down { "" } else { " (hotspare resume)" };
-        let _ = writeln!(text, "{}", paint.warn(&format!("paused: automatic failover is disabled{hint}")));
+        let is_data_down = status
+            .groups
+            .iter()
+            .any(|group| group.holder.is_none() && !group.copies.is_empty());
+        let hint = if is_data_down {
+            ""
+        } else {
+            " (hotspare resume)"
+        };
+        let _ = writeln!(
+            text,
+            "{}",
+            paint.warn(&format!("paused: automatic failover is disabled{hint}"))
+        );
     }
     for line in pending {
         let _ = writeln!(text, "{}", paint.warn(&format!("pending: {line}")));
@@ -37,16 +52,22 @@ pub fn render(
     }
     if !watchdogs.is_empty() {
         let (armed, words) = watchdog::summary(watchdogs);
-        let _ = writeln!(text, "self   {}", if armed { words } else { paint.warn(&words) });
+        let _ = writeln!(
+            text,
+            "self   {}",
+            if armed { words } else { paint.warn(&words) }
+        );
     }
     for line in &status.fences {
         let found = match (line.tried_s, line.wrong.as_slice()) {
             _ if line.in_progress => paint.bad("fencing in progress"),
             (None, _) => paint.warn("fence devices not tested since boot (hotspare-fence test)"),
             (Some(ago), []) => format!("can be fenced (tested {} ago)", format_age(ago)),
-            (Some(ago), wrong) => {
-                paint.bad(&format!("fence devices failed their test {} ago: {}", format_age(ago), wrong.join("; ")))
-            }
+            (Some(ago), wrong) => paint.bad(&format!(
+                "fence devices failed their test {} ago: {}",
+                format_age(ago),
+                wrong.join("; ")
+            )),
         };
         let _ = writeln!(text, "fence  {}: {found}", line.node);
     }
@@ -62,11 +83,23 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         Role::Standby | Role::Lock | Role::Holder => group.role.as_str().into(),
         other => paint.warn(other.as_str()),
     };
-    let summary = if group.summary.is_empty() { &group.state } else { &group.summary };
+    let summary = if group.summary.is_empty() {
+        &group.state
+    } else {
+        &group.summary
+    };
     let _ = writeln!(text, "{}  {role}: {summary}", paint.bold(&group.name));
     let holder = group.holder.as_deref().unwrap_or("none");
-    let left = group.left_ms.map(|ms| format!(", lease {ms} of {} ms left", group.lease_ms)).unwrap_or_default();
-    let _ = writeln!(text, "  primary     {} (epoch {}{left})", paint.bold(holder), group.epoch);
+    let left = group
+        .left_ms
+        .map(|ms| format!(", lease {ms} of {} ms left", group.lease_ms))
+        .unwrap_or_default();
+    let _ = writeln!(
+        text,
+        "  primary     {} (epoch {}{left})",
+        paint.bold(holder),
+        group.epoch
+    );
     if !group.why.is_empty() {
         let _ = writeln!(text, "  last event  {}", group.why);
     }
@@ -76,14 +109,26 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         .map(|voter| match (voter.answering, voter.silent_ms) {
             _ if voter.refuses => paint.bad(&format!("{} (different voter list)", voter.name)),
             (true, _) => voter.name.clone(),
-            (false, Some(ms)) => paint.warn(&format!("{} (unreachable for {:.1} s)", voter.name, seconds(ms))),
+            (false, Some(ms)) => paint.warn(&format!(
+                "{} (unreachable for {:.1} s)",
+                voter.name,
+                seconds(ms)
+            )),
             (false, None) => paint.warn(&format!("{} (never seen)", voter.name)),
         })
         .collect();
     let answering = group.voters.iter().filter(|voter| voter.answering).count();
-    let quorum = if group.quorum { "quorum".into() } else { paint.bad("NO QUORUM") };
+    let quorum = if group.quorum {
+        "quorum".into()
+    } else {
+        paint.bad("NO QUORUM")
+    };
     let all = group.voters.len();
-    let few = if answering < all { paint.warn(&format!("; {answering} of {all} reachable")) } else { String::new() };
+    let few = if answering < all {
+        paint.warn(&format!("; {answering} of {all} reachable"))
+    } else {
+        String::new()
+    };
     let _ = writeln!(text, "  votes       {} ({quorum}){few}", voters.join(", "));
     let candidates: Vec<_> = group
         .candidates
@@ -100,20 +145,43 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
             true => paint.bad(&format!("{unit} (stopped)")),
             false => unit.clone(),
         };
-        let all: Vec<_> = group.units.iter().map(shown).chain(group.addresses.iter().cloned()).collect();
+        let all: Vec<_> = group
+            .units
+            .iter()
+            .map(shown)
+            .chain(group.addresses.iter().cloned())
+            .collect();
         let _ = writeln!(text, "  resources   {}", all.join(", "));
     }
-    for checked in group.reachability.iter().flat_map(|observed| &observed.addresses) {
-        let up = checked.reachable_from.iter().map(|node| format!("reachable from {node}"));
-        let down = checked.unreachable_from.iter().map(|node| paint.bad(&format!("unreachable from {node}")));
+    for checked in group
+        .reachability
+        .iter()
+        .flat_map(|observed| &observed.addresses)
+    {
+        let up = checked
+            .reachable_from
+            .iter()
+            .map(|node| format!("reachable from {node}"));
+        let down = checked
+            .unreachable_from
+            .iter()
+            .map(|node| paint.bad(&format!("unreachable from {node}")));
         let results = up.chain(down).collect::<Vec<_>>().join(", ");
-        let results = if results.is_empty() { "not checked by any other node" } else { &results };
+        let results = if results.is_empty() {
+            "not checked by any other node"
+        } else {
+            &results
+        };
         let _ = writeln!(text, "  address     {}: {results}", checked.address);
     }
     if !group.copies.is_empty() {
         let _ = writeln!(text, "  in sync     {}", group.copies.join(", "));
     }
-    let _ = writeln!(text, "  if this node failed now: {}", group.if_this_node_died);
+    let _ = writeln!(
+        text,
+        "  if this node failed now: {}",
+        group.if_this_node_died
+    );
 }
 
 fn format_age(seconds: u64) -> String {
@@ -165,8 +233,15 @@ mod tests {
             lease_ms: 1818,
             left_ms: Some(1500),
             quorum: true,
-            voters: vec![voter("alpha", true), voter("beta", true), voter("witness", false)],
-            candidates: vec![candidate("alpha", true, false), candidate("beta", true, true)],
+            voters: vec![
+                voter("alpha", true),
+                voter("beta", true),
+                voter("witness", false),
+            ],
+            candidates: vec![
+                candidate("alpha", true, false),
+                candidate("beta", true, true),
+            ],
             addresses: vec!["192.0.2.10/24@eth1".into()],
             units: vec!["nginx.service".into(), "web.service".into()],
             stopped: vec!["web.service".into()],
@@ -206,8 +281,14 @@ default  standby: stands by for beta
 fence  beta: can be fenced (tested 2 h ago)
 ";
         assert_eq!(render(&status, &[], &[], &[], false), expected);
-        let waits = ("default".to_owned(), "writes to data wait for the copy on beta, for 1.2 s by now".to_owned());
-        assert!(render(&status, &[], &[waits], &[], false).contains("majority and stop\n  writes to data wait for"));
+        let waits = (
+            "default".to_owned(),
+            "writes to data wait for the copy on beta, for 1.2 s by now".to_owned(),
+        );
+        assert!(
+            render(&status, &[], &[waits], &[], false)
+                .contains("majority and stop\n  writes to data wait for")
+        );
         let dog = Watchdog {
             name: "watchdog0".into(),
             identity: "softdog".into(),
@@ -218,6 +299,9 @@ fence  beta: can be fenced (tested 2 h ago)
             render(&status, &[], &[], &[dog], false)
                 .contains("\nself   watchdog0 (softdog) is armed: 9 s\nfence  beta")
         );
-        assert!(render(&status, &["x has changed".into()], &[], &[], true).contains("\x1b[33mpending: x has changed"));
+        assert!(
+            render(&status, &["x has changed".into()], &[], &[], true)
+                .contains("\x1b[33mpending: x has changed")
+        );
     }
 }

@@ -25,7 +25,9 @@ pub fn watch() -> Result<Exit, Failure> {
                 .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
             // Overwrite line by line, because clearing the screen would flicker.
             let lines = fit(&escape_controls(&text, true), &time, columns, rows).join("\n\x1b[K");
-            let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
+            let shown = out
+                .write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes())
+                .and_then(|()| out.flush());
             shown.map_err(Exit::IoErr.context("cannot write the output"))?;
         } else if !try_print(format_args!("{text}{time}\n\n"))? {
             return Ok(Exit::Done);
@@ -40,8 +42,15 @@ fn fit(text: &str, time: &str, columns: usize, rows: usize) -> Vec<String> {
         .subsequent_indent(INDENT)
         .word_separator(textwrap::WordSeparator::AsciiSpace)
         .word_splitter(textwrap::WordSplitter::NoHyphenation);
-    let mut lines: Vec<String> = text.lines().flat_map(|line| textwrap::wrap(line, &options)).map(Into::into).collect();
-    let last = match lines.drain(rows.saturating_sub(1).min(lines.len())..).count() {
+    let mut lines: Vec<String> = text
+        .lines()
+        .flat_map(|line| textwrap::wrap(line, &options))
+        .map(Into::into)
+        .collect();
+    let last = match lines
+        .drain(rows.saturating_sub(1).min(lines.len())..)
+        .count()
+    {
         0 => format!("{time}, Ctrl-C to quit"),
         more => format!("{time}, Ctrl-C to quit; {more} more lines in hotspare status"),
     };
@@ -56,11 +65,22 @@ mod tests {
     #[test]
     fn truncates_to_the_terminal_without_splitting_words() {
         let first = format!("\x1b[1;31mDOWN    \x1b[0m {}", "x".repeat(71));
-        let text = format!("{first}\n  next   {} hotspare-arbiter\n{}", "y".repeat(60), "OK       more\n".repeat(63));
+        let text = format!(
+            "{first}\n  next   {} hotspare-arbiter\n{}",
+            "y".repeat(60),
+            "OK       more\n".repeat(63)
+        );
         let lines = fit(&text, "19:31:11", 80, 24);
-        assert_eq!((lines.len(), &lines[0]), (24, &first), "colour codes have no width");
+        assert_eq!(
+            (lines.len(), &lines[0]),
+            (24, &first),
+            "colour codes have no width"
+        );
         assert_eq!(lines[2], "         hotspare-arbiter");
-        assert_eq!(lines[23], "19:31:11, Ctrl-C to quit; 43 more lines in hotspare status");
+        assert_eq!(
+            lines[23],
+            "19:31:11, Ctrl-C to quit; 43 more lines in hotspare status"
+        );
         assert_eq!(fit(&text, "19:31:11", 5, 1), ["19:31"]);
     }
 }

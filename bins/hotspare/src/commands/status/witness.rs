@@ -10,9 +10,16 @@ pub fn render(clusters: &[ClusterStatus], colour: bool) -> String {
     let paint = Paint(colour);
     let mut text = String::new();
     for status in clusters {
-        let _ =
-            writeln!(text, "cluster {}, seen from {} (voter)", paint.bold(&status.cluster), paint.bold(&status.node));
-        status.groups.iter().for_each(|group| render_group(group, &paint, &mut text));
+        let _ = writeln!(
+            text,
+            "cluster {}, seen from {} (voter)",
+            paint.bold(&status.cluster),
+            paint.bold(&status.node)
+        );
+        status
+            .groups
+            .iter()
+            .for_each(|group| render_group(group, &paint, &mut text));
     }
     text
 }
@@ -23,11 +30,14 @@ fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
         VotingState::Joining { waits_for, .. } if waits_for.is_empty() => {
             paint.warn("not voting yet: learning from the other voters for 66 s")
         }
-        VotingState::Joining { waits_for, .. } => {
-            paint.warn(&format!("not voting yet: waiting for {}", waits_for.join(", ")))
-        }
+        VotingState::Joining { waits_for, .. } => paint.warn(&format!(
+            "not voting yet: waiting for {}",
+            waits_for.join(", ")
+        )),
         VotingState::Voting(record) => match record.voter_change {
-            _ if record.quarantine => paint.warn("quarantined after a restart until earlier leases have expired"),
+            _ if record.quarantine => {
+                paint.warn("quarantined after a restart until earlier leases have expired")
+            }
             Some(Phase::Old) => "voting with the previous voters".into(),
             Some(Phase::Sealed) => "voting with the joint list".into(),
             Some(Phase::New) | None => "voting".into(),
@@ -36,7 +46,10 @@ fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
     let _ = writeln!(text, "\n{}  {state}", paint.bold(&group.name));
     let Some(record) = group.record() else { return };
     let epoch = record.epoch;
-    let left = record.left_ms.map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
+    let left = record
+        .left_ms
+        .map(|ms| format!(", lease {ms} ms left"))
+        .unwrap_or_default();
     let holder_text = match (&record.holder, &record.recorded) {
         (Some(holder), _) => paint.bold(holder),
         (None, Some(last)) => format!("{}; the last was {last}", paint.bold("none")),
@@ -74,6 +87,9 @@ new  not voting yet: waiting for alpha
 
 odd  not voting: other voters
 ";
-        assert_eq!(render(&serde_json::from_str::<Vec<_>>(output).unwrap(), false), expected);
+        assert_eq!(
+            render(&serde_json::from_str::<Vec<_>>(output).unwrap(), false),
+            expected
+        );
     }
 }

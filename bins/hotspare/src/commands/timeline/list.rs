@@ -11,14 +11,22 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     let (me, of) = (node::config_and_name().map(|(_, me)| me), find(group)?.1);
     let ask = |node: &String| match me.as_ref() {
         Some(me) if me == node => local_history(group).map_err(|failure| failure.message),
-        _ => match remote::call(node, &NodeRequest::Moves { group: group.into() }) {
+        _ => match remote::call(
+            node,
+            &NodeRequest::Moves {
+                group: group.into(),
+            },
+        ) {
             Ok(NodeReply::Moves { moves }) => Ok(moves),
             Ok(other) => Err(format!("unexpected reply {other:?}")),
             Err(error) => Err(error.reason),
         },
     };
-    let entries =
-        |node| ask(node).inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}")).ok();
+    let entries = |node| {
+        ask(node)
+            .inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}"))
+            .ok()
+    };
     let entries: Vec<Vec<FailoverRecord>> = of.candidates.iter().filter_map(entries).collect();
     if entries.is_empty() {
         return Err(Failure::new(
@@ -31,7 +39,8 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     if json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&all).map_err(Exit::Software.context("cannot encode JSON"))?
+            serde_json::to_string_pretty(&all)
+                .map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else if all.is_empty() {
         print(format!("no takeover of {group} has been recorded\n"));

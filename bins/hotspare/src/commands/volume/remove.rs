@@ -10,39 +10,68 @@ use crate::remote::volume::VolumeAction;
 use hotspare_config::PATH;
 use hotspare_daemon::{Failure, shell_quote};
 
-pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard: bool) -> Result<Plan, Failure> {
+pub fn plan(
+    cluster: &dyn Cluster,
+    configs: &Configurations,
+    name: &str,
+    discard: bool,
+) -> Result<Plan, Failure> {
     let newest = &configs.newest;
     // After an interrupted run, only the nodes that it has not reached still have the volume.
-    let mut texts = [newest].into_iter().chain(configs.nodes.iter().map(|(_, state)| &state.active));
+    let mut texts = [newest]
+        .into_iter()
+        .chain(configs.nodes.iter().map(|(_, state)| &state.active));
     let text = texts.find(|text| parse(text).is_ok_and(|config| config.volume(name).is_some()));
     let mut volume = ClusterVolume::read(cluster, text.unwrap_or(newest), name)?;
     let group = &volume.group.name.clone();
     let mut plan = Plan::default();
-    plan.result = format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
-    plan.result.extend(volume.nodes.iter().map(|node| format!("  {node}: {}\n", volume.backing(node))));
+    plan.result =
+        format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
+    plan.result.extend(
+        volume
+            .nodes
+            .iter()
+            .map(|node| format!("  {node}: {}\n", volume.backing(node))),
+    );
     if volume.text != *newest {
-        let was_discarded = parse(newest)?.group(group).is_none_or(|it| it.candidates.len() > 1 || it.has_data());
+        let was_discarded = parse(newest)?
+            .group(group)
+            .is_none_or(|it| it.candidates.len() > 1 || it.has_data());
         if was_discarded {
             describe(&mut plan, &volume, &volume.primary()?, true)?;
             if !discard {
-                let why =
-                    format!("an interrupted run has removed volume {name} without its data; finish it with --discard");
+                let why = format!(
+                    "an interrupted run has removed volume {name} without its data; finish it with --discard"
+                );
                 return Err(refusal(format!("{why}\n{}", plan.way_back)));
             }
         }
-        plan.summary = format!("The removal of volume {name} will be completed on the remaining nodes.\n");
-        volume.publish(&mut plan, &volume.primary()?, newest, &volume.confirm_removal(cluster, newest)?);
+        plan.summary =
+            format!("The removal of volume {name} will be completed on the remaining nodes.\n");
+        volume.publish(
+            &mut plan,
+            &volume.primary()?,
+            newest,
+            &volume.confirm_removal(cluster, newest)?,
+        );
         return Ok(plan);
     }
     volume.ensure_not_repairing()?;
     volume.ensure_not_paused()?;
     let is_running = volume.primary().is_ok();
-    let node = &volume.primary().or_else(|failure| node_with_data(cluster, &mut volume)?.ok_or(failure))?;
+    let node = &volume
+        .primary()
+        .or_else(|failure| node_with_data(cluster, &mut volume)?.ok_or(failure))?;
     describe(&mut plan, &volume, node, discard)?;
     let removed = volume_config::remove(newest, group, name, (!discard).then_some(node))?;
     let confirmed = volume.confirm_removal(cluster, &removed)?;
     for (name, _) in &configs.nodes {
-        cluster.call(name, &NodeRequest::Check { text: confirmed.clone() })?;
+        cluster.call(
+            name,
+            &NodeRequest::Check {
+                text: confirmed.clone(),
+            },
+        )?;
     }
     if !discard {
         volume.survey(cluster, node)?;
@@ -54,31 +83,52 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
     volume.stop_group(&mut plan, node, is_running);
     if !discard {
         volume.run(&mut plan, node, volume.stop_replica());
-        volume.run_with_undo(&mut plan, node, VolumeAction::Export(LAST_PASS), VolumeAction::CancelExport);
+        volume.run_with_undo(
+            &mut plan,
+            node,
+            VolumeAction::Export(LAST_PASS),
+            VolumeAction::CancelExport,
+        );
     }
     // The in-sync set outlives the volume until the removal is confirmed. That keeps the standbys from taking over, and
     // the replicas valid. A group that is down cannot shrink the set, so it has to drop it.
-    let text = if is_running { removed } else { confirmed.clone() };
+    let text = if is_running {
+        removed
+    } else {
+        confirmed.clone()
+    };
     plan.commit(node, configs.of(node), &text, vec![start_primary(group)]);
     volume.publish(&mut plan, node, &text, &confirmed);
     if is_running {
         let node = node.clone();
-        plan.reversal = Some(Box::new(move |cluster| reverse(cluster, volume.clone(), &node, &text, discard)));
+        plan.reversal = Some(Box::new(move |cluster| {
+            reverse(cluster, volume.clone(), &node, &text, discard)
+        }));
     }
     Ok(plan)
 }
 
 /// Finds a node with all data of a group that is down.
-fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<Option<String>, Failure> {
+fn node_with_data(
+    cluster: &dyn Cluster,
+    volume: &mut ClusterVolume,
+) -> Result<Option<String>, Failure> {
     let generation = volume.generation(cluster);
     for node in volume.nodes.clone() {
         if !volume.is_current(&node) {
             continue;
         }
-        let Some(replica) = volume.survey(cluster, &node)?.replica.filter(|it| it.consistent) else { continue };
+        let Some(replica) = volume
+            .survey(cluster, &node)?
+            .replica
+            .filter(|it| it.consistent)
+        else {
+            continue;
+        };
         // A replica that was never promoted has the data only if no other node is in sync.
         let state = &volume.states[&node];
-        let is_first = replica.generation == 0 && state.in_sync().len() <= 1 && state.restoring.is_none();
+        let is_first =
+            replica.generation == 0 && state.in_sync().len() <= 1 && state.restoring.is_none();
         if is_first || generation == Some(format!("{:x}", replica.generation)) {
             return Ok(Some(node));
         }
@@ -86,7 +136,12 @@ fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<O
     Ok(None)
 }
 
-fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) -> Result<(), Failure> {
+fn describe(
+    plan: &mut Plan,
+    volume: &ClusterVolume,
+    node: &str,
+    discard: bool,
+) -> Result<(), Failure> {
     let name = &volume.volume.name;
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
@@ -94,7 +149,8 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     let backing = shell_quote(volume.backing(node));
     match &volume.volume.mount {
         _ if discard => {
-            plan.summary = format!("Group {group} will restart without the data of volume {name}.\n");
+            plan.summary =
+                format!("Group {group} will restart without the data of volume {name}.\n");
             plan.way_back = format!(
                 "To undo this, add the volume again on other disks, and run on {node}: hotspare volume restore {name} \
                  --from {backing}"
@@ -106,7 +162,12 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
                  Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
                 directories.join(" and ")
             );
-            let disk = |node: &String| format!(" --disk {}", shell_quote(format!("{node}={}", volume.backing(node))));
+            let disk = |node: &String| {
+                format!(
+                    " --disk {}",
+                    shell_quote(format!("{node}={}", volume.backing(node)))
+                )
+            };
             plan.way_back = format!(
                 "To undo this, list the candidates {} in {PATH} on {node}, and run there:\n  \
                  hotspare volume add {name} --group {group}{} --format {}{} --overwrite\n\
@@ -118,8 +179,11 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
             );
         }
         _ => {
-            let reason =
-                if is_last { "it is not a single plain file system" } else { "local data would not follow a failover" };
+            let reason = if is_last {
+                "it is not a single plain file system"
+            } else {
+                "local data would not follow a failover"
+            };
             return Err(refusal(format!(
                 "cannot copy volume {name} to a local directory: {reason}\n\
                  Move the data that you need, then run: hotspare volume remove {name} --discard"
@@ -150,7 +214,10 @@ fn reverse(
     if has_siblings {
         for name in &volume.nodes.clone() {
             if volume.survey(cluster, name)?.replica.is_none() {
-                return Err(refusal(format!("{name}: {} no longer holds its replica", volume.backing(name))));
+                return Err(refusal(format!(
+                    "{name}: {} no longer holds its replica",
+                    volume.backing(name)
+                )));
             }
         }
         volume.run(&mut plan, node, VolumeAction::Readopt);
@@ -158,7 +225,15 @@ fn reverse(
     plan.commit(node, committed, &volume.text, finish);
     for standby in volume.others(node).filter(|_| has_siblings) {
         plan.check_service(&[node.into()], Some(&volume.group.name));
-        volume.run(&mut plan, standby, VolumeAction::Create { size: 0, overwrite: true, migration: None });
+        volume.run(
+            &mut plan,
+            standby,
+            VolumeAction::Create {
+                size: 0,
+                overwrite: true,
+                migration: None,
+            },
+        );
     }
     volume.finish_reversal(&mut plan, node, &volume.text);
     plan.result = "The service runs on the volume again.".into();

@@ -24,22 +24,44 @@ pub struct Restore {
 
 impl Restore {
     pub fn plan(&self, cluster: &dyn Cluster, configs: &Configurations) -> Result<Plan, Failure> {
-        let Restore { volume: name, node: me, image, .. } = self;
+        let Restore {
+            volume: name,
+            node: me,
+            image,
+            ..
+        } = self;
         let mut volume = ClusterVolume::read(cluster, &configs.newest, name)?;
         let group = &volume.group.name.clone();
         if !volume.nodes.contains(me) {
-            return Err(refusal(format!("this node has no replica; run this on {}", volume.nodes.join(" or "))));
+            return Err(refusal(format!(
+                "this node has no replica; run this on {}",
+                volume.nodes.join(" or ")
+            )));
         }
-        let facts: ImageFacts = volume.query(cluster, me, VolumeAction::CheckImage { image: image.clone() })?;
+        let facts: ImageFacts = volume.query(
+            cluster,
+            me,
+            VolumeAction::CheckImage {
+                image: image.clone(),
+            },
+        )?;
         let generation = volume.survey(cluster, me)?.replica.map(|it| it.generation);
-        let mut is_unfinished = configs.nodes.iter().any(|(_, it)| !it.runs(&configs.newest));
+        let mut is_unfinished = configs
+            .nodes
+            .iter()
+            .any(|(_, it)| !it.runs(&configs.newest));
         for node in &volume.nodes.clone() {
-            is_unfinished |= volume.survey(cluster, node)?.replica.map(|it| it.generation) != generation;
+            is_unfinished |= volume
+                .survey(cluster, node)?
+                .replica
+                .map(|it| it.generation)
+                != generation;
         }
         let state = &volume.states[me];
         let mut plan = Plan::default();
         let mut text = volume.text.clone();
-        let has_run = volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);
+        let has_run =
+            volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);
         if state.restoring.as_ref() == Some(&facts.id) && has_run {
             if !is_unfinished || !state.is_primary() {
                 return Err(refusal(format!(
@@ -48,12 +70,20 @@ impl Restore {
                      To restore it again, first run on {me}: rm /var/lib/hotspare-volumes/{name}.restore"
                 )));
             }
-            plan.result = "The interrupted restore is finished. The image was not written again.\n".into();
-            plan.summary =
-                format!("An interrupted run has restored {image} on {me}. Only the other nodes will change.\n");
+            plan.result =
+                "The interrupted restore is finished. The image was not written again.\n".into();
+            plan.summary = format!(
+                "An interrupted run has restored {image} on {me}. Only the other nodes will change.\n"
+            );
         } else {
             if let Some(generation) = volume.generation(cluster) {
-                text = volume_config::abandon(&text, group, &generation, me, "restored from a backup")?;
+                text = volume_config::abandon(
+                    &text,
+                    group,
+                    &generation,
+                    me,
+                    "restored from a backup",
+                )?;
             }
             self.replace_data(cluster, &mut volume, &mut plan, facts)?;
             plan.result = format!("volume {name} is restored\n");
@@ -82,7 +112,12 @@ impl Restore {
         plan: &mut Plan,
         facts: ImageFacts,
     ) -> Result<(), Failure> {
-        let Restore { volume: name, node: me, image, .. } = self;
+        let Restore {
+            volume: name,
+            node: me,
+            image,
+            ..
+        } = self;
         let group = &volume.group.name.clone();
         volume.ensure_not_paused()?;
         // The group's other volumes continue from this node's replicas (D0), so those must have every write.
@@ -105,20 +140,33 @@ impl Restore {
             // A reversal runs on this node too, so it must be able to run the service.
             plan.summary += &format!("The group is switched over to {me} first.\n");
             plan.resume(me);
-            plan.run(me, NodeRequest::Switchover { group: group.clone(), to: Some(me.clone()) });
+            plan.run(
+                me,
+                NodeRequest::Switchover {
+                    group: group.clone(),
+                    to: Some(me.clone()),
+                },
+            );
             last = me;
         }
         if primary.is_some() && last == me && kept.as_ref().is_some_and(|(node, _)| node == me) {
             volume.stop_group(plan, me, true);
         } else {
             // A rollback needs the other replicas, so they stay in the in-sync set.
-            volume.others(last).chain([last]).for_each(|node| match node {
-                _ if node == me => plan.stop_primary(node, group),
-                _ => plan.stop_standby(node, group, true),
-            });
+            volume
+                .others(last)
+                .chain([last])
+                .for_each(|node| match node {
+                    _ if node == me => plan.stop_primary(node, group),
+                    _ => plan.stop_standby(node, group, true),
+                });
         }
-        plan.running_on = (primary.is_some() || kept.is_none()).then(|| (volume.nodes.clone(), group.clone()));
-        volume.nodes.iter().for_each(|node| volume.run(plan, node, volume.stop_all_replicas()));
+        plan.running_on =
+            (primary.is_some() || kept.is_none()).then(|| (volume.nodes.clone(), group.clone()));
+        volume
+            .nodes
+            .iter()
+            .for_each(|node| volume.run(plan, node, volume.stop_all_replicas()));
         if has_siblings {
             volume.ensure_current(plan, me);
         }
@@ -126,20 +174,44 @@ impl Restore {
             if volume.is_current(node) {
                 volume.ensure_current(plan, node);
             }
-            volume.run(plan, node, VolumeAction::SaveImage { image: path.clone() });
-            let what = if volume.is_current(node) { "the current data" } else { "its outdated replica" };
-            plan.summary += &format!("{node}: {what} will be kept in {path} until you delete that file.\n");
-            let undo = format!("run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
-            let purpose = if volume.is_current(node) { "To undo this" } else { "To use the outdated replica instead" };
+            volume.run(
+                plan,
+                node,
+                VolumeAction::SaveImage {
+                    image: path.clone(),
+                },
+            );
+            let what = if volume.is_current(node) {
+                "the current data"
+            } else {
+                "its outdated replica"
+            };
+            plan.summary +=
+                &format!("{node}: {what} will be kept in {path} until you delete that file.\n");
+            let undo = format!(
+                "run on {node}: hotspare volume restore {name} --from {}",
+                shell_quote(path)
+            );
+            let purpose = if volume.is_current(node) {
+                "To undo this"
+            } else {
+                "To use the outdated replica instead"
+            };
             let directory = shell_quote(self.keep_in.as_deref().unwrap_or_default());
-            plan.way_back =
-                format!("{purpose}, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard");
-            let back = Restore { node: node.clone(), image: path.clone(), ..self.clone() };
+            plan.way_back = format!(
+                "{purpose}, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard"
+            );
+            let back = Restore {
+                node: node.clone(),
+                image: path.clone(),
+                ..self.clone()
+            };
             let text = volume.text.clone();
             let way_back = plan.way_back.clone();
             if primary.is_some() {
                 plan.reversal = Some(Box::new(move |cluster| {
-                    let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
+                    let mut plan =
+                        back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
                     plan.way_back.clone_from(&way_back);
                     plan.reversal = None;
                     plan.result = format!(
@@ -154,7 +226,11 @@ impl Restore {
             plan.summary += "No copy of the current data is kept, so this cannot be undone.\n";
         }
         let saved = kept.filter(|(node, _)| node == me).map(|(_, path)| path);
-        let write = VolumeAction::WriteImage { image: image.clone(), dry_run: false, id: Some(facts.id) };
+        let write = VolumeAction::WriteImage {
+            image: image.clone(),
+            dry_run: false,
+            id: Some(facts.id),
+        };
         volume.run_with_undo(plan, me, write, VolumeAction::RevertImage { saved });
         Ok(())
     }
@@ -165,46 +241,95 @@ impl Restore {
         cluster: &dyn Cluster,
         volume: &mut ClusterVolume,
     ) -> Result<Option<(String, String)>, Failure> {
-        let Some(directory) = self.keep_in.clone() else { return Ok(None) };
+        let Some(directory) = self.keep_in.clone() else {
+            return Ok(None);
+        };
         let mut copies = Vec::new();
         for node in volume.nodes.clone() {
             let disk = volume.survey(cluster, &node)?;
-            if let Some(replica) = disk.replica.filter(|it| it.consistent || it.generation != 0) {
+            if let Some(replica) = disk
+                .replica
+                .filter(|it| it.consistent || it.generation != 0)
+            {
                 let is_backup = replica.generation == 0 && volume.states[&node].restoring.is_some();
-                copies.push(((replica.consistent && !is_backup, volume.is_current(&node), node == self.node), node));
+                copies.push((
+                    (
+                        replica.consistent && !is_backup,
+                        volume.is_current(&node),
+                        node == self.node,
+                    ),
+                    node,
+                ));
             }
         }
-        let Some((_, node)) = copies.into_iter().max() else { return Ok(None) };
-        let reject = |why: String, help: &str| {
-            refusal(format!("cannot keep the current data: {why}\n{help}, or give that data up with --discard."))
+        let Some((_, node)) = copies.into_iter().max() else {
+            return Ok(None);
         };
-        if volume.states[&node].capacity > volume.states[&self.node].capacity && volume.primary().is_ok() {
+        let reject = |why: String, help: &str| {
+            refusal(format!(
+                "cannot keep the current data: {why}\n{help}, or give that data up with --discard."
+            ))
+        };
+        if volume.states[&node].capacity > volume.states[&self.node].capacity
+            && volume.primary().is_ok()
+        {
             let why = format!("it could not be restored on {node}, whose disk is larger");
             return Err(reject(why, "Wait until this node is in sync"));
         }
         let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
-        let path = path.map_err(|failure| reject(failure.message, "Choose another directory with --keep-in"))?;
+        let path = path.map_err(|failure| {
+            reject(failure.message, "Choose another directory with --keep-in")
+        })?;
         Ok(Some((node, path)))
     }
 
     /// Replicas of different generations reject each other (R6), so those of the standbys are created again.
-    fn rebuild_standbys(&self, cluster: &dyn Cluster, volume: &ClusterVolume, plan: &mut Plan) -> Result<(), Failure> {
+    fn rebuild_standbys(
+        &self,
+        cluster: &dyn Cluster,
+        volume: &ClusterVolume,
+        plan: &mut Plan,
+    ) -> Result<(), Failure> {
         let me = &self.node;
         let group = &volume.group.name;
-        let all = volume.group.volumes.iter().map(|it| ClusterVolume::read(cluster, &volume.text, &it.name));
+        let all = volume
+            .group
+            .volumes
+            .iter()
+            .map(|it| ClusterVolume::read(cluster, &volume.text, &it.name));
         let mut all = all.collect::<Result<Vec<_>, _>>()?;
         for node in volume.others(me) {
-            volume.run_with_undo(plan, node, volume.stop_all_replicas(), VolumeAction::StartReplicas);
+            volume.run_with_undo(
+                plan,
+                node,
+                volume.stop_all_replicas(),
+                VolumeAction::StartReplicas,
+            );
         }
         for node in volume.others(me) {
-            plan.wait(Condition::OnlyInSync { node: me.clone(), group: group.clone(), observer: node.clone() });
+            plan.wait(Condition::OnlyInSync {
+                node: me.clone(),
+                group: group.clone(),
+                observer: node.clone(),
+            });
             for each in &mut all {
                 // Only the restored volume grows to the size of this node's disk.
                 let is_restored = each.volume.name == self.volume;
-                let size = each.states[node].capacity.filter(|_| !is_restored).or(each.states[me].capacity);
+                let size = each.states[node]
+                    .capacity
+                    .filter(|_| !is_restored)
+                    .or(each.states[me].capacity);
                 let size = size.unwrap_or_default();
                 plan.summary += &check_replica(cluster, each, node, size)?;
-                each.run(plan, node, VolumeAction::Create { size, overwrite: true, migration: None });
+                each.run(
+                    plan,
+                    node,
+                    VolumeAction::Create {
+                        size,
+                        overwrite: true,
+                        migration: None,
+                    },
+                );
             }
         }
         for node in volume.others(me) {
@@ -217,7 +342,12 @@ impl Restore {
 }
 
 /// Checks that a restore may overwrite a node's disk: it must hold that node's replica, or nothing.
-fn check_replica(cluster: &dyn Cluster, volume: &mut ClusterVolume, node: &str, size: u64) -> Result<String, Failure> {
+fn check_replica(
+    cluster: &dyn Cluster,
+    volume: &mut ClusterVolume,
+    node: &str,
+    size: u64,
+) -> Result<String, Failure> {
     let disk = volume.survey(cluster, node)?;
     if let Some(content) = disk.content.filter(|_| disk.replica.is_none()) {
         let name = &volume.volume.name;

@@ -32,17 +32,23 @@ const DIRECT_READERS: &[&str] = &[
 fn files(path: PathBuf) -> Vec<PathBuf> {
     match std::fs::read_dir(&path) {
         _ if path.file_stem().is_some_and(|name| name == "tests") => Vec::new(),
-        Ok(entries) => entries.flat_map(|entry| files(entry.unwrap().path())).collect(),
+        Ok(entries) => entries
+            .flat_map(|entry| files(entry.unwrap().path()))
+            .collect(),
         Err(_) => vec![path],
     }
 }
 
 /// Checks whether a statement calls or imports a function that ignores the last good copy.
 fn reads_directly(statement: &str) -> bool {
-    let has_fallback = ["active_config::find", "active_config::load"].iter().any(|name| statement.contains(name));
+    let has_fallback = ["active_config::find", "active_config::load"]
+        .iter()
+        .any(|name| statement.contains(name));
     statement.split("hotspare_config::").skip(1).any(|rest| {
         let count = if rest.starts_with('{') { usize::MAX } else { 1 };
-        let mut names = rest.split(|c: char| !c.is_alphanumeric() && c != '_').take(count);
+        let mut names = rest
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .take(count);
         names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !has_fallback
     })
 }
@@ -52,25 +58,52 @@ fn only_the_listed_modules_load_the_file_directly() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
     let mut found = [files(root.join("bins")), files(root.join("crates"))].concat();
-    found.retain(|file| read(file).replace("\n}", ";").split(';').any(reads_directly));
-    found.extend(files(root.join("units")).into_iter().filter(|file| read(file).contains(hotspare_config::PATH)));
+    found.retain(|file| {
+        read(file)
+            .replace("\n}", ";")
+            .split(';')
+            .any(reads_directly)
+    });
+    found.extend(
+        files(root.join("units"))
+            .into_iter()
+            .filter(|file| read(file).contains(hotspare_config::PATH)),
+    );
     found.sort();
-    let found: Vec<_> = found.iter().map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap()).collect();
+    let found: Vec<_> = found
+        .iter()
+        .map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap())
+        .collect();
     assert_eq!(found, DIRECT_READERS);
 }
 
 #[test]
 fn an_edit_counts_only_once_a_daemon_has_loaded_it() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, copy) = (directory.path().join("cluster.kdl"), directory.path().join("last-good"));
+    let (file, copy) = (
+        directory.path().join("cluster.kdl"),
+        directory.path().join("last-good"),
+    );
     let previous = super::previous_path(&file).unwrap();
     let text = include_str!("../../../../../kdl-examples/three-node.kdl");
     let [oldest, old, edited] = [(&previous, 1), (&copy, 2), (&file, 3)].map(|(path, room)| {
-        std::fs::write(path, text.replace("node \"beta\"", &format!("node \"beta\" room={room}"))).unwrap();
+        std::fs::write(
+            path,
+            text.replace("node \"beta\"", &format!("node \"beta\" room={room}")),
+        )
+        .unwrap();
         hotspare_config::load(path).unwrap()
     });
-    for (loaded, room) in [(oldest.digest, Some(1)), (old.digest, Some(2)), (edited.digest, Some(3)), (0, None)] {
+    for (loaded, room) in [
+        (oldest.digest, Some(1)),
+        (old.digest, Some(2)),
+        (edited.digest, Some(3)),
+        (0, None),
+    ] {
         let config = super::applied_config(&file, &edited, &format!("{loaded:016x}"));
-        assert_eq!(config.and_then(|config| config.node("beta").unwrap().room), room);
+        assert_eq!(
+            config.and_then(|config| config.node("beta").unwrap().room),
+            room
+        );
     }
 }

@@ -14,8 +14,14 @@ const DEFAULT: &str = "/etc/nftables.conf";
 
 /// Returns the file that nftables.service loads, unless NixOS generates it.
 fn configured() -> Option<PathBuf> {
-    let command = output("systemctl", &["show", "-P", "ExecStart", "nftables.service"])?;
-    let path = command.split(' ').skip_while(|word| !["-f", "--file", "include"].contains(word)).nth(1)?;
+    let command = output(
+        "systemctl",
+        &["show", "-P", "ExecStart", "nftables.service"],
+    )?;
+    let path = command
+        .split(' ')
+        .skip_while(|word| !["-f", "--file", "include"].contains(word))
+        .nth(1)?;
     let path = PathBuf::from(path.trim_matches(['"', ';']));
     (!path.canonicalize().ok()?.starts_with("/nix/store")).then_some(path)
 }
@@ -25,7 +31,9 @@ fn is_ours(line: &str) -> bool {
 }
 
 fn without_ours(text: &str) -> String {
-    text.split_inclusive('\n').filter(|line| !is_ours(line)).collect()
+    text.split_inclusive('\n')
+        .filter(|line| !is_ours(line))
+        .collect()
 }
 
 /// Checks whether `text` would load at boot as the content of `path`.
@@ -34,15 +42,30 @@ fn without_ours(text: &str) -> String {
 /// the interfaces and the name resolution that the rules may need.
 fn loads_at_boot(path: &Path, text: &str) -> bool {
     let is_gone_at_boot = |line: &str| {
-        let included = line.trim_start().strip_prefix("include").and_then(|rest| rest.split('"').nth(1));
+        let included = line
+            .trim_start()
+            .strip_prefix("include")
+            .and_then(|rest| rest.split('"').nth(1));
         included.is_some_and(|file| hotspare_config::is_volatile(Path::new(file)))
     };
-    let text: String = text.split_inclusive('\n').filter(|line| !is_gone_at_boot(line)).collect();
-    let draft = PathBuf::from(format!("/run/hotspare-nftables-{}.conf", std::process::id()));
+    let text: String = text
+        .split_inclusive('\n')
+        .filter(|line| !is_gone_at_boot(line))
+        .collect();
+    let draft = PathBuf::from(format!(
+        "/run/hotspare-nftables-{}.conf",
+        std::process::id()
+    ));
     let mut nft = Command::new("nft");
-    nft.current_dir("/").args(["--check", "-I"]).arg(path.parent().unwrap_or(path)).arg("-f").arg(&draft);
+    nft.current_dir("/")
+        .args(["--check", "-I"])
+        .arg(path.parent().unwrap_or(path))
+        .arg("-f")
+        .arg(&draft);
     let written = atomic_file::write(&draft, format!("flush ruleset\n{text}").as_bytes(), 0o600);
-    let loads = written.and_then(|()| nft.output()).is_ok_and(|result| result.status.success());
+    let loads = written
+        .and_then(|()| nft.output())
+        .is_ok_and(|result| result.status.success());
     let _ = std::fs::remove_file(draft);
     loads
 }
@@ -66,18 +89,33 @@ pub fn store<'a>(rules: &[&'a str]) -> Vec<&'a str> {
         (text == before || write(&path, &text)).then_some(text)
     });
     let stored = stored.unwrap_or_default();
-    rules.iter().copied().filter(|rule| !stored.lines().any(|line| line == *rule)).collect()
+    rules
+        .iter()
+        .copied()
+        .filter(|rule| !stored.lines().any(|line| line == *rule))
+        .collect()
 }
 
 fn write(path: &Path, text: &str) -> bool {
     let result = file::replace(path, text);
-    result.inspect_err(|error| say!("warning: cannot update the rules in {}: {error}", path.display())).is_ok()
+    result
+        .inspect_err(|error| {
+            say!(
+                "warning: cannot update the rules in {}: {error}",
+                path.display()
+            )
+        })
+        .is_ok()
 }
 
 /// Returns the files that have rules of hotspare, each with its content.
 fn edited_files() -> impl Iterator<Item = (PathBuf, String)> {
-    let paths = configured().filter(|path| path != Path::new(DEFAULT)).into_iter().chain([DEFAULT.into()]);
-    let files = paths.filter_map(|path| std::fs::read_to_string(&path).ok().map(|text| (path, text)));
+    let paths = configured()
+        .filter(|path| path != Path::new(DEFAULT))
+        .into_iter()
+        .chain([DEFAULT.into()]);
+    let files =
+        paths.filter_map(|path| std::fs::read_to_string(&path).ok().map(|text| (path, text)));
     files.filter(|(_, text)| text.lines().any(is_ours))
 }
 
@@ -92,7 +130,9 @@ pub fn clear() {
 pub fn repair() {
     for (path, before) in edited_files().filter(|(path, text)| !loads_at_boot(path, text)) {
         let rules: Vec<&str> = before.lines().filter(|line| is_ours(line)).collect();
-        if with_rules(&before, &rules, |text| loads_at_boot(&path, text)).is_some_and(|text| write(&path, &text)) {
+        if with_rules(&before, &rules, |text| loads_at_boot(&path, text))
+            .is_some_and(|text| write(&path, &text))
+        {
             say!(
                 "removed hotspare's rules for chains that {} does not create\nIf the firewall failed to load at boot, \
                  run: systemctl start nftables.service",
@@ -113,7 +153,14 @@ mod tests {
         let update = |text: &str| with_rules(text, &[foreign, own], |text| !text.contains("f2b"));
         let wanted = Some(format!("# rules\r\n\n}}\n{own}\n"));
         assert_eq!(update("# rules\r\n\n}"), wanted);
-        assert_eq!(update(&format!("# rules\r\n\n}}\n{own}\n{foreign}\n")), wanted);
-        assert_eq!(update("jump f2b\n"), None, "a file that does not load is left alone");
+        assert_eq!(
+            update(&format!("# rules\r\n\n}}\n{own}\n{foreign}\n")),
+            wanted
+        );
+        assert_eq!(
+            update("jump f2b\n"),
+            None,
+            "a file that does not load is left alone"
+        );
     }
 }

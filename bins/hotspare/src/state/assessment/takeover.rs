@@ -18,9 +18,16 @@ pub fn assess(
     outlook: &Outlook,
 ) -> (Vec<String>, Vec<Finding>) {
     if primary.paused {
-        return (Vec::new(), vec![super::manual::paused(config, state, primary)]);
+        return (
+            Vec::new(),
+            vec![super::manual::paused(config, state, primary)],
+        );
     }
-    let successors: Vec<String> = outlook.successors.iter().map(|node| config.node_name(*node).to_owned()).collect();
+    let successors: Vec<String> = outlook
+        .successors
+        .iter()
+        .map(|node| config.node_name(*node).to_owned())
+        .collect();
     let obstacles = state.with(CandidateCondition::Ready).filter_map(|standby| {
         let obstacle = outlook.obstacles.get(&NodeId::from_name(&standby.name))?;
         Some(explain(config, state, standby, obstacle, outlook.writers).on(&standby.name))
@@ -33,23 +40,38 @@ pub fn assess(
     }
     // `running::assess` lists the faults of every standby, one by one.
     findings.retain(|finding| finding.cause != Problem::StandbyUnhealthy);
-    let lacks_majority = findings.iter().any(|finding| finding.cause == Problem::NoMajority);
+    let lacks_majority = findings
+        .iter()
+        .any(|finding| finding.cause == Problem::NoMajority);
     findings.extend(without_one_voter(config, state, primary, lacks_majority));
     (successors, findings)
 }
 
 fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
-    let others = || state.candidates.iter().filter(|candidate| candidate.name != primary.name);
+    let others = || {
+        state
+            .candidates
+            .iter()
+            .filter(|candidate| candidate.name != primary.name)
+    };
     let actions = match others().min_by_key(|candidate| candidate.condition.is_none()) {
         Some(candidate) => advice::repair(config, state.group, candidate),
-        None => match (advice::restore_lost_node(config), local_data::holder(state.group)) {
+        None => match (
+            advice::restore_lost_node(config),
+            local_data::holder(state.group),
+        ) {
             (Some(action), _) => vec![action],
             (None, Some(node)) => local_data::advice(state.group, node).to_vec(),
             (None, None) => vec!["add a second candidate (see `hotspare add-node --help`)".into()],
         },
     };
-    let text = format!("no standby: {}, and no other node can take over", state.runs_on());
-    Finding::new(Problem::NoStandby, text).because(others().map(CandidateState::problem)).advise(actions)
+    let text = format!(
+        "no standby: {}, and no other node can take over",
+        state.runs_on()
+    );
+    Finding::new(Problem::NoStandby, text)
+        .because(others().map(CandidateState::problem))
+        .advise(actions)
 }
 
 /// Describes what keeps `standby` from taking over while so many groups are `writers` to the voters.
@@ -122,9 +144,15 @@ fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
             format!("{test}, and check `systemctl status hotspare-fence-test.timer hotspare-fence-test.service`"),
         ),
     };
-    Finding::new(Problem::FenceDevice, format!("{}, but {name} may be unable to fence its peer", state.runs_on()))
-        .because([reason])
-        .advise([action])
+    Finding::new(
+        Problem::FenceDevice,
+        format!(
+            "{}, but {name} may be unable to fence its peer",
+            state.runs_on()
+        ),
+    )
+    .because([reason])
+    .advise([action])
 }
 
 /// Returns why `standby` cannot rely on `voter`, and the action.
@@ -142,7 +170,10 @@ fn vote_problem(
         false => format!("check the disk that holds /var/lib/hotspare-arbiter on {voter}"),
     };
     match standby.evidence().vote(voter) {
-        VoteEvidence::Unreachable if is_disk => (format!("{name} cannot reach the quorum disk {voter}"), check_disk),
+        VoteEvidence::Unreachable if is_disk => (
+            format!("{name} cannot reach the quorum disk {voter}"),
+            check_disk,
+        ),
         VoteEvidence::Unreachable if state.answering().is_some_and(|all| !all.contains(voter)) => {
             advice::missing_voters(config, state, std::slice::from_ref(voter)).remove(0)
         }
@@ -158,7 +189,9 @@ fn vote_problem(
                 format!(
                     "the round trip from {name} to the voter {voter} takes {ms} ms, and a renewal allows {limit} ms"
                 ),
-                format!("check the load and the network of {name} and {voter}, or set outage-budget \"{budget}s\""),
+                format!(
+                    "check the load and the network of {name} and {voter}, or set outage-budget \"{budget}s\""
+                ),
             )
         }
         VoteEvidence::Refuses | VoteEvidence::NotRenewing { refuses: true } => (
@@ -169,13 +202,19 @@ fn vote_problem(
             format!("{voter} does not renew the lease of {name} yet"),
             format!(
                 "wait {} for earlier leases to expire; if this persists: {}",
-                span((state.group.timetable.quarantine() + state.group.timetable.hello_every()).as_millis() as u64),
+                span(
+                    (state.group.timetable.quarantine() + state.group.timetable.hello_every())
+                        .as_millis() as u64
+                ),
                 advice::run_doctor(voter)
             ),
         ),
         VoteEvidence::WriteFailed { errno } => {
             let error = std::io::Error::from_raw_os_error(errno.try_into().unwrap_or_default());
-            (format!("{voter} cannot write its votes: {error}"), check_disk)
+            (
+                format!("{voter} cannot write its votes: {error}"),
+                check_disk,
+            )
         }
         VoteEvidence::Written { ms } if writers > 1 => {
             let limit = write_limit(state.group.outage_budget, writers).as_millis();
@@ -187,21 +226,25 @@ fn vote_problem(
         }
         VoteEvidence::Written { ms } => {
             let limit = span(write_limit(state.group.outage_budget, 1).as_millis() as u64);
-            let reason =
-                format!("a synced write takes {} on {voter}, and the outage budget allows {limit}", span(ms.into()));
+            let reason = format!(
+                "a synced write takes {} on {voter}, and the outage budget allows {limit}",
+                span(ms.into())
+            );
             (reason, format!("{check_disk}, or raise outage-budget"))
         }
         VoteEvidence::Stalled => (format!("the disk of {voter} does not respond"), check_disk),
-        VoteEvidence::Untested | VoteEvidence::OlderRelease => {
-            (format!("{voter} has not confirmed a synced write"), check_disk)
-        }
+        VoteEvidence::Untested | VoteEvidence::OlderRelease => (
+            format!("{voter} has not confirmed a synced write"),
+            check_disk,
+        ),
     }
 }
 
 /// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
 fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding> {
-    let pairs =
-        state.with(CandidateCondition::Ready).flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
+    let pairs = state
+        .with(CandidateCondition::Ready)
+        .flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
     let warnings = pairs.filter_map(|(standby, voter)| match standby.evidence().vote(voter) {
         VoteEvidence::OlderRelease => Some(
             "a node runs an older release, so disks, fence devices and paths to the voters are not all verified".into(),
@@ -209,7 +252,10 @@ fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding
         vote if vote.counts(write_limit(state.group.outage_budget, writers)) => None,
         _ => Some(vote_problem(config, state, standby, voter, writers).0),
     });
-    crate::state::verdict::unique(warnings).into_iter().map(|text| Finding::new(Problem::Warning, text)).collect()
+    crate::state::verdict::unique(warnings)
+        .into_iter()
+        .map(|text| Finding::new(Problem::Warning, text))
+        .collect()
 }
 
 /// Reports that the primary would stop if another voter failed.
@@ -229,18 +275,28 @@ fn without_one_voter(
             .then(|| fence_problem(state, primary).on(&primary.name));
     }
     let answering = primary.voters.as_ref()?;
-    let silent: Vec<String> = config.voters.iter().filter(|voter| !answering.contains(voter)).cloned().collect();
+    let silent: Vec<String> = config
+        .voters
+        .iter()
+        .filter(|voter| !answering.contains(voter))
+        .cloned()
+        .collect();
     let mut waiting = primary.voters_not_renewing();
     waiting.retain(|voter| answering.contains(voter));
     let renewing = answering.len() - waiting.len();
     let is_any_missing = !silent.is_empty() || (!waiting.is_empty() && !lacks_majority);
     (is_any_missing && renewing <= hotspare_core::majority(config.voters.len())).then(|| {
         let unreachable = advice::missing_voters(config, state, &silent);
-        let waiting = waiting.iter().map(|voter| vote_problem(config, state, primary, voter, 1));
+        let waiting = waiting
+            .iter()
+            .map(|voter| vote_problem(config, state, primary, voter, 1));
         let (reasons, actions): (Vec<_>, Vec<_>) = unreachable.into_iter().chain(waiting).unzip();
         Finding::new(
             Problem::QuorumAtRisk,
-            format!("quorum at risk: {}, and stops if one more voter fails", state.runs_on()),
+            format!(
+                "quorum at risk: {}, and stops if one more voter fails",
+                state.runs_on()
+            ),
         )
         .because(reasons)
         .advise(actions)

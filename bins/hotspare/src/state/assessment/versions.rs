@@ -11,16 +11,27 @@ const INSTALLED: &str = env!("CARGO_PKG_VERSION");
 pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
     let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (node, version) in snapshot.versions() {
-        nodes.entry(version.as_deref().unwrap_or(UNREPORTED)).or_default().insert(node);
+        nodes
+            .entry(version.as_deref().unwrap_or(UNREPORTED))
+            .or_default()
+            .insert(node);
     }
     let mut findings = Vec::new();
     if nodes.len() > 1 {
-        let parts =
-            nodes.iter().map(|(version, names)| format!("{version} on {}", Vec::from_iter(names.clone()).join(", ")));
-        let text = format!("the nodes run different versions: {}", parts.collect::<Vec<_>>().join("; "));
+        let parts = nodes.iter().map(|(version, names)| {
+            format!("{version} on {}", Vec::from_iter(names.clone()).join(", "))
+        });
+        let text = format!(
+            "the nodes run different versions: {}",
+            parts.collect::<Vec<_>>().join("; ")
+        );
         findings.push(Finding::new(Problem::Warning, text));
     }
-    let outdated = nodes.get(UNREPORTED).into_iter().flatten().filter(|node| snapshot.config.runs_voter(node));
+    let outdated = nodes
+        .get(UNREPORTED)
+        .into_iter()
+        .flatten()
+        .filter(|node| snapshot.config.runs_voter(node));
     findings.extend(outdated.map(|voter| {
         let text = format!(
             "the voter {voter} lacks safety fixes, such as the refusal of a cloned machine; upgrade hotspare on {voter}"
@@ -33,7 +44,11 @@ pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
 
 /// Warns if the local daemons have not been restarted since another version was installed.
 fn pending_restart(snapshot: &Snapshot) -> Option<Finding> {
-    let mut versions = snapshot.details.local_versions.iter().map(|version| version.as_deref().unwrap_or(UNREPORTED));
+    let mut versions = snapshot
+        .details
+        .local_versions
+        .iter()
+        .map(|version| version.as_deref().unwrap_or(UNREPORTED));
     let running = versions.find(|version| *version != INSTALLED)?;
     let me = &snapshot.me;
     let text = format!(
@@ -50,8 +65,13 @@ mod tests {
     use crate::state::tests::healthy;
     use crate::state::verdict::Grade;
 
-    fn notes(of_lease_client: &[(&str, Option<&str>)], of_arbiter: &[(&str, Option<&str>)]) -> Vec<String> {
-        let owned = |(node, version): &(&str, Option<&str>)| ((*node).to_owned(), version.map(str::to_owned));
+    fn notes(
+        of_lease_client: &[(&str, Option<&str>)],
+        of_arbiter: &[(&str, Option<&str>)],
+    ) -> Vec<String> {
+        let owned = |(node, version): &(&str, Option<&str>)| {
+            ((*node).to_owned(), version.map(str::to_owned))
+        };
         let mut snapshot = healthy();
         snapshot.leased.as_mut().unwrap().versions = of_lease_client.iter().map(owned).collect();
         snapshot.arbiter.as_mut().unwrap()[0].versions = of_arbiter.iter().map(owned).collect();
@@ -85,8 +105,13 @@ mod tests {
             (Some("9.0.0"), Some("9.0.0"), "9.0.0"),
         ] {
             let found = local_notes(of_lease_client, of_arbiter);
-            let expected = format!("{INSTALLED} is installed on beta, but its daemons still run {running}; restart");
-            assert!(matches!(found.as_slice(), [note] if note.contains(&expected)), "{found:?}");
+            let expected = format!(
+                "{INSTALLED} is installed on beta, but its daemons still run {running}; restart"
+            );
+            assert!(
+                matches!(found.as_slice(), [note] if note.contains(&expected)),
+                "{found:?}"
+            );
         }
     }
 

@@ -4,11 +4,17 @@ use super::*;
 
 /// Returns the lines above the node table.
 fn summary(s: &Snapshot) -> Vec<String> {
-    render(s).lines().take_while(|line| !line.starts_with("  node")).map(|line| line.trim().into()).collect()
+    render(s)
+        .lines()
+        .take_while(|line| !line.starts_with("  node"))
+        .map(|line| line.trim().into())
+        .collect()
 }
 
 pub fn witness_reports(s: &mut Snapshot, cause: Cause, text: &str) {
-    s.arbiter.as_mut().unwrap()[0].voter_problems.insert("witness".into(), vec![Reason::new(cause, text)]);
+    s.arbiter.as_mut().unwrap()[0]
+        .voter_problems
+        .insert("witness".into(), vec![Reason::new(cause, text)]);
 }
 
 #[test]
@@ -16,15 +22,29 @@ fn a_crash_on_a_pinned_primary_is_not_blamed_on_the_pin() {
     let mut s = healthy();
     report(&mut s, 0).condition = Condition::Incomplete;
     report(&mut s, 0).paused = true;
-    let stopped = Reason::new(Cause::UnitStopped, "a.service is not running (systemctl start a.service)");
+    let stopped = Reason::new(
+        Cause::UnitStopped,
+        "a.service is not running (systemctl start a.service)",
+    );
     report(&mut s, 0).reasons = Some(vec![stopped, Reason::new(Cause::Pinned, "pinned")]);
     assert_eq!(
         summary(&s)[1..],
-        ["reason: a.service is not running", "action: on alpha, run `systemctl start a.service`"]
+        [
+            "reason: a.service is not running",
+            "action: on alpha, run `systemctl start a.service`"
+        ]
     );
-    assert_eq!(assess(&s).groups[0].reasons().len(), 3, "JSON keeps all of them");
+    assert_eq!(
+        assess(&s).groups[0].reasons().len(),
+        3,
+        "JSON keeps all of them"
+    );
 
-    report(&mut s, 0).reasons.as_mut().unwrap().push(Reason::new(Cause::ServiceFault, "a.service has crashed"));
+    report(&mut s, 0)
+        .reasons
+        .as_mut()
+        .unwrap()
+        .push(Reason::new(Cause::ServiceFault, "a.service has crashed"));
     assert_eq!(summary(&s)[1], "reason: a.service has crashed");
 }
 
@@ -34,7 +54,13 @@ fn a_pinned_primary_gets_its_voters_back_before_a_resume() {
     report(&mut s, 0).paused = true;
     report(&mut s, 0).voters.truncate(2);
     reason(&mut s, 0, Cause::Pinned, "pinned");
-    assert_eq!(summary(&s)[1..], ["reason: witness is unreachable", "action: check the power and network of witness"]);
+    assert_eq!(
+        summary(&s)[1..],
+        [
+            "reason: witness is unreachable",
+            "action: check the power and network of witness"
+        ]
+    );
 }
 
 #[test]
@@ -46,8 +72,17 @@ fn an_unreachable_pinned_primary_is_not_called_stopped() {
     reason(&mut s, 1, Cause::Promised, "it has promised");
     local_group(&mut s).depends_on = Some("alpha".into());
     let lines = summary(&s);
-    assert_eq!(lines[..2], ["DOWN     default has no reachable primary", "reason: alpha is unreachable"]);
-    assert!(lines.len() == 4 && lines[3].ends_with("--takeover-from alpha`"), "{lines:?}");
+    assert_eq!(
+        lines[..2],
+        [
+            "DOWN     default has no reachable primary",
+            "reason: alpha is unreachable"
+        ]
+    );
+    assert!(
+        lines.len() == 4 && lines[3].ends_with("--takeover-from alpha`"),
+        "{lines:?}"
+    );
 }
 
 #[test]
@@ -58,7 +93,13 @@ fn a_node_without_quorum_names_its_failed_service_and_is_not_unreachable() {
     report(&mut s, 0).voters.clear();
     local_group(&mut s).quorum = false;
     assert_eq!(summary(&s)[1], "reason: a.service failed on alpha");
-    assert!(!render(&s).lines().any(|line| line.contains("alpha") && line.contains("unreachable")), "{}", render(&s));
+    assert!(
+        !render(&s)
+            .lines()
+            .any(|line| line.contains("alpha") && line.contains("unreachable")),
+        "{}",
+        render(&s)
+    );
 }
 
 #[test]
@@ -66,7 +107,14 @@ fn a_failover_in_progress_needs_no_switchover() {
     let mut s = healthy();
     fail(&mut s, "a.service (hung)");
     report(&mut s, 0).condition = Condition::Stopping;
-    assert!(summary(&s).last().unwrap().ends_with("; a failover waits until the group has stopped"), "{}", render(&s));
+    assert!(
+        summary(&s)
+            .last()
+            .unwrap()
+            .ends_with("; a failover waits until the group has stopped"),
+        "{}",
+        render(&s)
+    );
 }
 
 #[test]
@@ -74,7 +122,11 @@ fn a_standby_that_has_just_left_is_no_successor() {
     for cause in [Cause::Out, Cause::NotStandby] {
         let mut s = healthy();
         reason(&mut s, 1, cause, "it has left");
-        assert!(summary(&s)[0].ends_with("no other node can take over"), "{}", render(&s));
+        assert!(
+            summary(&s)[0].ends_with("no other node can take over"),
+            "{}",
+            render(&s)
+        );
     }
 }
 
@@ -83,11 +135,19 @@ fn a_common_cause_is_stated_once() {
     let mut s = healthy();
     for node in 0..2 {
         report(&mut s, node).condition = Condition::Unready;
-        reason(&mut s, node, Cause::NotStandby, "it waits for a (systemctl status a)");
+        reason(
+            &mut s,
+            node,
+            Cause::NotStandby,
+            "it waits for a (systemctl status a)",
+        );
     }
     assert_eq!(
         summary(&s)[1..],
-        ["reason: alpha and beta: it waits for a", "action: on alpha, run `systemctl status a`"]
+        [
+            "reason: alpha and beta: it waits for a",
+            "action: on alpha, run `systemctl status a`"
+        ]
     );
 }
 
@@ -96,7 +156,9 @@ fn the_voter_of_a_failed_primary_is_unreachable() {
     let mut s = healthy();
     report(&mut s, 0).heard_ms = 1900;
     let outdated = vec![Reason::new(Cause::Backoff, "it is joining")];
-    s.arbiter.as_mut().unwrap()[0].voter_problems.insert("alpha".into(), outdated);
+    s.arbiter.as_mut().unwrap()[0]
+        .voter_problems
+        .insert("alpha".into(), outdated);
     report(&mut s, 1).condition = Condition::Primary;
     report(&mut s, 1)
         .evidence
@@ -104,7 +166,13 @@ fn the_voter_of_a_failed_primary_is_unreachable() {
         .unwrap()
         .votes
         .insert("alpha".into(), VoteEvidence::NotRenewing { refuses: false });
-    assert_eq!(summary(&s)[1..], ["reason: alpha is unreachable", "action: check the power and network of alpha"]);
+    assert_eq!(
+        summary(&s)[1..],
+        [
+            "reason: alpha is unreachable",
+            "action: check the power and network of alpha"
+        ]
+    );
 }
 
 #[test]
@@ -113,12 +181,19 @@ fn a_voter_that_is_up_is_not_suspected_of_being_off() {
     report(&mut s, 0).voters.truncate(2);
     witness_vote(&mut s, VoteEvidence::Unreachable);
     s.details.responding.insert("witness".into());
-    assert!(summary(&s)[2].contains("open UDP port 7401"), "{}", render(&s));
+    assert!(
+        summary(&s)[2].contains("open UDP port 7401"),
+        "{}",
+        render(&s)
+    );
 
     witness_reports(&mut s, Cause::Backoff, "it is joining");
     assert_eq!(
         summary(&s)[1..],
-        ["reason: witness does not vote: it is joining", "action: wait until witness has joined"]
+        [
+            "reason: witness does not vote: it is joining",
+            "action: wait until witness has joined"
+        ]
     );
 }
 
@@ -126,10 +201,21 @@ fn a_voter_that_is_up_is_not_suspected_of_being_off() {
 fn links_without_heartbeats_are_down_only_if_the_node_is() {
     let mut s = healthy();
     let state = hotspare_core::heartbeat::Health::Dead;
-    s.details.links = vec![LinkStatus { heard_ms: None, state, ..link("witness", 0) }];
+    s.details.links = vec![LinkStatus {
+        heard_ms: None,
+        state,
+        ..link("witness", 0)
+    }];
     for answering in [true, false] {
-        local_group(&mut s).voters =
-            vec![VoterSummary { name: "witness".into(), answering, silent_ms: None, refuses: false }];
-        assert_eq!(metrics::render(&s, &assess(&s)).contains("hotspare_links_silent{"), !answering);
+        local_group(&mut s).voters = vec![VoterSummary {
+            name: "witness".into(),
+            answering,
+            silent_ms: None,
+            refuses: false,
+        }];
+        assert_eq!(
+            metrics::render(&s, &assess(&s)).contains("hotspare_links_silent{"),
+            !answering
+        );
     }
 }

@@ -27,30 +27,54 @@ pub fn render(timeline: &Timeline) -> String {
     }
     text.push_str("</table>\n");
     if !timeline.away.is_empty() {
-        let _ = writeln!(text, "<p><small>Journal unavailable: {}.</small></p>", escape(&timeline.away.join(", ")));
+        let _ = writeln!(
+            text,
+            "<p><small>Journal unavailable: {}.</small></p>",
+            escape(&timeline.away.join(", "))
+        );
     }
     text + "</html>\n"
 }
 
 /// Draws one lane per node, with bars for the group's state and a dot for each event.
 fn chart(timeline: &Timeline) -> String {
-    let mut nodes: Vec<&str> =
-        [timeline.from.as_str(), timeline.to.as_str()].into_iter().filter(|name| !name.is_empty()).collect();
-    nodes.extend(timeline.timeline_events.iter().map(|moment| moment.node.as_str()));
+    let mut nodes: Vec<&str> = [timeline.from.as_str(), timeline.to.as_str()]
+        .into_iter()
+        .filter(|name| !name.is_empty())
+        .collect();
+    nodes.extend(
+        timeline
+            .timeline_events
+            .iter()
+            .map(|moment| moment.node.as_str()),
+    );
     let mut lanes: Vec<&str> = Vec::new();
     nodes.into_iter().for_each(|name| {
         if !lanes.contains(&name) {
             lanes.push(name)
         }
     });
-    let last = timeline.timeline_events.iter().map(|moment| moment.ms).max().unwrap_or_default().max(1);
+    let last = timeline
+        .timeline_events
+        .iter()
+        .map(|moment| moment.ms)
+        .max()
+        .unwrap_or_default()
+        .max(1);
     let (whole, margin) = (to_float(last), to_float(last) * 0.12);
     let x = |ms: f64| LEFT + (ms + margin) / (whole + 2.0 * margin) * (WIDTH - LEFT);
-    let (height, bottom) = (lanes.len() as f64 * LANE + 40.0, lanes.len() as f64 * LANE + 8.0);
-    let mut text =
-        format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n", escape(&timeline.summary()));
+    let (height, bottom) = (
+        lanes.len() as f64 * LANE + 40.0,
+        lanes.len() as f64 * LANE + 8.0,
+    );
+    let mut text = format!(
+        "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n",
+        escape(&timeline.summary())
+    );
     let granted = to_float(i64::try_from(timeline.granted_ms).unwrap_or(last));
-    let up = timeline.out_ms.map_or(whole, |ms| to_float(i64::try_from(ms).unwrap_or(last)));
+    let up = timeline
+        .out_ms
+        .map_or(whole, |ms| to_float(i64::try_from(ms).unwrap_or(last)));
     // Shade the outage.
     let _ = writeln!(
         text,
@@ -78,8 +102,17 @@ fn chart(timeline: &Timeline) -> String {
                 bar(x(up), WIDTH, "#2da44e", "running");
             }
         }
-        let _ = writeln!(text, "<text x=\"0\" y=\"{:.1}\" font-size=\"15\">{}</text>", y + 15.0, escape(name));
-        for moment in timeline.timeline_events.iter().filter(|moment| moment.node == *name) {
+        let _ = writeln!(
+            text,
+            "<text x=\"0\" y=\"{:.1}\" font-size=\"15\">{}</text>",
+            y + 15.0,
+            escape(name)
+        );
+        for moment in timeline
+            .timeline_events
+            .iter()
+            .filter(|moment| moment.node == *name)
+        {
             let _ = writeln!(
                 text,
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\" fill=\"#0969da\" stroke=\"#fff\"><title>{} ms: {}</title></circle>",
@@ -107,5 +140,8 @@ fn to_float(ms: i64) -> f64 {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }

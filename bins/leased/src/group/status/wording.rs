@@ -6,7 +6,8 @@ use hotspare_core::NodeId;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe};
 use hotspare_core::lease::{PhaseName, Status};
 use hotspare_core::takeover::{
-    CandidateFacts, Evidence, FenceEvidence, GroupFacts, Loss, Obstacle, Outlook, Readiness, VoteEvidence,
+    CandidateFacts, Evidence, FenceEvidence, GroupFacts, Loss, Obstacle, Outlook, Readiness,
+    VoteEvidence,
 };
 use hotspare_local::health::NOT_WELL;
 use hotspare_local::{CandidateSummary, GroupStatus};
@@ -33,12 +34,19 @@ impl StateWording<'_> {
 
     /// Describes the current state and all problems.
     fn describe(&self, reasons: &[Reason]) -> String {
-        let problems = reasons.iter().filter(|reason| !reason.is_advisory()).map(|reason| match reason.cause {
-            Cause::Unhealthy => format!("unhealthy: {}", reason.text),
-            Cause::Replica => format!("not eligible: {}", reason.text),
-            _ => reason.text.clone(),
-        });
-        self.activity(reasons).into_iter().chain(problems).collect::<Vec<_>>().join("; ")
+        let problems = reasons
+            .iter()
+            .filter(|reason| !reason.is_advisory())
+            .map(|reason| match reason.cause {
+                Cause::Unhealthy => format!("unhealthy: {}", reason.text),
+                Cause::Replica => format!("not eligible: {}", reason.text),
+                _ => reason.text.clone(),
+            });
+        self.activity(reasons)
+            .into_iter()
+            .chain(problems)
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     /// Returns the summary with the exact phrases that older commands match on.
@@ -46,33 +54,50 @@ impl StateWording<'_> {
         let mut reasons = self.reasons.clone();
         reasons.retain(|reason| reason.cause != Cause::Unhealthy);
         match reasons.first().map(|reason| reason.cause) {
-            Some(Cause::Out) if self.status.lease_term.is_none() => return hotspare_local::OUT.into(),
+            Some(Cause::Out) if self.status.lease_term.is_none() => {
+                return hotspare_local::OUT.into();
+            }
             Some(Cause::Full) => return hotspare_local::FULL.into(),
             _ => {}
         }
         let summary = self.describe(&reasons);
-        let state = summary.strip_prefix(SERVING).map(|rest| format!("leads{rest}")).unwrap_or(summary);
-        if self.unhealthy.is_empty() { state } else { format!("{state}{NOT_WELL}{}", self.unhealthy) }
+        let state = summary
+            .strip_prefix(SERVING)
+            .map(|rest| format!("leads{rest}"))
+            .unwrap_or(summary);
+        if self.unhealthy.is_empty() {
+            state
+        } else {
+            format!("{state}{NOT_WELL}{}", self.unhealthy)
+        }
     }
 
     /// Describes what this node is doing, unless it is only waiting for one of `reasons` to clear.
     fn activity(&self, reasons: &[Reason]) -> Option<String> {
         let StateWording { config, status, .. } = self;
-        let blocks = |reason: &Reason| reason.effect == EligibilityImpact::Ineligible && reason.cause != Cause::Replica;
+        let blocks = |reason: &Reason| {
+            reason.effect == EligibilityImpact::Ineligible && reason.cause != Cause::Replica
+        };
         Some(match status.phase {
             PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
             PhaseName::Held if self.group.is_lock() => "held by a script".into(),
             PhaseName::Held if status.role_up => SERVING.into(),
             PhaseName::Held => "holds the lease; the role is starting".into(),
-            PhaseName::Yielding if self.stopping.is_empty() => "stopping services for a handover".into(),
+            PhaseName::Yielding if self.stopping.is_empty() => {
+                "stopping services for a handover".into()
+            }
             PhaseName::Yielding => format!("stopping {} for a handover", self.stopping),
             PhaseName::HandingOver => "handing over".into(),
             PhaseName::Lost => {
                 let unit = self.group.unit_name("cluster-prove", "service");
-                format!("lost the lease; waiting for the proof that its services have stopped (systemctl start {unit})")
+                format!(
+                    "lost the lease; waiting for the proof that its services have stopped (systemctl start {unit})"
+                )
             }
             PhaseName::Confirming => "named as successor; confirming".into(),
-            _ if status.expects => "about to take over; waiting for the primary to stop or its lease to expire".into(),
+            _ if status.expects => {
+                "about to take over; waiting for the primary to stop or its lease to expire".into()
+            }
             _ if reasons.iter().any(blocks) => return None,
             _ if self.group.is_lock() => "free, or held elsewhere".into(),
             _ => match status.live {
@@ -96,7 +121,9 @@ pub fn add_forecasts(config: &Config, me: &str, groups: &mut [GroupStatus]) {
     let mut services = Vec::new();
     let mut outlooks = std::collections::BTreeMap::new();
     for status in groups.iter() {
-        let Some(group) = config.group(&status.name) else { continue };
+        let Some(group) = config.group(&status.name) else {
+            continue;
+        };
         if group.is_lock() {
             let mut alone = config.facts(vec![facts(group, status)]);
             alone.rooms.clear(); // a lock needs no room
@@ -107,40 +134,65 @@ pub fn add_forecasts(config: &Config, me: &str, groups: &mut [GroupStatus]) {
     }
     outlooks.extend(config.facts(services).forecast(&loss));
     for status in groups {
-        let Some(group) = config.group(&status.name) else { continue };
-        status.if_this_node_died = describe_outlook(config, group, me, status, &outlooks[&group.id]);
+        let Some(group) = config.group(&status.name) else {
+            continue;
+        };
+        status.if_this_node_died =
+            describe_outlook(config, group, me, status, &outlooks[&group.id]);
     }
 }
 
 fn facts(group: &Group, status: &GroupStatus) -> GroupFacts {
     // Locks and older releases report no evidence, so this node's view of the voters stands in.
     let answering = status.voters.iter().filter(|voter| voter.answering);
-    let votes = answering.map(|voter| (voter.name.clone(), VoteEvidence::OlderRelease)).collect();
-    let assumed = Evidence { votes, fence: Some(FenceEvidence::Passed) };
+    let votes = answering
+        .map(|voter| (voter.name.clone(), VoteEvidence::OlderRelease))
+        .collect();
+    let assumed = Evidence {
+        votes,
+        fence: Some(FenceEvidence::Passed),
+    };
     let candidate = |node: &CandidateSummary| CandidateFacts {
         node: NodeId::from_name(&node.name),
         readiness: match node.holder {
             true => Readiness::Ineligible,
             false => Readiness::of(node.ready, node.reasons.as_deref().unwrap_or_default()),
         },
-        evidence: node.evidence.as_ref().unwrap_or(&assumed).map_nodes(|name| NodeId::from_name(name)),
+        evidence: node
+            .evidence
+            .as_ref()
+            .unwrap_or(&assumed)
+            .map_nodes(|name| NodeId::from_name(name)),
     };
     GroupFacts {
         is_pinned: status.pin.as_ref().is_some_and(|pin| pin.effective),
         has_promise: status.pin.as_ref().is_some_and(|pin| pin.node.is_some()),
-        ..group.facts(status.holder.as_deref(), status.candidates.iter().map(candidate).collect())
+        ..group.facts(
+            status.holder.as_deref(),
+            status.candidates.iter().map(candidate).collect(),
+        )
     }
 }
 
-fn describe_outlook(config: &Config, group: &Group, me: &str, status: &GroupStatus, outlook: &Outlook) -> String {
-    let Some(primary) = &status.holder else { return "there is no primary".into() };
+fn describe_outlook(
+    config: &Config,
+    group: &Group,
+    me: &str,
+    status: &GroupStatus,
+    outlook: &Outlook,
+) -> String {
+    let Some(primary) = &status.holder else {
+        return "there is no primary".into();
+    };
     if primary != me {
         return match outlook.keeps_lease {
             false => format!("{primary} would lose quorum and stop"),
             true if outlook.primary != Some(NodeId::from_name(primary)) => {
                 format!("{primary} would stop this group to make room for another")
             }
-            true if config.fence_votes() => format!("{primary} would stay primary once {me} is fenced"),
+            true if config.fence_votes() => {
+                format!("{primary} would stay primary once {me} is fenced")
+            }
             true => format!("{primary} would stay primary, without this standby"),
         };
     }
@@ -149,9 +201,17 @@ fn describe_outlook(config: &Config, group: &Group, me: &str, status: &GroupStat
         return format!("no failover: {me} is pinned, so a standby would need {takeover}");
     }
     let Some(successor) = outlook.primary else {
-        let is_ready =
-            |node: &NodeId| status.candidates.iter().any(|it| it.ready && NodeId::from_name(&it.name) == *node);
-        return match outlook.obstacles.iter().find(|(node, obstacle)| **obstacle == Obstacle::NoRoom || is_ready(node)) {
+        let is_ready = |node: &NodeId| {
+            status
+                .candidates
+                .iter()
+                .any(|it| it.ready && NodeId::from_name(&it.name) == *node)
+        };
+        return match outlook
+            .obstacles
+            .iter()
+            .find(|(node, obstacle)| **obstacle == Obstacle::NoRoom || is_ready(node))
+        {
             Some((_, Obstacle::NoRoom)) => "no failover: no standby would have room",
             Some(_) => "no failover: quorum would be lost",
             None => "no failover: no other candidate is eligible",
@@ -161,17 +221,33 @@ fn describe_outlook(config: &Config, group: &Group, me: &str, status: &GroupStat
     let name = config.node_name(successor);
     let budget = messages::span(group.outage_budget);
     let takeover = match outlook.obstacles.get(&successor) {
-        _ if config.is_manual_pair() => format!("manual failover: {name} would take over after {takeover}"),
+        _ if config.is_manual_pair() => {
+            format!("manual failover: {name} would take over after {takeover}")
+        }
         None if config.fence_votes() => format!("{name} would take over once {me} is fenced"),
         None => format!("{name} would take over within {budget}"),
-        Some(Obstacle::Fencing) => format!("{name} would take over once {me} is fenced, but may be unable to fence it"),
-        Some(Obstacle::NoRoom) => format!("{name} would take over, unless other groups use up its room"),
+        Some(Obstacle::Fencing) => {
+            format!("{name} would take over once {me} is fenced, but may be unable to fence it")
+        }
+        Some(Obstacle::NoRoom) => {
+            format!("{name} would take over, unless other groups use up its room")
+        }
         Some(Obstacle::Faulty) => format!("{name} would try to take over"),
         Some(_) => format!("{name} would take over, but not within {budget}"),
     };
-    let reasons = status.candidates.iter().filter(|node| node.name == name).flat_map(|node| &node.reasons).flatten();
-    let faults = describe(reasons.filter(|reason| !reason.is_advisory() && reason.cause != Cause::Full));
-    if faults.is_empty() { takeover } else { format!("{takeover}; it reports: {faults}") }
+    let reasons = status
+        .candidates
+        .iter()
+        .filter(|node| node.name == name)
+        .flat_map(|node| &node.reasons)
+        .flatten();
+    let faults =
+        describe(reasons.filter(|reason| !reason.is_advisory() && reason.cause != Cause::Full));
+    if faults.is_empty() {
+        takeover
+    } else {
+        format!("{takeover}; it reports: {faults}")
+    }
 }
 
 #[cfg(test)]
@@ -181,24 +257,42 @@ mod tests {
 
     #[test]
     fn a_standby_is_promised_only_the_groups_that_fit() {
-        let text =
-            include_str!("../../../../../kdl-examples/three-node.kdl").replace("node \"beta\"", "node \"beta\" room=1");
+        let text = include_str!("../../../../../kdl-examples/three-node.kdl")
+            .replace("node \"beta\"", "node \"beta\" room=1");
         let extra = "group \"extra\" { candidates \"alpha\" \"beta\"; unit \"a.service\"; }\n";
         let config = Config::parse("cluster.kdl", &(text + extra)).unwrap();
-        let voter =
-            |name: &String| VoterSummary { name: name.clone(), answering: true, silent_ms: None, refuses: false };
+        let voter = |name: &String| VoterSummary {
+            name: name.clone(),
+            answering: true,
+            silent_ms: None,
+            refuses: false,
+        };
         let mut groups = ["default", "extra"].map(|name| GroupStatus {
             name: name.into(),
             holder: Some("alpha".into()),
             voters: config.voters.iter().map(voter).collect(),
-            candidates: vec![CandidateSummary { name: "beta".into(), ready: true, ..CandidateSummary::default() }],
+            candidates: vec![CandidateSummary {
+                name: "beta".into(),
+                ready: true,
+                ..CandidateSummary::default()
+            }],
             ..GroupStatus::default()
         });
         add_forecasts(&config, "alpha", &mut groups);
-        assert!(groups[0].if_this_node_died.starts_with("beta would take over within"));
-        assert_eq!(groups[1].if_this_node_died, "no failover: no standby would have room");
+        assert!(
+            groups[0]
+                .if_this_node_died
+                .starts_with("beta would take over within")
+        );
+        assert_eq!(
+            groups[1].if_this_node_died,
+            "no failover: no standby would have room"
+        );
         groups[0].candidates[0].reasons = Some(vec![Reason::new(Cause::Unhealthy, "cannot start")]);
         add_forecasts(&config, "alpha", &mut groups);
-        assert_eq!(groups[0].if_this_node_died, "beta would try to take over; it reports: cannot start");
+        assert_eq!(
+            groups[0].if_this_node_died,
+            "beta would try to take over; it reports: cannot start"
+        );
     }
 }

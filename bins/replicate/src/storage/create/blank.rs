@@ -21,8 +21,13 @@ pub fn has_metadata(backing: &BackingConfig, volume: &str) -> bool {
     if let Some(file) = &backing.metadata {
         return file.exists();
     }
-    let Ok(mut disk) = File::open(&backing.path) else { return false };
-    let sizes = [disk.seek(SeekFrom::End(0)).ok(), length::recorded(&length::directory(), volume)];
+    let Ok(mut disk) = File::open(&backing.path) else {
+        return false;
+    };
+    let sizes = [
+        disk.seek(SeekFrom::End(0)).ok(),
+        length::recorded(&length::directory(), volume),
+    ];
     sizes.into_iter().flatten().any(|size| {
         let mut pages = vec![0; 2 * METADATA_BLOCK];
         disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && layout::has_signature(&pages)
@@ -57,7 +62,12 @@ pub fn create_if_blank(
     }
     if options.first && has_data_elsewhere(cluster, group, volume, me) {
         say!("volume {name} may already have data; ignoring --first");
-        options = CreateOptions { first: false, format: None, sector_size: None, ..options };
+        options = CreateOptions {
+            first: false,
+            format: None,
+            sector_size: None,
+            ..options
+        };
     }
     create(cluster, group, volume, me, &options)
 }
@@ -69,8 +79,12 @@ fn has_data_elsewhere(cluster: &str, group: &Group, volume: &Volume, me: &Node) 
         return true;
     }
     // The voters' record covers the whole group. If this node has another of its volumes, this one is being added.
-    let exists =
-        |other: &Volume| other.backings.get(&me.name).is_some_and(|backing| has_metadata(backing, &other.name));
+    let exists = |other: &Volume| {
+        other
+            .backings
+            .get(&me.name)
+            .is_some_and(|backing| has_metadata(backing, &other.name))
+    };
     if group.volumes.iter().any(exists) {
         return false;
     }

@@ -35,11 +35,19 @@ impl ExistingReplica {
             Ok((_, content)) => return Ok(ExistingReplica::Valid(content)),
             Err(why) => why,
         };
-        let ends = [Some(backing.total), noted.filter(|noted| *noted < backing.total)];
+        let ends = [
+            Some(backing.total),
+            noted.filter(|noted| *noted < backing.total),
+        ];
         for total in ends.into_iter().flatten() {
             let sheets = read_pages(backing, backing.capacity_of(total))?;
-            if backing.external().is_some_and(ExternalMetadata::exists) || layout::has_signature(&sheets) {
-                return Ok(ExistingReplica::Damaged(why, layout::either_superblock(&sheets)));
+            if backing.external().is_some_and(ExternalMetadata::exists)
+                || layout::has_signature(&sheets)
+            {
+                return Ok(ExistingReplica::Damaged(
+                    why,
+                    layout::either_superblock(&sheets),
+                ));
             }
         }
         Ok(ExistingReplica::None)
@@ -55,7 +63,8 @@ impl ExistingReplica {
 
     /// Returns whether the replica has been used, so that the backing's content belongs to the volume.
     pub fn was_used(&self) -> bool {
-        !matches!(self, ExistingReplica::None) && self.content().is_none_or(|content| content.generation != 0)
+        !matches!(self, ExistingReplica::None)
+            && self.content().is_none_or(|content| content.generation != 0)
     }
 }
 
@@ -63,11 +72,19 @@ fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
     match backing.external() {
         Some(external) if external.exists() => {
             let mut bytes = vec![0; 2 * METADATA_BLOCK];
-            external.file().read_exact_at(&mut bytes, ExternalMetadata::BASE)?;
+            external
+                .file()
+                .read_exact_at(&mut bytes, ExternalMetadata::BASE)?;
             Ok(bytes)
         }
         Some(_) => Ok(vec![0; 2 * METADATA_BLOCK]),
-        None => Ok(backing.read(Range { at, len: (SHEETS * METADATA_BLOCK) as u64 })?.bytes().to_vec()),
+        None => Ok(backing
+            .read(Range {
+                at,
+                len: (SHEETS * METADATA_BLOCK) as u64,
+            })?
+            .bytes()
+            .to_vec()),
     }
 }
 
@@ -75,16 +92,32 @@ fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
 pub fn query_record(cluster: &str, group: &Group) -> VoterRecord {
     let last_seen = query_lease_client(group).filter(|last_seen| !last_seen.copies.is_empty());
     last_seen
-        .or_else(|| voter::query(cluster, TIMEOUT).ok()??.group(&group.name)?.record().cloned())
+        .or_else(|| {
+            voter::query(cluster, TIMEOUT)
+                .ok()??
+                .group(&group.name)?
+                .record()
+                .cloned()
+        })
         .unwrap_or_default()
 }
 
 fn query_lease_client(group: &Group) -> Option<VoterRecord> {
     let mut client = Client::leased().ok()?;
     client.set_timeout(Some(TIMEOUT)).ok()?;
-    let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
-    let seen = status.groups.into_iter().find(|seen| seen.name == group.name)?;
-    Some(VoterRecord { copies: seen.copies, epoch: seen.epoch, holder: seen.holder, ..VoterRecord::default() })
+    let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else {
+        return None;
+    };
+    let seen = status
+        .groups
+        .into_iter()
+        .find(|seen| seen.name == group.name)?;
+    Some(VoterRecord {
+        copies: seen.copies,
+        epoch: seen.epoch,
+        holder: seen.holder,
+        ..VoterRecord::default()
+    })
 }
 
 /// Explains why the replica may hold unique data. Returns `None` if another replica has it all, or if it is unusable.
@@ -96,14 +129,20 @@ pub fn unique_data_reason(
     record: &VoterRecord,
 ) -> Option<String> {
     let (content, in_sync) = (existing.content(), &record.copies);
-    if !existing.was_used() || content.is_some_and(|content| !content.consistent && !content.history.restored) {
+    if !existing.was_used()
+        || content.is_some_and(|content| !content.consistent && !content.history.restored)
+    {
         return None;
     }
     let mine = content.is_none_or(|content| (content.volume, content.node) == (volume.id, me.id));
     if mine && in_sync.iter().any(|name| *name != me.name) {
         // The record dates from the last lease term. Only a current primary is known to still have its replica.
-        let led = record.holder.as_ref().is_some_and(|holder| *holder != me.name);
-        return (!led).then(|| "no other node is primary, so the other replicas may no longer exist".into());
+        let led = record
+            .holder
+            .as_ref()
+            .is_some_and(|holder| *holder != me.name);
+        return (!led)
+            .then(|| "no other node is primary, so the other replicas may no longer exist".into());
     }
     if mine && !in_sync.is_empty() {
         return Some("the voters list no other replica as in sync".into());

@@ -40,7 +40,12 @@ impl fmt::Display for Signature {
         write!(f, "{}{what}", self.kind)?;
         // Escape the label, which may contain terminal control sequences.
         let name = self.label.iter().map(|label| format!(" {label:?}")).next();
-        write!(f, "{}", name.or_else(|| self.uuid.as_ref().map(|uuid| format!(" {uuid:?}"))).unwrap_or_default())
+        write!(
+            f,
+            "{}",
+            name.or_else(|| self.uuid.as_ref().map(|uuid| format!(" {uuid:?}")))
+                .unwrap_or_default()
+        )
     }
 }
 
@@ -56,17 +61,27 @@ impl Signature {
 
     /// Returns the end offset recorded in the `head` of the disk. `None` means unknown, so assume the whole disk.
     pub fn end(&self, head: &[u8]) -> Option<u64> {
-        let short = |at: usize| Some(u64::from(u32::from_le_bytes(*head.get(at..)?.first_chunk()?)));
+        let short = |at: usize| {
+            Some(u64::from(u32::from_le_bytes(
+                *head.get(at..)?.first_chunk()?,
+            )))
+        };
         match self.kind.as_str() {
             "ext2" | "ext3" | "ext4" => {
-                let high = if short(1120)? & 0x80 != 0 { short(1360)? } else { 0 };
+                let high = if short(1120)? & 0x80 != 0 {
+                    short(1360)?
+                } else {
+                    0
+                };
                 Some((high << 32 | short(1028)?).saturating_mul(1024 << short(1048)?.min(20)))
             }
             "xfs" => {
                 let block = u64::from(u32::from_be_bytes(*head.get(4..)?.first_chunk()?));
                 Some(u64::from_be_bytes(*head.get(8..)?.first_chunk()?).saturating_mul(block))
             }
-            "btrfs" => Some(u64::from_le_bytes(*head.get(BTRFS + 0xd1..)?.first_chunk()?)),
+            "btrfs" => Some(u64::from_le_bytes(
+                *head.get(BTRFS + 0xd1..)?.first_chunk()?,
+            )),
             _ => None,
         }
     }
@@ -79,8 +94,14 @@ impl Signature {
             _ => false,
         };
         // The GPT header is in the second sector. With the wrong sector size, libblkid only finds the protective MBR.
-        let header = |at: &u32| head.get(*at as usize..).is_some_and(|rest| rest.starts_with(b"EFI PART"));
-        let table = [512, 4096].into_iter().find(header).filter(|_| self.is("gpt") || self.is(PROTECTIVE));
+        let header = |at: &u32| {
+            head.get(*at as usize..)
+                .is_some_and(|rest| rest.starts_with(b"EFI PART"))
+        };
+        let table = [512, 4096]
+            .into_iter()
+            .find(header)
+            .filter(|_| self.is("gpt") || self.is(PROTECTIVE));
         table.or(small.then_some(512))
     }
 
@@ -88,10 +109,14 @@ impl Signature {
     /// orphan file.
     pub fn is_unused(&self, head: &[u8]) -> bool {
         let field = |at: usize| Some(u32::from_le_bytes(*head.get(1024 + at..)?.first_chunk()?));
-        let [Some(inodes), Some(free), Some(mounted), Some(features)] = [0, 0x10, 0x2c, 0x5c].map(field) else {
+        let [Some(inodes), Some(free), Some(mounted), Some(features)] =
+            [0, 0x10, 0x2c, 0x5c].map(field)
+        else {
             return false;
         };
-        self.is("ext4") && mounted == 0 && inodes.checked_sub(free) == Some(11 + u32::from(features & 0x1000 != 0))
+        self.is("ext4")
+            && mounted == 0
+            && inodes.checked_sub(free) == Some(11 + u32::from(features & 0x1000 != 0))
     }
 
     /// Returns the tool that can shrink the file system.
@@ -106,18 +131,34 @@ impl Signature {
 
 /// Formats a list such as `ext4 file system "home" and gpt partition table`.
 pub fn describe<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
-    all.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
+    all.into_iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(" and ")
 }
 
 fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
-    let done = Command::new("wipefs").args(arguments).arg(path).env("LC_ALL", "C").stdin(Stdio::null()).output();
+    let done = Command::new("wipefs")
+        .args(arguments)
+        .arg(path)
+        .env("LC_ALL", "C")
+        .stdin(Stdio::null())
+        .output();
     let help = "cannot run wipefs (from util-linux) to check the disk for existing data";
     let done = done.map_err(Exit::Unavailable.context(help))?;
     if done.status.success() {
         return Ok(done);
     }
     let output = String::from_utf8_lossy(&done.stderr);
-    Err(Failure::new(Exit::IoErr, format!("wipefs {}: {}: {}", path.display(), done.status, output.trim())))
+    Err(Failure::new(
+        Exit::IoErr,
+        format!(
+            "wipefs {}: {}: {}",
+            path.display(),
+            done.status,
+            output.trim()
+        ),
+    ))
 }
 
 /// Lists the signatures on `path`.
@@ -139,7 +180,9 @@ fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
     }
     let mut all: Vec<Signature> = Vec::new();
     // wipefs prints labels as raw bytes, in any encoding.
-    for signature in serde_json::from_str::<WipefsOutput>(&String::from_utf8_lossy(output))?.signatures {
+    for signature in
+        serde_json::from_str::<WipefsOutput>(&String::from_utf8_lossy(output))?.signatures
+    {
         // wipefs lists a signature once for each of its locations.
         if !all.contains(&signature) {
             all.push(signature);
@@ -156,11 +199,18 @@ fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
 /// # Errors
 /// Fails if wipefs fails.
 pub fn erase(path: &Path, destroyed: &[&Signature]) -> Result<(), Failure> {
-    let mut kinds: Vec<&str> = destroyed.iter().map(|signature| signature.kind.as_str()).collect();
+    let mut kinds: Vec<&str> = destroyed
+        .iter()
+        .map(|signature| signature.kind.as_str())
+        .collect();
     if kinds.contains(&"gpt") {
         kinds.push(PROTECTIVE);
     }
-    wipefs(&["--all", "--force", "--quiet", "--types", &kinds.join(",")], path).map(drop)
+    wipefs(
+        &["--all", "--force", "--quiet", "--types", &kinds.join(",")],
+        path,
+    )
+    .map(drop)
 }
 
 #[cfg(test)]
@@ -176,14 +226,22 @@ mod tests {
             {"type":"ext4", "usage":"filesystem", "uuid":"1-2", "label":"a\u001bb"}
         ]}"#;
         let all = parse(output).unwrap();
-        assert_eq!(describe(&all), "gpt partition table and ext4 file system \"a\\u{1b}b\"");
+        assert_eq!(
+            describe(&all),
+            "gpt partition table and ext4 file system \"a\\u{1b}b\""
+        );
         assert!(parse(b"\n").unwrap().is_empty());
         assert!(parse(b"{}").is_err());
     }
 
     #[test]
     fn file_system_size_is_read_from_its_superblock() {
-        let of = |kind: &str| Signature { kind: kind.into(), usage: None, label: None, uuid: None };
+        let of = |kind: &str| Signature {
+            kind: kind.into(),
+            usage: None,
+            label: None,
+            uuid: None,
+        };
         let mut ext = vec![0; 2048];
         ext[1048] = 2; // blocks of 4096 bytes
         ext[1028] = 100;
@@ -203,11 +261,29 @@ mod tests {
         let needs = |kind: &str, at: usize, bytes: &[u8]| {
             let mut head = vec![0; 8192];
             head[at..at + bytes.len()].copy_from_slice(bytes);
-            Signature { kind: kind.into(), usage: None, label: None, uuid: None }.needs_sector(&head)
+            Signature {
+                kind: kind.into(),
+                usage: None,
+                label: None,
+                uuid: None,
+            }
+            .needs_sector(&head)
         };
-        assert_eq!([needs("ext4", 1048, &[0]), needs("ext4", 1048, &[2])], [Some(512), None]);
-        assert_eq!([needs("xfs", 102, &[2, 0]), needs("xfs", 102, &[16, 0])], [Some(512), None]);
-        assert_eq!([needs("gpt", 512, b"EFI PART"), needs(PROTECTIVE, 4096, b"EFI PART")], [Some(512), Some(4096)]);
+        assert_eq!(
+            [needs("ext4", 1048, &[0]), needs("ext4", 1048, &[2])],
+            [Some(512), None]
+        );
+        assert_eq!(
+            [needs("xfs", 102, &[2, 0]), needs("xfs", 102, &[16, 0])],
+            [Some(512), None]
+        );
+        assert_eq!(
+            [
+                needs("gpt", 512, b"EFI PART"),
+                needs(PROTECTIVE, 4096, b"EFI PART")
+            ],
+            [Some(512), Some(4096)]
+        );
         assert_eq!(needs("btrfs", 4096, b"EFI PART"), None, "left over");
     }
 }

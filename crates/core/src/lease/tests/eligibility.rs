@@ -31,7 +31,11 @@ fn h11_eligible_candidate_wins_over_a_preferred_last_resort() {
         cluster.run(2000);
         cluster.input(restricted, Input::Restriction(Some(LastResort)));
         cluster.run(2000);
-        assert_eq!(cluster.phase(restricted), PhaseName::Watching, "a parked bid could win");
+        assert_eq!(
+            cluster.phase(restricted),
+            PhaseName::Watching,
+            "a parked bid could win"
+        );
         cluster.leases.remove(&A);
         cluster.run(3000);
         assert_eq!(cluster.primary_node(), Some(eligible));
@@ -54,7 +58,10 @@ fn h11_restricted_primary_stays_until_another_node_is_eligible() {
 
 fn replicated() -> VirtualCluster {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
-        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true })
+        config.data = Some(ReplicaState {
+            is_initial: config.me == A,
+            promotable: true,
+        })
     });
     cluster.run(2000);
     cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
@@ -69,7 +76,10 @@ fn d5_switchover_to_a_just_dropped_replica_is_refused_without_stopping() {
         let mut cluster = replicated();
         cluster.input(A, Input::InSync(NodeSet::only(A)));
         assert_eq!(cluster.ask(asked_on, Some(B)), [Verdict::NotReady(B)]);
-        assert_eq!(cluster.when(A, |event| matches!(event, Event::Yielding { .. })), None);
+        assert_eq!(
+            cluster.when(A, |event| matches!(event, Event::Yielding { .. })),
+            None
+        );
     }
 }
 
@@ -90,7 +100,11 @@ fn d5_primary_learns_of_a_resynced_standby_as_soon_as_the_standby_does() {
         cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
         for _ in 0..600 {
             cluster.run(1);
-            assert_eq!(cluster.status(A).peers[0].ready, cluster.status(B).data.unwrap().counts, "after {delay} ms");
+            assert_eq!(
+                cluster.status(A).peers[0].ready,
+                cluster.status(B).data.unwrap().counts,
+                "after {delay} ms"
+            );
         }
         assert!(cluster.status(A).peers[0].ready);
     }
@@ -123,7 +137,10 @@ fn switchover_outlasts_a_slow_stop() {
         assert_eq!(cluster.last_answer(), None);
         cluster.stop(A, GateOutcome::Stopped);
         cluster.run(1000);
-        assert!(matches!(cluster.last_answer().unwrap().2, Verdict::Held(_) | Verdict::HandedTo(B)));
+        assert!(matches!(
+            cluster.last_answer().unwrap().2,
+            Verdict::Held(_) | Verdict::HandedTo(B)
+        ));
     }
 }
 
@@ -167,12 +184,22 @@ fn a_voter_that_does_not_list_a_standby_is_not_its_vote() {
     let written = VoteEvidence::Written { ms: 1 };
     for (candidates, expected) in [(vec![A], VoteEvidence::Refuses), (vec![A, B, C], written)] {
         let voter = cluster.voters.get_mut(&VOTERS[2]).unwrap();
-        *voter = Voter::new(candidates, Timetable::new(LEASE), *voter.register(), *voter.memory(), None);
+        *voter = Voter::new(
+            candidates,
+            Timetable::new(LEASE),
+            *voter.register(),
+            *voter.memory(),
+            None,
+        );
         cluster.run(3000);
         // B parks a bid, and C only polls.
         for node in [B, C] {
-            let votes: Vec<_> =
-                cluster.status(node).voters.iter().map(|it| VoteEvidence::of(it, Some(written))).collect();
+            let votes: Vec<_> = cluster
+                .status(node)
+                .voters
+                .iter()
+                .map(|it| VoteEvidence::of(it, Some(written)))
+                .collect();
             assert_eq!(votes, [written, written, expected], "{node:?}");
         }
         assert_eq!(cluster.primary_node(), Some(A));
@@ -183,13 +210,31 @@ fn a_voter_that_does_not_list_a_standby_is_not_its_vote() {
 fn a_voter_that_does_not_list_the_new_primary_is_not_taken_for_a_rebooted_one() {
     let mut cluster = VirtualCluster::led_by_a();
     let voter = cluster.voters.get_mut(&VOTERS[2]).unwrap();
-    *voter = Voter::new(vec![A], Timetable::new(LEASE), *voter.register(), *voter.memory(), None);
+    *voter = Voter::new(
+        vec![A],
+        Timetable::new(LEASE),
+        *voter.register(),
+        *voter.memory(),
+        None,
+    );
     cluster.ask(A, Some(B));
     cluster.run(10_000);
     assert_eq!(cluster.primary_node(), Some(B));
     let written = VoteEvidence::Written { ms: 1 };
-    let votes: Vec<_> = cluster.status(B).voters.iter().map(|it| VoteEvidence::of(it, Some(written))).collect();
-    assert_eq!(votes, [written, written, VoteEvidence::NotRenewing { refuses: true }]);
+    let votes: Vec<_> = cluster
+        .status(B)
+        .voters
+        .iter()
+        .map(|it| VoteEvidence::of(it, Some(written)))
+        .collect();
+    assert_eq!(
+        votes,
+        [
+            written,
+            written,
+            VoteEvidence::NotRenewing { refuses: true }
+        ]
+    );
 }
 
 #[test]
@@ -197,19 +242,36 @@ fn v2_a_rebooted_voter_counts_only_once_it_renews_the_lease() {
     let table = Timetable::new(LEASE);
     let written = VoteEvidence::Written { ms: 1 };
     let votes = |cluster: &VirtualCluster| -> Vec<VoteEvidence> {
-        cluster.status(B).voters.iter().map(|it| VoteEvidence::of(it, Some(written))).collect()
+        cluster
+            .status(B)
+            .voters
+            .iter()
+            .map(|it| VoteEvidence::of(it, Some(written)))
+            .collect()
     };
-    for (wait, vote, primary) in [(600, VoteEvidence::NotRenewing { refuses: false }, None), (2500, written, Some(B))] {
+    for (wait, vote, primary) in [
+        (600, VoteEvidence::NotRenewing { refuses: false }, None),
+        (2500, written, Some(B)),
+    ] {
         let mut cluster = VirtualCluster::led_by_a();
         cluster.leases.remove(&A);
         cluster.partitioned.insert(VOTERS[0]);
         cluster.run(5000);
-        assert_eq!(votes(&cluster), [VoteEvidence::Unreachable, written, written]);
+        assert_eq!(
+            votes(&cluster),
+            [VoteEvidence::Unreachable, written, written]
+        );
 
         // A longer lease in the register makes the quarantine outlast B's current lease.
         let quarantine = Some(cluster.now.plus(Timetable::new(LEASE * 3 / 2).quarantine()));
         let voter = cluster.voters.get_mut(&VOTERS[0]).unwrap();
-        *voter = Voter::new(vec![A, B], table, *voter.register(), VolatileState::default(), quarantine);
+        *voter = Voter::new(
+            vec![A, B],
+            table,
+            *voter.register(),
+            VolatileState::default(),
+            quarantine,
+        );
         cluster.partitioned.clear();
         cluster.run(wait);
         assert_eq!(votes(&cluster), [vote, written, written]);
@@ -227,6 +289,13 @@ fn all_voters_count_at_once_after_a_switchover() {
     cluster.run(100);
     assert_eq!(cluster.primary_node(), Some(B));
     for node in [A, B] {
-        assert!(cluster.status(node).voters.iter().all(|voter| !voter.withholds_lease), "{node:?}");
+        assert!(
+            cluster
+                .status(node)
+                .voters
+                .iter()
+                .all(|voter| !voter.withholds_lease),
+            "{node:?}"
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! Tests of handover, release and backoff (H5, H9).
 
 use super::fixture::*;
-use crate::lease::{BACKOFF_MAX, Command, Event, GateOutcome, Input, PhaseName, StopReason, Verdict};
+use crate::lease::{
+    BACKOFF_MAX, Command, Event, GateOutcome, Input, PhaseName, StopReason, Verdict,
+};
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
 use crate::placement::GroupPlacement;
 use crate::{Epoch, LeaseRecord};
@@ -17,15 +19,26 @@ fn stopped_role_is_handed_over_or_released_with_retransmission() {
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(10);
     assert_eq!(cluster.primary_node(), Some(B));
-    assert!(cluster.reported(A).contains(&Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Stopped }));
+    assert!(cluster.reported(A).contains(&Event::HandedOver {
+        epoch: Epoch(2),
+        to: B,
+        why: StopReason::Stopped
+    }));
     assert_eq!(releases(&cluster), []);
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(B, Input::Standby(false));
     cluster.run(500);
     cluster.stop(A, GateOutcome::Died);
     cluster.run(500);
-    assert!(cluster.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateDied }));
-    assert_eq!(releases(&cluster), [2500, 2600, 2700], "a lost release costs a lease");
+    assert!(cluster.reported(A).contains(&Event::Released {
+        epoch: Epoch(1),
+        why: StopReason::GateDied
+    }));
+    assert_eq!(
+        releases(&cluster),
+        [2500, 2600, 2700],
+        "a lost release costs a lease"
+    );
 }
 
 #[test]
@@ -48,9 +61,15 @@ fn permanent_failures_back_off_exponentially() {
         cluster.input(A, Input::GiveUp);
         cluster.run(10);
         let span = Duration::from_secs(span);
-        let reported: Vec<Event> =
-            cluster.events[before..].iter().filter(|(node, ..)| *node == A).map(|(.., it)| *it).collect();
-        assert!(reported.contains(&Event::BackoffStarted { span }), "{span:?}: {reported:?}");
+        let reported: Vec<Event> = cluster.events[before..]
+            .iter()
+            .filter(|(node, ..)| *node == A)
+            .map(|(.., it)| *it)
+            .collect();
+        assert!(
+            reported.contains(&Event::BackoffStarted { span }),
+            "{span:?}: {reported:?}"
+        );
         assert_eq!(cluster.primary_node(), Some(B));
         cluster.ask(A, None);
         cluster.run(1000);
@@ -59,7 +78,10 @@ fn permanent_failures_back_off_exponentially() {
     assert_eq!(BACKOFF_MAX, Duration::from_secs(3600));
     cluster.run(61_000); // after a minute of service, the next failure counts as a new one
     cluster.input(A, Input::GiveUp);
-    assert_eq!(cluster.status(A).backoff_left, Some(Duration::from_secs(60)));
+    assert_eq!(
+        cluster.status(A).backoff_left,
+        Some(Duration::from_secs(60))
+    );
 }
 
 #[test]
@@ -79,7 +101,11 @@ fn group_without_successor_stays_down_and_reports_it() {
     cluster.run(500);
     cluster.input(A, Input::GiveUp);
     cluster.run(1000);
-    assert!(cluster.reported(A).contains(&Event::NoSuccessor { epoch: Epoch(1) }));
+    assert!(
+        cluster
+            .reported(A)
+            .contains(&Event::NoSuccessor { epoch: Epoch(1) })
+    );
     assert_eq!(cluster.primary_node(), None);
 }
 
@@ -103,7 +129,9 @@ fn role_that_stops_during_start_is_a_failure() {
     let incarnation_id = cluster.status(A).lease_term.unwrap().incarnation;
     cluster.input(A, Input::Claimed(incarnation_id));
     cluster.stop(A, GateOutcome::Stopped);
-    assert!(cluster.reported(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
+    assert!(cluster.reported(A).contains(&Event::BackoffStarted {
+        span: Duration::from_secs(60)
+    }));
 }
 
 #[test]
@@ -114,7 +142,11 @@ fn failback_waits_for_hold_down_after_preferred_node_is_ready() {
     cluster.run(3100);
     assert_eq!(cluster.primary_node(), Some(B));
     cluster.run(2700);
-    assert_eq!(cluster.primary_node(), Some(B), "A has been ready for less than 3 s");
+    assert_eq!(
+        cluster.primary_node(),
+        Some(B),
+        "A has been ready for less than 3 s"
+    );
     cluster.run(900);
     assert_eq!(cluster.primary_node(), Some(A));
     assert!(cluster.reported(B).contains(&Event::Yielding {
@@ -123,7 +155,11 @@ fn failback_waits_for_hold_down_after_preferred_node_is_ready() {
         why: StopReason::Failback { to: A }
     }));
     cluster.run(20_000);
-    assert_eq!(cluster.primary_node(), Some(A), "there is no failback from the preferred node");
+    assert_eq!(
+        cluster.primary_node(),
+        Some(A),
+        "there is no failback from the preferred node"
+    );
 }
 
 #[test]
@@ -132,8 +168,17 @@ fn a_working_primary_does_not_move_to_a_node_that_has_missed_a_hello() {
     cluster.run(4000);
     cluster.partitioned.insert(B);
     cluster.run(700);
-    cluster.input(A, Input::Place(GroupPlacement { order: vec![A, B], better: vec![B] }));
-    assert_eq!(cluster.when(A, |event| matches!(event, Event::Yielding { .. })), None);
+    cluster.input(
+        A,
+        Input::Place(GroupPlacement {
+            order: vec![A, B],
+            better: vec![B],
+        }),
+    );
+    assert_eq!(
+        cluster.when(A, |event| matches!(event, Event::Yielding { .. })),
+        None
+    );
     cluster.partitioned.clear();
     cluster.run(1500);
     assert_eq!(cluster.primary_node(), Some(B));
@@ -145,28 +190,59 @@ fn pause_propagates_and_prevents_failover() {
     cluster.input(B, Input::Pause(true));
     cluster.run(500);
     assert!(cluster.status(A).paused && cluster.reported(A).contains(&Event::Paused));
-    let kept = Command::PersistPause(Pause { version: 1, on: true });
-    assert!([A, B].iter().all(|node| cluster.commands.iter().any(|(who, _, it)| who == node && *it == kept)));
+    let kept = Command::PersistPause(Pause {
+        version: 1,
+        on: true,
+    });
+    assert!([A, B].iter().all(|node| {
+        cluster
+            .commands
+            .iter()
+            .any(|(who, _, it)| who == node && *it == kept)
+    }));
     let old = PeerMessage::Hello {
         ready: None,
         holding: None,
         yielding: None,
-        pause: Pause { version: 1, on: false },
+        pause: Pause {
+            version: 1,
+            on: false,
+        },
         sent: Default::default(),
     };
-    cluster.input(A, Input::Peer { from: B, message: old });
-    assert!(cluster.status(A).paused, "a pause with the same version is ignored");
+    cluster.input(
+        A,
+        Input::Peer {
+            from: B,
+            message: old,
+        },
+    );
+    assert!(
+        cluster.status(A).paused,
+        "a pause with the same version is ignored"
+    );
     cluster.input(A, Input::GiveUp);
-    assert!(cluster.reported(A).contains(&Event::FailedWhilePaused { epoch: Epoch(1) }));
+    assert!(
+        cluster
+            .reported(A)
+            .contains(&Event::FailedWhilePaused { epoch: Epoch(1) })
+    );
     assert_eq!(cluster.phase(A), PhaseName::Held);
     cluster.partitioned.insert(A);
     cluster.run(10_000);
-    assert_eq!((cluster.primary_node(), cluster.phase(B)), (None, PhaseName::Watching));
+    assert_eq!(
+        (cluster.primary_node(), cluster.phase(B)),
+        (None, PhaseName::Watching)
+    );
     cluster.ask(B, None);
     cluster.run(100);
     assert_eq!(cluster.primary_node(), Some(B), "a switchover still works");
     cluster.input(B, Input::Pause(false));
-    assert!(cluster.commands.contains(&(B, cluster.ms(), Command::CheckFailedUnits)));
+    assert!(
+        cluster
+            .commands
+            .contains(&(B, cluster.ms(), Command::CheckFailedUnits))
+    );
 }
 
 #[test]
@@ -177,7 +253,10 @@ fn only_primary_checks_for_failed_units_after_pause() {
         cluster.input(A, Input::Pause(on));
         cluster.run(500);
     }
-    let checks = cluster.commands.iter().filter(|(.., command)| *command == Command::CheckFailedUnits);
+    let checks = cluster
+        .commands
+        .iter()
+        .filter(|(.., command)| *command == Command::CheckFailedUnits);
     assert_eq!(checks.map(|(node, ..)| *node).collect::<Vec<_>>(), [A]);
 }
 
@@ -205,7 +284,10 @@ fn handover_without_quorum_ends_when_lease_expires() {
     assert_eq!(cluster.phase(A), PhaseName::HandingOver);
     cluster.run(20);
     assert_eq!(cluster.phase(A), PhaseName::Watching);
-    assert!(cluster.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::Stopped }));
+    assert!(cluster.reported(A).contains(&Event::Released {
+        epoch: Epoch(1),
+        why: StopReason::Stopped
+    }));
 }
 
 #[test]
@@ -214,14 +296,28 @@ fn handover_ignores_promises_for_other_ballots() {
     let value = cluster.status(A).lease_term.unwrap();
     cluster.partitioned.extend(VOTERS);
     cluster.stop(A, GateOutcome::Stopped);
-    let old = crate::Ballot { counter: 1, node: A, nonce: 0 };
+    let old = crate::Ballot {
+        counter: 1,
+        node: A,
+        nonce: 0,
+    };
     for from in VOTERS {
-        let message = FromVoter::Promise { ballot: old, accepted: Some((old, value)), credit: false };
+        let message = FromVoter::Promise {
+            ballot: old,
+            accepted: Some((old, value)),
+            credit: false,
+        };
         cluster.input(A, Input::Voter { from, message });
     }
     cluster.run(300);
     assert_eq!(
-        cluster.sent(A, |message| matches!(message, ToVoter::Accept { value: LeaseRecord { holder: B, .. }, .. })),
+        cluster.sent(A, |message| matches!(
+            message,
+            ToVoter::Accept {
+                value: LeaseRecord { holder: B, .. },
+                ..
+            }
+        )),
         []
     );
 }
@@ -232,14 +328,26 @@ fn named_and_alone() -> (VirtualCluster, LeaseRecord) {
     cluster.gates = false;
     cluster.partitioned.insert(B);
     cluster.stop(A, GateOutcome::Stopped); // names B, based on its last hello
-    let named = cluster.voters[&VOTERS[0]].register().accepted.map(|(_, value)| value);
-    let Some(value @ LeaseRecord { holder: B, .. }) = named else { panic!("{named:?}") };
+    let named = cluster.voters[&VOTERS[0]]
+        .register()
+        .accepted
+        .map(|(_, value)| value);
+    let Some(value @ LeaseRecord { holder: B, .. }) = named else {
+        panic!("{named:?}")
+    };
     cluster.partitioned = VOTERS.into();
     (cluster, value)
 }
 
-fn handed(LeaseRecord { epoch, incarnation, .. }: LeaseRecord) -> Input {
-    Input::Peer { from: A, message: PeerMessage::Handed { epoch, incarnation } }
+fn handed(
+    LeaseRecord {
+        epoch, incarnation, ..
+    }: LeaseRecord,
+) -> Input {
+    Input::Peer {
+        from: A,
+        message: PeerMessage::Handed { epoch, incarnation },
+    }
 }
 
 #[test]
@@ -249,7 +357,10 @@ fn successor_retries_once_per_step_for_one_lease() {
     cluster.run(1190);
     assert_eq!(cluster.phase(B), PhaseName::Confirming);
     let asked = cluster.sent(B, |message| matches!(message, ToVoter::Renew { .. }));
-    assert_eq!(asked, (0..12).map(|step| 2000 + 100 * step).collect::<Vec<_>>());
+    assert_eq!(
+        asked,
+        (0..12).map(|step| 2000 + 100 * step).collect::<Vec<_>>()
+    );
     cluster.run(20);
     assert_eq!(cluster.phase(B), PhaseName::Watching);
 }
@@ -261,7 +372,10 @@ fn ineligible_successor_releases_the_lease() {
     cluster.local_input(B, Input::Standby(false));
     cluster.input(B, handed(value));
     cluster.run(100);
-    assert!(cluster.reported(B).contains(&Event::Released { epoch: Epoch(2), why: StopReason::NoLongerStandby }));
+    assert!(cluster.reported(B).contains(&Event::Released {
+        epoch: Epoch(2),
+        why: StopReason::NoLongerStandby
+    }));
 }
 
 #[test]
@@ -280,7 +394,13 @@ fn phase_one_runs_while_the_services_stop_and_the_hand_over_is_one_round() {
             })
             .collect();
         assert!(
-            matches!(sent[0], ToVoter::Accept { value: LeaseRecord { holder: B, .. }, .. }),
+            matches!(
+                sent[0],
+                ToVoter::Accept {
+                    value: LeaseRecord { holder: B, .. },
+                    ..
+                }
+            ),
             "after {wait} ms: {sent:?}"
         );
     }
@@ -292,11 +412,32 @@ fn the_proof_of_another_incarnation_releases_nothing() {
     cluster.gates = false;
     let incarnation_id = cluster.status(A).lease_term.unwrap().incarnation;
     cluster.input(A, Input::Abandoned);
-    let other = crate::Incarnation { nonce: incarnation_id.nonce + 1, ..incarnation_id };
-    cluster.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
-    assert_eq!((cluster.phase(A), releases(&cluster)), (PhaseName::Lost, Vec::new()));
-    cluster.input(A, Input::StopProof { incarnation: incarnation_id, how: GateOutcome::Died });
-    assert_eq!((cluster.phase(A), releases(&cluster)), (PhaseName::Watching, vec![2000]));
+    let other = crate::Incarnation {
+        nonce: incarnation_id.nonce + 1,
+        ..incarnation_id
+    };
+    cluster.input(
+        A,
+        Input::StopProof {
+            incarnation: other,
+            how: GateOutcome::Died,
+        },
+    );
+    assert_eq!(
+        (cluster.phase(A), releases(&cluster)),
+        (PhaseName::Lost, Vec::new())
+    );
+    cluster.input(
+        A,
+        Input::StopProof {
+            incarnation: incarnation_id,
+            how: GateOutcome::Died,
+        },
+    );
+    assert_eq!(
+        (cluster.phase(A), releases(&cluster)),
+        (PhaseName::Watching, vec![2000])
+    );
 }
 
 #[test]
@@ -307,7 +448,14 @@ fn a_pause_drops_a_bid_and_not_a_request() {
     assert_eq!(cluster.phase(B), PhaseName::Watching);
     cluster.input(B, Input::Pause(false));
     cluster.run(300);
-    cluster.input(B, Input::Request(crate::lease::Request { id: 1, to: None, ask: false }));
+    cluster.input(
+        B,
+        Input::Request(crate::lease::Request {
+            id: 1,
+            to: None,
+            ask: false,
+        }),
+    );
     assert_eq!(cluster.phase(B), PhaseName::Bidding);
     cluster.input(B, Input::Pause(true));
     assert_eq!(cluster.phase(B), PhaseName::Bidding, "a request is open");
@@ -316,10 +464,22 @@ fn a_pause_drops_a_bid_and_not_a_request() {
 #[test]
 fn a_proof_of_another_incarnation_ends_nothing() {
     let mut cluster = VirtualCluster::led_by_a();
-    let stranger = crate::Incarnation { boot: A.0, nonce: 1 };
-    cluster.input(A, Input::StopProof { incarnation: stranger, how: GateOutcome::Died });
+    let stranger = crate::Incarnation {
+        boot: A.0,
+        nonce: 1,
+    };
+    cluster.input(
+        A,
+        Input::StopProof {
+            incarnation: stranger,
+            how: GateOutcome::Died,
+        },
+    );
     cluster.run(2000);
-    assert_eq!((cluster.primary_node(), cluster.published(A).unwrap().held), (Some(A), true));
+    assert_eq!(
+        (cluster.primary_node(), cluster.published(A).unwrap().held),
+        (Some(A), true)
+    );
 }
 
 #[test]
@@ -329,7 +489,10 @@ fn without_failback_nothing_moves_back() {
     cluster.ask(A, Some(B));
     cluster.run(60_000);
     assert_eq!(
-        (cluster.primary_node(), cluster.status(B).lease_term.map(|value| value.epoch)),
+        (
+            cluster.primary_node(),
+            cluster.status(B).lease_term.map(|value| value.epoch)
+        ),
         (Some(B), Some(Epoch(2)))
     );
 }
@@ -343,10 +506,18 @@ fn backoff_ends_when_successor_dies() {
     cluster.partitioned.insert(B);
     cluster.run(2000);
     assert_eq!(cluster.phase(A), PhaseName::Held, "not after a minute");
-    assert!(cluster.reported(A).contains(&Event::BackoffCancelled { successor: B }));
+    assert!(
+        cluster
+            .reported(A)
+            .contains(&Event::BackoffCancelled { successor: B })
+    );
     cluster.input(A, Input::GiveUp);
     cluster.run(100_000);
-    assert_eq!(cluster.phase(A), PhaseName::Watching, "a second failure doubles the backoff");
+    assert_eq!(
+        cluster.phase(A),
+        PhaseName::Watching,
+        "a second failure doubles the backoff"
+    );
 }
 
 #[test]
@@ -357,7 +528,11 @@ fn backoff_continues_when_successor_also_failed() {
     cluster.input(B, Input::GiveUp);
     cluster.run(50_000);
     assert_eq!(cluster.primary_node(), None);
-    assert!(cluster.reported(B).contains(&Event::NoSuccessor { epoch: Epoch(2) }));
+    assert!(
+        cluster
+            .reported(B)
+            .contains(&Event::NoSuccessor { epoch: Epoch(2) })
+    );
 }
 
 #[test]
@@ -370,7 +545,11 @@ fn backoff_continues_while_another_node_is_ready() {
     cluster.partitioned.insert(B);
     cluster.run(2000);
     assert_eq!(cluster.phase(C), PhaseName::Held);
-    assert!(!cluster.reported(A).contains(&Event::BackoffCancelled { successor: B }));
+    assert!(
+        !cluster
+            .reported(A)
+            .contains(&Event::BackoffCancelled { successor: B })
+    );
 }
 
 /// Simulates a service that stops slowly. The test acts as the gate.
@@ -381,7 +560,11 @@ fn paused_during_switchover(late: u64) -> VirtualCluster {
     cluster.run(late);
     cluster.ask(A, None);
     cluster.run(5000);
-    assert_eq!(cluster.phase(A), PhaseName::Yielding, "asked {late} ms after the pause");
+    assert_eq!(
+        cluster.phase(A),
+        PhaseName::Yielding,
+        "asked {late} ms after the pause"
+    );
     cluster
 }
 
@@ -392,8 +575,17 @@ fn pause_does_not_block_switchover() {
         cluster.gates = true;
         cluster.stop(A, GateOutcome::Stopped);
         cluster.run(500);
-        assert_eq!(cluster.primary_node(), Some(B), "asked {late} ms after the pause");
-        assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::HandedTo(B))));
+        assert_eq!(
+            cluster.primary_node(),
+            Some(B),
+            "asked {late} ms after the pause"
+        );
+        assert_eq!(
+            cluster
+                .last_answer()
+                .map(|(node, _, verdict)| (node, verdict)),
+            Some((A, Verdict::HandedTo(B)))
+        );
         assert!(cluster.status(B).paused);
     }
 }
@@ -406,7 +598,12 @@ fn paused_switchover_to_dead_node_is_answered() {
     cluster.gates = true;
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(10_000);
-    assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::NotReady(B))));
+    assert_eq!(
+        cluster
+            .last_answer()
+            .map(|(node, _, verdict)| (node, verdict)),
+        Some((A, Verdict::NotReady(B)))
+    );
 }
 
 #[test]
@@ -416,7 +613,10 @@ fn no_backoff_exceeds_a_minute_while_nobody_serves() {
     (0..4).for_each(|_| lease.back_off_after_failure());
     for (is_served, seconds) in [(false, 60), (true, 480), (false, 60)] {
         lease.note_served(is_served);
-        assert_eq!(lease.status().backoff_left, Some(Duration::from_secs(seconds)));
+        assert_eq!(
+            lease.status().backoff_left,
+            Some(Duration::from_secs(seconds))
+        );
     }
 
     cluster.run(61_000);

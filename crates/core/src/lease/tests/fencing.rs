@@ -13,7 +13,12 @@ fn all() -> NodeSet {
 
 fn armed(config: &mut LeaseConfig) {
     let delay = Duration::from_millis(if config.me == A { 0 } else { 100 });
-    config.fence = Some(FenceConfig { silence: Duration::from_millis(600), delay, votes: false, devices: all() });
+    config.fence = Some(FenceConfig {
+        silence: Duration::from_millis(600),
+        delay,
+        votes: false,
+        devices: all(),
+    });
 }
 
 fn led_by_a() -> VirtualCluster {
@@ -25,17 +30,23 @@ fn led_by_a() -> VirtualCluster {
 
 /// Returns the fence actions and their times.
 fn fence_actions(cluster: &VirtualCluster) -> Vec<(u64, FenceProof)> {
-    let all = cluster.commands.iter().filter_map(|(_, ms, command)| match command {
-        Command::Fence(target) => Some((*ms, *target)),
-        _ => None,
-    });
+    let all = cluster
+        .commands
+        .iter()
+        .filter_map(|(_, ms, command)| match command {
+            Command::Fence(target) => Some((*ms, *target)),
+            _ => None,
+        });
     all.collect()
 }
 
 fn power_cut(cluster: &mut VirtualCluster) -> FenceProof {
     let incarnation = cluster.status(A).lease_term.unwrap().incarnation;
     lose(cluster, A);
-    FenceProof { node: A, incarnation }
+    FenceProof {
+        node: A,
+        incarnation,
+    }
 }
 
 /// A machine without power.
@@ -50,12 +61,29 @@ fn f1_a_proof_ends_the_wait_for_the_lease() {
     let incarnation_id = power_cut(&mut cluster);
     cluster.run(850);
     let fired = fence_actions(&cluster);
-    assert_eq!(fired.iter().map(|(_, target)| *target).collect::<Vec<_>>(), [incarnation_id], "once");
-    assert!((2600..2850).contains(&fired[0].0), "after its silence and half a lease: {fired:?}");
+    assert_eq!(
+        fired.iter().map(|(_, target)| *target).collect::<Vec<_>>(),
+        [incarnation_id],
+        "once"
+    );
+    assert!(
+        (2600..2850).contains(&fired[0].0),
+        "after its silence and half a lease: {fired:?}"
+    );
     assert_eq!(cluster.primary_node(), None);
-    cluster.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: incarnation_id,
+            proven: true,
+        },
+    );
     cluster.run(20);
-    assert_eq!(cluster.primary_node(), Some(B), "the lease would have run for 350 ms more");
+    assert_eq!(
+        cluster.primary_node(),
+        Some(B),
+        "the lease would have run for 350 ms more"
+    );
 }
 
 #[test]
@@ -64,13 +92,29 @@ fn failed_fence_action_is_retried_after_one_lease() {
     let incarnation_id = power_cut(&mut cluster);
     cluster.run(850);
     assert_eq!(fence_actions(&cluster).len(), 1);
-    cluster.input(B, Input::FenceEnded { target: incarnation_id, proven: false });
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: incarnation_id,
+            proven: false,
+        },
+    );
     cluster.run(100);
     assert_eq!(cluster.primary_node(), None);
     cluster.run(600);
-    assert_eq!(cluster.primary_node(), Some(B), "by the end of the lease, as ever");
+    assert_eq!(
+        cluster.primary_node(),
+        Some(B),
+        "by the end of the lease, as ever"
+    );
     assert_eq!(fence_actions(&cluster).len(), 1, "no node is left to fence");
-    cluster.input(B, Input::FenceEnded { target: incarnation_id, proven: true }); // nobody asked
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: incarnation_id,
+            proven: true,
+        },
+    ); // nobody asked
     cluster.run(100);
     assert_eq!(cluster.primary_node(), Some(B));
 }
@@ -83,7 +127,10 @@ fn renewing_holder_is_never_fenced() {
     assert_eq!(peers, [A, B]);
     cluster.drop_peer_messages = true; // the candidates reach only the voters
     cluster.run(10_000);
-    assert_eq!((fence_actions(&cluster), cluster.primary_node()), (Vec::new(), Some(A)));
+    assert_eq!(
+        (fence_actions(&cluster), cluster.primary_node()),
+        (Vec::new(), Some(A))
+    );
 }
 
 #[test]
@@ -97,12 +144,19 @@ fn f2_ineligible_node_does_not_fence() {
     }
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
         armed(config);
-        config.data = Some(crate::lease::ReplicaState { is_initial: config.me == A, promotable: true });
+        config.data = Some(crate::lease::ReplicaState {
+            is_initial: config.me == A,
+            promotable: true,
+        });
     });
     cluster.run(2000);
     power_cut(&mut cluster);
     cluster.run(5000);
-    assert_eq!((fence_actions(&cluster), cluster.primary_node()), (Vec::new(), None), "B has no whole copy");
+    assert_eq!(
+        (fence_actions(&cluster), cluster.primary_node()),
+        (Vec::new(), None),
+        "B has no whole copy"
+    );
 }
 
 #[test]
@@ -114,20 +168,36 @@ fn f2_node_without_device_is_not_fenced() {
     cluster.run(2000);
     power_cut(&mut cluster);
     cluster.run(5000);
-    assert_eq!((fence_actions(&cluster), cluster.primary_node()), (Vec::new(), Some(B)), "by the end of its lease");
+    assert_eq!(
+        (fence_actions(&cluster), cluster.primary_node()),
+        (Vec::new(), Some(B)),
+        "by the end of its lease"
+    );
 }
 
 /// An operator powers off the holder before any node has detected a failure.
 #[test]
 fn f1_proof_covers_incarnation_known_at_start() {
     let mut cluster = led_by_a();
-    let incarnation_id =
-        cluster.status(A).lease_term.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
+    let incarnation_id = cluster
+        .status(A)
+        .lease_term
+        .map(|value| FenceProof {
+            node: A,
+            incarnation: value.incarnation,
+        })
+        .unwrap();
     cluster.input(B, Input::FenceBegins { node: A });
     assert_eq!(cluster.leases[&B].fence_target(), Some(incarnation_id));
     lose(&mut cluster, A);
     cluster.run(100);
-    cluster.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: incarnation_id,
+            proven: true,
+        },
+    );
     cluster.run(20);
     assert_eq!(
         (cluster.primary_node(), fence_actions(&cluster).len()),
@@ -152,7 +222,10 @@ fn f2_released_lease_needs_no_fencing() {
     cluster.run(3000);
     cluster.input(B, Input::Standby(true));
     cluster.run(100);
-    assert_eq!((fence_actions(&cluster), cluster.primary_node()), (Vec::new(), Some(B)));
+    assert_eq!(
+        (fence_actions(&cluster), cluster.primary_node()),
+        (Vec::new(), Some(B))
+    );
 }
 
 #[test]
@@ -160,17 +233,34 @@ fn f6_the_less_preferred_waits_longer() {
     let candidates = [A, B, C];
     let mut cluster = VirtualCluster::new(&candidates, &candidates, |config| {
         let delay = Duration::from_millis(150 * (config.me.0 - 1));
-        config.fence = Some(FenceConfig { silence: Duration::from_millis(600), delay, votes: false, devices: all() });
+        config.fence = Some(FenceConfig {
+            silence: Duration::from_millis(600),
+            delay,
+            votes: false,
+            devices: all(),
+        });
     });
     cluster.run(2000);
     power_cut(&mut cluster);
     cluster.run(1050);
-    let all = cluster.commands.iter().filter(|(.., command)| matches!(command, Command::Fence(_)));
+    let all = cluster
+        .commands
+        .iter()
+        .filter(|(.., command)| matches!(command, Command::Fence(_)));
     let times: Vec<_> = all.map(|(who, ms, _)| (*who, *ms)).collect();
-    assert!(matches!(times[..], [(B, first), (C, second)] if second >= first + 100), "{times:?}");
+    assert!(
+        matches!(times[..], [(B, first), (C, second)] if second >= first + 100),
+        "{times:?}"
+    );
     // The node that has the proof takes over, even if it is not the preferred one.
     let target = fence_actions(&cluster)[0].1;
-    cluster.input(C, Input::FenceEnded { target, proven: true });
+    cluster.input(
+        C,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.run(20);
     assert_eq!(cluster.primary_node(), Some(C));
 }
@@ -180,7 +270,12 @@ fn two() -> VirtualCluster {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
         config.voters = vec![A, B];
         let delay = Duration::from_millis(if config.me == A { 0 } else { 100 });
-        config.fence = Some(FenceConfig { silence: Duration::from_millis(200), delay, votes: true, devices: all() });
+        config.fence = Some(FenceConfig {
+            silence: Duration::from_millis(200),
+            delay,
+            votes: true,
+            devices: all(),
+        });
     });
     cluster.run(2000);
     assert_eq!(cluster.primary_node(), Some(A));
@@ -193,13 +288,25 @@ fn f3_one_of_two_is_primary_alone_when_the_other_is_proven_to_be_off_and_not_bef
     let incarnation_id = power_cut(&mut cluster);
     cluster.run(10_000);
     assert_eq!(cluster.primary_node(), None, "one vote of two");
-    assert_eq!(fence_actions(&cluster).first().map(|(_, target)| *target), Some(incarnation_id));
-    cluster.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
+    assert_eq!(
+        fence_actions(&cluster).first().map(|(_, target)| *target),
+        Some(incarnation_id)
+    );
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: incarnation_id,
+            proven: true,
+        },
+    );
     cluster.run(10_000);
     assert_eq!(cluster.primary_node(), Some(B), "and it renews");
     assert_eq!(fence_actions(&cluster).len(), 1);
     assert!(cluster.voters[&B].memory().credit);
-    assert!(cluster.leases[&B].status().quorum, "what a voter says counts for both");
+    assert!(
+        cluster.leases[&B].status().quorum,
+        "what a voter says counts for both"
+    );
 }
 
 #[test]
@@ -209,15 +316,29 @@ fn f3_fenced_peer_is_fenced_again_only_after_returning() {
     cluster.run(600);
     let target = fence_actions(&cluster)[0].1;
     cluster.gates = false;
-    cluster.input(A, Input::FenceEnded { target, proven: true });
+    cluster.input(
+        A,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.stop(A, crate::lease::GateOutcome::Stopped); // in the very moment
     cluster.gates = true;
     cluster.run(6000);
-    assert_eq!((cluster.primary_node(), fence_actions(&cluster).len()), (Some(A), 1), "its voter speaks for both");
+    assert_eq!(
+        (cluster.primary_node(), fence_actions(&cluster).len()),
+        (Some(A), 1),
+        "its voter speaks for both"
+    );
     cluster.voters.get_mut(&A).unwrap().peer_returned(77);
     cluster.run(3000);
     let again = fence_actions(&cluster);
-    assert_eq!((again.len(), again[1].1.incarnation.boot), (2, 77), "it voted again, and is gone again");
+    assert_eq!(
+        (again.len(), again[1].1.incarnation.boot),
+        (2, 77),
+        "it voted again, and is gone again"
+    );
 }
 
 /// H2: what a majority accepts it also grants, so a value that is proposed again is as good as a renewal.
@@ -227,8 +348,21 @@ fn f3_what_is_agreed_on_with_a_proof_renews_the_lease() {
     lose(&mut cluster, B);
     cluster.run(520);
     let before = cluster.published(A).unwrap().sent;
-    cluster.input(A, Input::FenceEnded { target: fence_actions(&cluster)[0].1, proven: true });
-    assert!(cluster.published(A).unwrap().sent.any_past(before.plus(LEASE / 3)), "and not only with the next round");
+    cluster.input(
+        A,
+        Input::FenceEnded {
+            target: fence_actions(&cluster)[0].1,
+            proven: true,
+        },
+    );
+    assert!(
+        cluster
+            .published(A)
+            .unwrap()
+            .sent
+            .any_past(before.plus(LEASE / 3)),
+        "and not only with the next round"
+    );
 }
 
 /// It boots faster than the next renewal comes.
@@ -238,7 +372,13 @@ fn f3_one_that_has_just_come_back_is_given_time_to_speak() {
     lose(&mut cluster, B);
     cluster.run(520);
     let target = fence_actions(&cluster)[0].1;
-    cluster.input(A, Input::FenceEnded { target, proven: true });
+    cluster.input(
+        A,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.voters.get_mut(&A).unwrap().peer_returned(77);
     cluster.run(190);
     assert_eq!(fence_actions(&cluster).len(), 1, "its voter has been heard");
@@ -251,17 +391,39 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     let incarnation_id = power_cut(&mut cluster);
     let (register, table) = (*cluster.voters[&B].register(), crate::Timetable::new(LEASE));
     let until = cluster.now.plus(table.quarantine() * 5);
-    let voter =
-        crate::voter::Voter::new(vec![A, B], table, register, crate::voter::VolatileState::default(), Some(until));
-    cluster.voters.insert(B, voter.with_fence_vote(A, Some(A.0)));
+    let voter = crate::voter::Voter::new(
+        vec![A, B],
+        table,
+        register,
+        crate::voter::VolatileState::default(),
+        Some(until),
+    );
+    cluster
+        .voters
+        .insert(B, voter.with_fence_vote(A, Some(A.0)));
     cluster.run(700);
-    cluster.input(B, Input::FenceEnded { target: fence_actions(&cluster)[0].1, proven: false });
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target: fence_actions(&cluster)[0].1,
+            proven: false,
+        },
+    );
     cluster.run(1500); // by now no node reports A as the primary
     let target = fence_actions(&cluster)[1].1;
     assert_eq!(target, incarnation_id);
-    cluster.input(B, Input::FenceEnded { target, proven: true });
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.run(20);
-    assert!(cluster.primary_node() == Some(B) && !cluster.now.any_past(until), "it need not wait for that");
+    assert!(
+        cluster.primary_node() == Some(B) && !cluster.now.any_past(until),
+        "it need not wait for that"
+    );
 }
 
 #[test]
@@ -271,14 +433,20 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         lose(&mut cluster, B);
         cluster.run(600);
         let fired = fence_actions(&cluster);
-        let [(when, target)] = fired[..] else { panic!("{fired:?}") };
+        let [(when, target)] = fired[..] else {
+            panic!("{fired:?}")
+        };
         assert!((2500..2600).contains(&when), "at 5/12 of its lease: {when}");
         assert_eq!((target.node, target.incarnation.boot), (B, B.0));
         cluster.gates = false;
         cluster.input(A, Input::FenceEnded { target, proven });
         cluster.run(5000);
         assert_eq!(cluster.primary_node(), Some(A).filter(|_| proven));
-        assert!(!proven || fence_actions(&cluster).len() == 1, "it is off: {:?}", fence_actions(&cluster));
+        assert!(
+            !proven || fence_actions(&cluster).len() == 1,
+            "it is off: {:?}",
+            fence_actions(&cluster)
+        );
     }
 }
 
@@ -289,17 +457,38 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
     cluster.run(600);
     let target = fence_actions(&cluster)[0].1;
     cluster.gates = false;
-    cluster.input(A, Input::FenceEnded { target, proven: false });
+    cluster.input(
+        A,
+        Input::FenceEnded {
+            target,
+            proven: false,
+        },
+    );
     cluster.run(600);
     cluster.stop(A, crate::lease::GateOutcome::Expired);
     cluster.gates = true;
     cluster.run(3000);
     assert_eq!(cluster.primary_node(), None);
     let again = fence_actions(&cluster);
-    assert_eq!(again.iter().map(|(_, fence_action)| *fence_action).collect::<Vec<_>>(), [target, target]);
-    cluster.input(A, Input::FenceEnded { target, proven: true });
+    assert_eq!(
+        again
+            .iter()
+            .map(|(_, fence_action)| *fence_action)
+            .collect::<Vec<_>>(),
+        [target, target]
+    );
+    cluster.input(
+        A,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.run(5000);
-    assert_eq!((cluster.primary_node(), fence_actions(&cluster).len()), (Some(A), 2));
+    assert_eq!(
+        (cluster.primary_node(), fence_actions(&cluster).len()),
+        (Some(A), 2)
+    );
 }
 
 /// Two nodes were off; they vote again, and the primary dies before its lease client has reached the peer.
@@ -308,14 +497,29 @@ fn f3_the_boot_that_a_proof_names_is_known_by_the_voter() {
     let mut cluster = VirtualCluster::new(&[A, B], &[B], |config| {
         config.voters = vec![A, B];
         let delay = Duration::ZERO;
-        config.fence = Some(FenceConfig { silence: Duration::from_millis(200), delay, votes: true, devices: all() });
+        config.fence = Some(FenceConfig {
+            silence: Duration::from_millis(200),
+            delay,
+            votes: true,
+            devices: all(),
+        });
         config.boot_grace = Duration::from_millis(300);
     });
     cluster.partitioned.insert(A);
     cluster.run(2000);
     let target = fence_actions(&cluster)[0].1;
-    assert_eq!((target.node, target.incarnation.boot), (A, A.0), "A's lease client never spoke");
-    cluster.input(B, Input::FenceEnded { target, proven: true });
+    assert_eq!(
+        (target.node, target.incarnation.boot),
+        (A, A.0),
+        "A's lease client never spoke"
+    );
+    cluster.input(
+        B,
+        Input::FenceEnded {
+            target,
+            proven: true,
+        },
+    );
     cluster.run(100);
     assert_eq!(cluster.primary_node(), Some(B));
 }

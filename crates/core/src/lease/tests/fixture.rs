@@ -38,7 +38,11 @@ pub fn config(me: NodeId, candidates: &[NodeId]) -> LeaseConfig {
 
 impl VirtualCluster {
     /// All of `up` start now and stand by; `candidates` in order of preference.
-    pub fn new(candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> VirtualCluster {
+    pub fn new(
+        candidates: &[NodeId],
+        up: &[NodeId],
+        change: impl Fn(&mut LeaseConfig),
+    ) -> VirtualCluster {
         VirtualCluster::set_up(true, candidates, up, change)
     }
 
@@ -47,13 +51,30 @@ impl VirtualCluster {
         VirtualCluster::set_up(false, candidates, candidates, |_| {})
     }
 
-    fn set_up(gates: bool, candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> VirtualCluster {
+    fn set_up(
+        gates: bool,
+        candidates: &[NodeId],
+        up: &[NodeId],
+        change: impl Fn(&mut LeaseConfig),
+    ) -> VirtualCluster {
         let table = Timetable::new(LEASE);
-        let voter = || Voter::new(candidates.to_vec(), table, Register::default(), VolatileState::default(), None);
+        let voter = || {
+            Voter::new(
+                candidates.to_vec(),
+                table,
+                Register::default(),
+                VolatileState::default(),
+                None,
+            )
+        };
         // A and B as the only two voters, for the tests that want it so (F3): each has seen the other in its first boot.
-        let pair =
-            [(A, B), (B, A)].map(|(id, peer_voter)| (id, voter().with_fence_vote(peer_voter, Some(peer_voter.0))));
-        let voters = VOTERS.map(|id| (id, voter())).into_iter().chain(pair).collect();
+        let pair = [(A, B), (B, A)]
+            .map(|(id, peer_voter)| (id, voter().with_fence_vote(peer_voter, Some(peer_voter.0))));
+        let voters = VOTERS
+            .map(|id| (id, voter()))
+            .into_iter()
+            .chain(pair)
+            .collect();
         let configs = up.iter().map(|node| {
             let mut config = config(*node, candidates);
             change(&mut config);
@@ -61,7 +82,8 @@ impl VirtualCluster {
         });
         let mut cluster = VirtualCluster::with_voters(voters, configs.collect());
         cluster.gates = gates;
-        up.iter().for_each(|node| cluster.input(*node, Input::Standby(true)));
+        up.iter()
+            .for_each(|node| cluster.input(*node, Input::Standby(true)));
         cluster
     }
 
@@ -75,20 +97,34 @@ impl VirtualCluster {
 
     /// Returns the events of `node` without their times.
     pub fn reported(&self, node: NodeId) -> Vec<Event> {
-        self.events.iter().filter(|(who, ..)| *who == node).map(|(.., event)| *event).collect()
+        self.events
+            .iter()
+            .filter(|(who, ..)| *who == node)
+            .map(|(.., event)| *event)
+            .collect()
     }
 
     /// Returns when `node` first logged a matching event.
     pub fn when(&self, node: NodeId, like: impl Fn(&Event) -> bool) -> Option<u64> {
-        self.events.iter().find(|(who, _, event)| *who == node && like(event)).map(|(_, ms, _)| *ms)
+        self.events
+            .iter()
+            .find(|(who, _, event)| *who == node && like(event))
+            .map(|(_, ms, _)| *ms)
     }
 
     /// Returns when `node` sent matching messages to the first voter.
     pub fn sent(&self, node: NodeId, like: impl Fn(&ToVoter) -> bool) -> Vec<u64> {
-        let sent = self.commands.iter().filter_map(|(who, ms, command)| match command {
-            Command::ToVoter { to, message } if *who == node && *to == VOTERS[0] && like(message) => Some(*ms),
-            _ => None,
-        });
+        let sent = self
+            .commands
+            .iter()
+            .filter_map(|(who, ms, command)| match command {
+                Command::ToVoter { to, message }
+                    if *who == node && *to == VOTERS[0] && like(message) =>
+                {
+                    Some(*ms)
+                }
+                _ => None,
+            });
         sent.collect()
     }
 
@@ -103,8 +139,18 @@ impl VirtualCluster {
     /// Requests a switchover to `to` on `node`, and returns the immediate replies.
     pub fn ask(&mut self, node: NodeId, to: Option<NodeId>) -> Vec<Verdict> {
         let before = self.answers.len();
-        self.input(node, Input::Request(Request { id: 7, to, ask: true }));
-        self.answers[before..].iter().map(|(.., verdict)| *verdict).collect()
+        self.input(
+            node,
+            Input::Request(Request {
+                id: 7,
+                to,
+                ask: true,
+            }),
+        );
+        self.answers[before..]
+            .iter()
+            .map(|(.., verdict)| *verdict)
+            .collect()
     }
 
     pub fn last_answer(&self) -> Option<(NodeId, u64, Verdict)> {

@@ -8,7 +8,14 @@ use crate::lease::{Input, PhaseName, Request, Verdict};
 fn flushing(node: NodeId) -> VirtualCluster {
     let mut cluster = VirtualCluster::led_by_a();
     cluster.input(A, Input::FlushRequired(true));
-    cluster.input(node, Input::Request(Request { id: 77, to: Some(B), ask: true }));
+    cluster.input(
+        node,
+        Input::Request(Request {
+            id: 77,
+            to: Some(B),
+            ask: true,
+        }),
+    );
     cluster.run(10_000);
     assert!(cluster.leases[&A].is_flushing());
     assert_eq!(cluster.phase(A), PhaseName::Held);
@@ -31,8 +38,16 @@ fn failed_flush_aborts_the_handover() {
         let mut cluster = flushing(node);
         cluster.input(A, Input::Flushed(false));
         cluster.run(5000);
-        assert_eq!((cluster.primary_node(), cluster.leases[&A].is_flushing()), (Some(A), false));
-        assert!(cluster.answers.iter().any(|(on, _, verdict)| (*on, *verdict) == (node, Verdict::FlushFailed(A))));
+        assert_eq!(
+            (cluster.primary_node(), cluster.leases[&A].is_flushing()),
+            (Some(A), false)
+        );
+        assert!(
+            cluster
+                .answers
+                .iter()
+                .any(|(on, _, verdict)| (*on, *verdict) == (node, Verdict::FlushFailed(A)))
+        );
     }
 }
 
@@ -43,7 +58,10 @@ fn losing_the_successor_aborts_the_handover() {
     cluster.run(5000);
     cluster.input(A, Input::Flushed(true));
     assert_eq!(cluster.phase(A), PhaseName::Held);
-    assert_eq!(cluster.answers.last().map(|(.., verdict)| *verdict), Some(Verdict::NotReady(B)));
+    assert_eq!(
+        cluster.answers.last().map(|(.., verdict)| *verdict),
+        Some(Verdict::NotReady(B))
+    );
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use super::fixture::*;
 use crate::lease::hold::Held;
 use crate::lease::{
-    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState,
-    STOP_RETRY_INTERVAL, StopReason,
+    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName,
+    ReplicaState, STOP_RETRY_INTERVAL, StopReason,
 };
 use crate::message::{FromVoter, Pause, PeerMessage, Refusal, SendTime, ToVoter};
 use crate::voter::{Register, VolatileState, Voter};
@@ -20,7 +20,10 @@ fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
     let cluster = VirtualCluster::led_by_a();
     assert_eq!(renewals(&cluster), [400, 800, 1200, 1600, 2000]);
     let lease_term = cluster.published(A).unwrap();
-    assert_eq!((lease_term.sent, lease_term.lease, lease_term.held), (at(START + 2000), LEASE, true));
+    assert_eq!(
+        (lease_term.sent, lease_term.lease, lease_term.held),
+        (at(START + 2000), LEASE, true)
+    );
     let left = cluster.status(A).left.unwrap();
     assert_eq!(left, Timetable::new(LEASE).holder_validity());
 }
@@ -31,24 +34,50 @@ fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
     cluster.gates = false;
     cluster.partitioned.insert(A);
     cluster.run(1000);
-    let tries: Vec<u64> = renewals(&cluster).into_iter().filter(|ms| *ms > 2000).map(|ms| ms - 2000).collect();
+    let tries: Vec<u64> = renewals(&cluster)
+        .into_iter()
+        .filter(|ms| *ms > 2000)
+        .map(|ms| ms - 2000)
+        .collect();
     assert_eq!(tries, [400, 500, 600, 700, 800, 825, 850, 875]);
-    assert_eq!(cluster.when(A, |event| matches!(event, Event::Lost { .. })), Some(2900));
-    let why = StopReason::NoMajority { answering: 3, voters: 3 };
-    assert!(cluster.reported(A).contains(&Event::Lost { epoch: Epoch(1), why }));
+    assert_eq!(
+        cluster.when(A, |event| matches!(event, Event::Lost { .. })),
+        Some(2900)
+    );
+    let why = StopReason::NoMajority {
+        answering: 3,
+        voters: 3,
+    };
+    assert!(cluster.reported(A).contains(&Event::Lost {
+        epoch: Epoch(1),
+        why
+    }));
     assert_eq!(cluster.phase(A), PhaseName::Lost, "until the proof");
     assert!(!cluster.published(A).unwrap().held);
     cluster.stop(A, GateOutcome::Expired);
-    assert!(cluster.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateExpired }));
+    assert!(cluster.reported(A).contains(&Event::Released {
+        epoch: Epoch(1),
+        why: StopReason::GateExpired
+    }));
     assert_eq!(cluster.phase(A), PhaseName::Watching);
 }
 
 /// One wake-up and one datagram serve all groups of a node.
 #[test]
 fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
-    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let value =
+        crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let renewed_at = |won| {
-        Held::new(LeaseTerm { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None, false)
+        Held::new(
+            LeaseTerm {
+                value,
+                sent: at(won),
+                lease: LEASE,
+                held: true,
+            },
+            at(won),
+        )
+        .wake_at(at(won), None, false)
     };
     for won in [1200, 1201, 1350, 1589] {
         assert_eq!(renewed_at(won), at(1600).boot, "won at {won}");
@@ -58,18 +87,43 @@ fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
 /// NTP trims the boot clock and not the raw one: by that one the turn would come a moment too early, and then once more.
 #[test]
 fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
-    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
-    let early = crate::Timestamp { boot: at(1599).boot, raw: at(1601).raw };
-    let held = Held::new(LeaseTerm { value, sent: early, lease: LEASE, held: true }, early);
+    let value =
+        crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let early = crate::Timestamp {
+        boot: at(1599).boot,
+        raw: at(1601).raw,
+    };
+    let held = Held::new(
+        LeaseTerm {
+            value,
+            sent: early,
+            lease: LEASE,
+            held: true,
+        },
+        early,
+    );
     assert_eq!(held.wake_at(early, None, false), at(2000).boot);
 }
 
 #[test]
 fn a_slewed_boot_clock_does_not_delay_a_renewal() {
     let mut cluster = VirtualCluster::led_by_a();
-    let slewed = crate::Timestamp { boot: cluster.now.boot + 1, ..cluster.now.plus(LEASE * 3 / 8) };
-    let commands = cluster.leases.get_mut(&A).unwrap().handle(slewed, Input::Tick);
-    assert!(commands.iter().any(|command| matches!(command, Command::ToVoter { message: ToVoter::Renew { .. }, .. })));
+    let slewed = crate::Timestamp {
+        boot: cluster.now.boot + 1,
+        ..cluster.now.plus(LEASE * 3 / 8)
+    };
+    let commands = cluster
+        .leases
+        .get_mut(&A)
+        .unwrap()
+        .handle(slewed, Input::Tick);
+    assert!(commands.iter().any(|command| matches!(
+        command,
+        Command::ToVoter {
+            message: ToVoter::Renew { .. },
+            ..
+        }
+    )));
 }
 
 #[test]
@@ -81,19 +135,42 @@ fn the_shortest_lease_of_the_majority_counts() {
     let sent = *renewals(&cluster).last().unwrap();
     let round = at(START + sent).boot;
     for (voter, lease) in [(VOTERS[0], LEASE), (VOTERS[1], shorter)] {
-        let message =
-            FromVoter::Renewed { round, lease, granted: true, promised: crate::Ballot::default(), credit: false };
-        cluster.input(A, Input::Voter { from: voter, message });
+        let message = FromVoter::Renewed {
+            round,
+            lease,
+            granted: true,
+            promised: crate::Ballot::default(),
+            credit: false,
+        };
+        cluster.input(
+            A,
+            Input::Voter {
+                from: voter,
+                message,
+            },
+        );
     }
     let lease_term = cluster.published(A).unwrap();
-    assert_eq!((lease_term.sent, lease_term.lease), (at(START + sent), shorter));
+    assert_eq!(
+        (lease_term.sent, lease_term.lease),
+        (at(START + sent), shorter)
+    );
 }
 
 #[test]
 fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
     let (long, short) = (Duration::from_secs(60), Duration::from_millis(500));
-    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
-    let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: long, held: true }, at(0));
+    let value =
+        crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let mut held = Held::new(
+        LeaseTerm {
+            value,
+            sent: at(0),
+            lease: long,
+            held: true,
+        },
+        at(0),
+    );
     held.renewed(at(5400), at(5000), short);
     assert_eq!(
         (held.lease_term.sent, held.lease_term.lease),
@@ -101,12 +178,32 @@ fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
         "the answers took longer than the first step of it"
     );
     held.renewed(at(10_100), at(10_000), short);
-    assert_eq!((held.lease_term.sent, held.lease_term.lease), (at(10_000), short), "the shorter lease is active");
+    assert_eq!(
+        (held.lease_term.sent, held.lease_term.lease),
+        (at(10_000), short),
+        "the shorter lease is active"
+    );
     held.renewed(at(10_600), at(10_200), short);
-    assert_eq!(held.lease_term.sent, at(10_200), "late, and later than what there was");
-    let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: LEASE, held: true }, at(0));
+    assert_eq!(
+        held.lease_term.sent,
+        at(10_200),
+        "late, and later than what there was"
+    );
+    let mut held = Held::new(
+        LeaseTerm {
+            value,
+            sent: at(0),
+            lease: LEASE,
+            held: true,
+        },
+        at(0),
+    );
     held.renewed(at(820), at(100), short);
-    assert_eq!(held.lease_term.sent, at(0), "both are late, and of the shorter one nothing is left");
+    assert_eq!(
+        held.lease_term.sent,
+        at(0),
+        "both are late, and of the shorter one nothing is left"
+    );
 }
 
 #[test]
@@ -123,8 +220,19 @@ fn an_answer_of_another_round_or_of_one_voter_twice_counts_for_nothing() {
         promised: crate::Ballot::default(),
         credit: false,
     };
-    for (from, round) in [(VOTERS[0], round), (VOTERS[0], round), (VOTERS[1], round - 1), (A, round)] {
-        cluster.input(A, Input::Voter { from, message: renewed(round) });
+    for (from, round) in [
+        (VOTERS[0], round),
+        (VOTERS[0], round),
+        (VOTERS[1], round - 1),
+        (A, round),
+    ] {
+        cluster.input(
+            A,
+            Input::Voter {
+                from,
+                message: renewed(round),
+            },
+        );
     }
     assert_eq!(cluster.published(A), Some(known));
 }
@@ -135,9 +243,21 @@ fn a_term_that_no_gate_claims_is_given_back_in_time() {
     cluster.run(14_990);
     assert_eq!(cluster.primary_node(), Some(A));
     cluster.run(400);
-    let given = cluster.when(A, |event| matches!(event, Event::Released { why: StopReason::Unclaimed, .. })).unwrap();
+    let given = cluster
+        .when(A, |event| {
+            matches!(
+                event,
+                Event::Released {
+                    why: StopReason::Unclaimed,
+                    ..
+                }
+            )
+        })
+        .unwrap();
     assert_eq!(given, u64::try_from(CLAIM_TIMEOUT.as_millis()).unwrap());
-    assert!(cluster.reported(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
+    assert!(cluster.reported(A).contains(&Event::BackoffStarted {
+        span: Duration::from_secs(60)
+    }));
     assert_eq!(cluster.primary_node(), Some(B));
 }
 
@@ -146,7 +266,10 @@ fn ignores_foreign_claim_and_repeated_role_up() {
     let mut cluster = VirtualCluster::without_gates(&[A]);
     cluster.run(100);
     let incarnation_id = cluster.status(A).lease_term.unwrap().incarnation;
-    let other = crate::Incarnation { nonce: incarnation_id.nonce + 1, ..incarnation_id };
+    let other = crate::Incarnation {
+        nonce: incarnation_id.nonce + 1,
+        ..incarnation_id
+    };
     cluster.input(A, Input::Claimed(other));
     cluster.input(A, Input::RoleUp(other));
     assert!(!cluster.status(A).claimed && !cluster.status(A).role_up);
@@ -154,10 +277,30 @@ fn ignores_foreign_claim_and_repeated_role_up() {
     cluster.run(50);
     cluster.input(A, Input::RoleUp(incarnation_id));
     cluster.input(A, Input::RoleUp(incarnation_id));
-    let up = Event::RoleUp { epoch: Epoch(1), took: Duration::from_millis(150) };
-    assert_eq!(cluster.reported(A).iter().filter(|event| **event == up).count(), 1);
-    cluster.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
-    assert_eq!(cluster.phase(A), PhaseName::Held, "the proof of another incarnation proves nothing");
+    let up = Event::RoleUp {
+        epoch: Epoch(1),
+        took: Duration::from_millis(150),
+    };
+    assert_eq!(
+        cluster
+            .reported(A)
+            .iter()
+            .filter(|event| **event == up)
+            .count(),
+        1
+    );
+    cluster.input(
+        A,
+        Input::StopProof {
+            incarnation: other,
+            how: GateOutcome::Died,
+        },
+    );
+    assert_eq!(
+        cluster.phase(A),
+        PhaseName::Held,
+        "the proof of another incarnation proves nothing"
+    );
 }
 
 #[test]
@@ -166,11 +309,17 @@ fn a_stop_that_was_undone_is_asked_for_again() {
     cluster.gates = false;
     cluster.input(A, Input::GiveUp);
     cluster.run(5000);
-    let asked = cluster.commands.iter().filter(|(node, _, command)| *node == A && *command == Command::StartStandby);
+    let asked = cluster
+        .commands
+        .iter()
+        .filter(|(node, _, command)| *node == A && *command == Command::StartStandby);
     let asked: Vec<u64> = asked.map(|(_, ms, _)| ms - 2000).collect();
     let every = u64::try_from(STOP_RETRY_INTERVAL.as_millis()).unwrap();
     assert_eq!(asked.len(), 3);
-    assert!(asked[0] == 0 && (every..every + 400).contains(&asked[1]), "{asked:?}");
+    assert!(
+        asked[0] == 0 && (every..every + 400).contains(&asked[1]),
+        "{asked:?}"
+    );
 }
 
 #[test]
@@ -184,12 +333,33 @@ fn a_later_epoch_anywhere_ends_it_and_an_earlier_one_does_not() {
         pause: Pause::default(),
         sent: SendTime::default(),
     };
-    cluster.input(A, Input::Peer { from: B, message: hello(0) });
+    cluster.input(
+        A,
+        Input::Peer {
+            from: B,
+            message: hello(0),
+        },
+    );
     assert_eq!(cluster.phase(A), PhaseName::Held);
-    cluster.input(A, Input::Peer { from: C, message: hello(9) });
+    cluster.input(
+        A,
+        Input::Peer {
+            from: C,
+            message: hello(9),
+        },
+    );
     assert_eq!(cluster.phase(A), PhaseName::Held, "C is no candidate here");
-    cluster.input(A, Input::Peer { from: B, message: hello(2) });
-    assert!(cluster.reported(A).contains(&Event::Lost { epoch: Epoch(1), why: StopReason::Deposed { by: B } }));
+    cluster.input(
+        A,
+        Input::Peer {
+            from: B,
+            message: hello(2),
+        },
+    );
+    assert!(cluster.reported(A).contains(&Event::Lost {
+        epoch: Epoch(1),
+        why: StopReason::Deposed { by: B }
+    }));
 }
 
 /// B has a different voter list, whose empty register shows no primary.
@@ -202,31 +372,50 @@ fn does_not_bid_against_primary_with_other_voters() {
     };
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], own);
     cluster.run(10_000);
-    assert_eq!((cluster.phase(A), cluster.acquired(B)), (PhaseName::Held, None));
+    assert_eq!(
+        (cluster.phase(A), cluster.acquired(B)),
+        (PhaseName::Held, None)
+    );
     // A partitioned node cannot detect this. Once it is reachable again, one of the two stops.
     cluster.drop_peer_messages = true;
     cluster.run(10_000);
-    assert_eq!((cluster.phase(A), cluster.phase(B)), (PhaseName::Held, PhaseName::Held));
+    assert_eq!(
+        (cluster.phase(A), cluster.phase(B)),
+        (PhaseName::Held, PhaseName::Held)
+    );
     cluster.drop_peer_messages = false;
     cluster.run(10_000);
-    let leading = [A, B].into_iter().filter(|node| cluster.phase(*node) == PhaseName::Held);
+    let leading = [A, B]
+        .into_iter()
+        .filter(|node| cluster.phase(*node) == PhaseName::Held);
     assert_eq!(leading.count(), 1);
 }
 
 /// The same, and B starts while A is primary: it waits for a message from A.
 #[test]
 fn waits_for_hellos_at_startup() {
-    let mut cluster = VirtualCluster::new(&[B, A], &[A], |config| config.boot_grace = Duration::ZERO);
+    let mut cluster =
+        VirtualCluster::new(&[B, A], &[A], |config| config.boot_grace = Duration::ZERO);
     cluster.run(5_000);
     assert_eq!(cluster.phase(A), PhaseName::Held);
-    let own = LeaseConfig { voters: vec![B], ..config(B, &[B, A]) };
+    let own = LeaseConfig {
+        voters: vec![B],
+        ..config(B, &[B, A])
+    };
     cluster.leases.insert(B, Lease::new(own, cluster.now, 7, 7));
     cluster.input(B, Input::Standby(true));
     cluster.run(10_000);
-    assert_eq!((cluster.phase(A), cluster.acquired(B)), (PhaseName::Held, None));
+    assert_eq!(
+        (cluster.phase(A), cluster.acquired(B)),
+        (PhaseName::Held, None)
+    );
     cluster.partitioned.insert(A);
     cluster.run(5_000);
-    assert_eq!(cluster.phase(B), PhaseName::Held, "it reaches no other node");
+    assert_eq!(
+        cluster.phase(B),
+        PhaseName::Held,
+        "it reaches no other node"
+    );
 }
 
 #[test]
@@ -234,13 +423,27 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
     let mut cluster = VirtualCluster::led_by_a();
     // It restarts without its memory and without waiting, and the parked bid of B gets its promise.
     let register = *cluster.voters[&VOTERS[0]].register();
-    let voter = Voter::new(vec![A, B], Timetable::new(LEASE), register, VolatileState::default(), None);
+    let voter = Voter::new(
+        vec![A, B],
+        Timetable::new(LEASE),
+        register,
+        VolatileState::default(),
+        None,
+    );
     cluster.voters.insert(VOTERS[0], voter);
     cluster.run(1500);
-    assert!(cluster.reported(A).contains(&Event::Refreshed { epoch: Epoch(1) }));
+    assert!(
+        cluster
+            .reported(A)
+            .contains(&Event::Refreshed { epoch: Epoch(1) })
+    );
     assert_eq!(cluster.primary_node(), Some(A));
     let back = cluster.voters[&VOTERS[0]].register();
-    assert_eq!(back.accepted.map(|(ballot, value)| (ballot.node, value.epoch)), Some((A, Epoch(1))));
+    assert_eq!(
+        back.accepted
+            .map(|(ballot, value)| (ballot.node, value.epoch)),
+        Some((A, Epoch(1)))
+    );
 }
 
 #[test]
@@ -251,19 +454,45 @@ fn voter_loss_and_return_are_logged_once() {
     cluster.partitioned.clear();
     cluster.run(1000);
     let (voter, voters) = (VOTERS[2], 3);
-    let mine = cluster
-        .reported(A)
-        .into_iter()
-        .filter(|event| matches!(event, Event::VoterUnreachable { .. } | Event::VoterBack { .. }));
-    let wanted =
-        [Event::VoterUnreachable { voter, answering: 2, voters }, Event::VoterBack { voter, answering: 3, voters }];
+    let mine = cluster.reported(A).into_iter().filter(|event| {
+        matches!(
+            event,
+            Event::VoterUnreachable { .. } | Event::VoterBack { .. }
+        )
+    });
+    let wanted = [
+        Event::VoterUnreachable {
+            voter,
+            answering: 2,
+            voters,
+        },
+        Event::VoterBack {
+            voter,
+            answering: 3,
+            voters,
+        },
+    ];
     assert_eq!(mine.collect::<Vec<_>>(), wanted);
-    let silent = cluster.when(A, |event| matches!(event, Event::VoterUnreachable { .. })).unwrap();
-    assert!((3200..3700).contains(&silent), "a lease after its last answer: {silent}");
+    let silent = cluster
+        .when(A, |event| matches!(event, Event::VoterUnreachable { .. }))
+        .unwrap();
+    assert!(
+        (3200..3700).contains(&silent),
+        "a lease after its last answer: {silent}"
+    );
     assert!(cluster.status(A).quorum);
     cluster.partitioned.extend([VOTERS[0], VOTERS[1]]);
     cluster.run(2500);
-    assert!(!cluster.status(A).quorum && cluster.status(A).voters.iter().filter(|voter| voter.answering).count() == 1);
+    assert!(
+        !cluster.status(A).quorum
+            && cluster
+                .status(A)
+                .voters
+                .iter()
+                .filter(|voter| voter.answering)
+                .count()
+                == 1
+    );
 }
 
 /// A client that starts anew at `ms` after `lease_term` was published.
@@ -281,17 +510,41 @@ fn restart_resumes_only_a_running_term() {
     assert!(lease.status().claimed && lease.status().role_up);
     assert!(commands.contains(&Command::Journal(Event::Readopted { epoch: Epoch(1) })));
     assert!(commands.contains(&Command::CheckFailedUnits));
-    let over = |commands: &[Command]| commands.contains(&Command::Publish(LeaseTerm { held: false, ..lease_term }));
+    let over = |commands: &[Command]| {
+        commands.contains(&Command::Publish(LeaseTerm {
+            held: false,
+            ..lease_term
+        }))
+    };
     let (lease, commands) = restarted(lease_term, START + 2900, false);
-    assert_eq!(lease.status().phase, PhaseName::Lost, "nine twelfths of the lease are over");
+    assert_eq!(
+        lease.status().phase,
+        PhaseName::Lost,
+        "nine twelfths of the lease are over"
+    );
     assert!(over(&commands));
     let (lease, commands) = restarted(lease_term, START + 2100, true);
-    assert_eq!(lease.status().phase, PhaseName::Watching, "its gate has proven that nothing runs");
-    assert!(over(&commands));
-    assert!(
-        commands.iter().any(|command| matches!(command, Command::ToVoter { message: ToVoter::Release { .. }, .. }))
+    assert_eq!(
+        lease.status().phase,
+        PhaseName::Watching,
+        "its gate has proven that nothing runs"
     );
-    let (lease, _) = restarted(LeaseTerm { held: false, ..lease_term }, START + 2100, false);
+    assert!(over(&commands));
+    assert!(commands.iter().any(|command| matches!(
+        command,
+        Command::ToVoter {
+            message: ToVoter::Release { .. },
+            ..
+        }
+    )));
+    let (lease, _) = restarted(
+        LeaseTerm {
+            held: false,
+            ..lease_term
+        },
+        START + 2100,
+        false,
+    );
     assert_eq!(lease.status().phase, PhaseName::Lost);
 }
 
@@ -321,15 +574,25 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
             promised: crate::Ballot::default(),
             credit: false,
         };
-        cluster.input(A, Input::Voter { from: VOTERS[0], message });
+        cluster.input(
+            A,
+            Input::Voter {
+                from: VOTERS[0],
+                message,
+            },
+        );
     };
     let ballots = |cluster: &VirtualCluster| {
-        let prepared = cluster.commands.iter().filter_map(|(node, _, command)| match command {
-            Command::ToVoter { to, message: ToVoter::Prepare { ballot, .. } } if *node == A && *to == VOTERS[0] => {
-                Some(*ballot)
-            }
-            _ => None,
-        });
+        let prepared = cluster
+            .commands
+            .iter()
+            .filter_map(|(node, _, command)| match command {
+                Command::ToVoter {
+                    to,
+                    message: ToVoter::Prepare { ballot, .. },
+                } if *node == A && *to == VOTERS[0] => Some(*ballot),
+                _ => None,
+            });
         let mut all: Vec<_> = prepared.collect();
         all.dedup();
         all
@@ -338,8 +601,17 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
     let first = *ballots(&cluster).last().unwrap();
     let refuse = |cluster: &mut VirtualCluster, why| {
         for from in [VOTERS[0], VOTERS[1]] {
-            let promised = crate::Ballot { counter: 50, node: B, nonce: 0 };
-            let message = FromVoter::Refused { ballot: first, promised, why, live: None };
+            let promised = crate::Ballot {
+                counter: 50,
+                node: B,
+                nonce: 0,
+            };
+            let message = FromVoter::Refused {
+                ballot: first,
+                promised,
+                why,
+                live: None,
+            };
             cluster.input(A, Input::Voter { from, message });
         }
         cluster.run(350);
@@ -355,8 +627,21 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
 fn promise_everywhere_to_b(cluster: &mut VirtualCluster, counter: u64) {
     for voter in VOTERS {
         let old = &cluster.voters[&voter];
-        let register = Register { promised: crate::Ballot { counter, node: B, nonce: 0 }, ..*old.register() };
-        let new = Voter::new(vec![A, B], Timetable::new(LEASE), register, *old.memory(), None);
+        let register = Register {
+            promised: crate::Ballot {
+                counter,
+                node: B,
+                nonce: 0,
+            },
+            ..*old.register()
+        };
+        let new = Voter::new(
+            vec![A, B],
+            Timetable::new(LEASE),
+            register,
+            *old.memory(),
+            None,
+        );
         cluster.voters.insert(voter, new);
     }
 }
@@ -372,11 +657,20 @@ fn restart_a(cluster: &mut VirtualCluster, config: LeaseConfig) {
 /// Writes wait until the set is known. A restarted client's first ballot is always too low.
 #[test]
 fn restarted_holder_reads_the_in_sync_set_without_delay() {
-    let data = Some(ReplicaState { is_initial: true, promotable: true });
+    let data = Some(ReplicaState {
+        is_initial: true,
+        promotable: true,
+    });
     let mut cluster = VirtualCluster::new(&[A], &[A], |config| config.data = data);
     cluster.run(2000);
     promise_everywhere_to_b(&mut cluster, 50);
-    restart_a(&mut cluster, LeaseConfig { data, ..config(A, &[A]) });
+    restart_a(
+        &mut cluster,
+        LeaseConfig {
+            data,
+            ..config(A, &[A])
+        },
+    );
     assert!(cluster.leases[&A].ack_set().is_some());
 }
 
@@ -384,13 +678,22 @@ fn restarted_holder_reads_the_in_sync_set_without_delay() {
 #[test]
 fn refresh_is_paced_by_the_granted_lease() {
     let mut cluster = VirtualCluster::led_by_a();
-    restart_a(&mut cluster, LeaseConfig { timetable: Timetable::new(LEASE * 10), ..config(A, &[A, B]) });
+    restart_a(
+        &mut cluster,
+        LeaseConfig {
+            timetable: Timetable::new(LEASE * 10),
+            ..config(A, &[A, B])
+        },
+    );
     for counter in [50, 100] {
         promise_everywhere_to_b(&mut cluster, counter);
         cluster.run(800);
     }
     cluster.run(2000);
-    assert_eq!(cluster.when(A, |event| matches!(event, Event::Lost { .. })), None);
+    assert_eq!(
+        cluster.when(A, |event| matches!(event, Event::Lost { .. })),
+        None
+    );
 }
 
 #[test]

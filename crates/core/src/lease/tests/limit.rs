@@ -22,7 +22,11 @@ fn at_the_limit() -> VirtualCluster {
     });
     interrupt(&mut cluster, A);
     interrupt(&mut cluster, A);
-    assert!(cluster.reported(B).contains(&Event::TooManyMoves { moves: 3 }));
+    assert!(
+        cluster
+            .reported(B)
+            .contains(&Event::TooManyMoves { moves: 3 })
+    );
     cluster
 }
 

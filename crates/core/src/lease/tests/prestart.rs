@@ -3,7 +3,9 @@
 use super::fixture::*;
 use crate::ballot::Ballot;
 use crate::lease::view::LeaseView;
-use crate::lease::{CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, PhaseName, Request, Verdict};
+use crate::lease::{
+    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, PhaseName, Request, Verdict,
+};
 use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, SendTime};
 use crate::timetable::Timetable;
 use crate::voter::Voter;
@@ -19,25 +21,48 @@ fn slow_to_stop() -> VirtualCluster {
 
 /// `from` announces a handover to `to`.
 fn send_hello(cluster: &mut VirtualCluster, from: NodeId, epoch: u64, to: Option<NodeId>) {
-    let sent = SendTime { boot: from.0, at: cluster.now.boot };
+    let sent = SendTime {
+        boot: from.0,
+        at: cluster.now.boot,
+    };
     let (holding, pause) = (Some(Epoch(epoch)), Pause::default());
-    let message = PeerMessage::Hello { ready: None, holding, yielding: to, pause, sent };
+    let message = PeerMessage::Hello {
+        ready: None,
+        holding,
+        yielding: to,
+        pause,
+        sent,
+    };
     cluster.input(B, Input::Peer { from, message });
 }
 
 fn prepared(cluster: &VirtualCluster, node: NodeId) -> usize {
-    cluster.commands.iter().filter(|(who, _, command)| *who == node && *command == Command::PrestartRole).count()
+    cluster
+        .commands
+        .iter()
+        .filter(|(who, _, command)| *who == node && *command == Command::PrestartRole)
+        .count()
 }
 
 fn forgotten(cluster: &VirtualCluster, node: NodeId) -> bool {
-    cluster.commands.iter().any(|(who, _, command)| *who == node && *command == Command::CancelPrestart)
+    cluster
+        .commands
+        .iter()
+        .any(|(who, _, command)| *who == node && *command == Command::CancelPrestart)
 }
 
 /// Acts as systemd and the gate: stops the standby role, then requests the lease.
 fn gate_comes(cluster: &mut VirtualCluster, node: NodeId) {
     cluster.input(node, Input::Standby(false));
     cluster.input(node, Input::GateWaiting(true));
-    cluster.input(node, Input::Request(Request { id: 40, to: None, ask: true }));
+    cluster.input(
+        node,
+        Input::Request(Request {
+            id: 40,
+            to: None,
+            ask: true,
+        }),
+    );
 }
 
 #[test]
@@ -47,21 +72,44 @@ fn the_successors_gate_waits_when_the_lease_comes() {
     assert_eq!(prepared(&cluster, B), 1, "while the role stops at A");
     cluster.input(B, Input::Standby(false));
     cluster.run(500);
-    assert!(cluster.status(A).peers[0].ready, "it still reports ready, between its standby role and its gate");
+    assert!(
+        cluster.status(A).peers[0].ready,
+        "it still reports ready, between its standby role and its gate"
+    );
     gate_comes(&mut cluster, B);
     assert!(cluster.status(B).expects && cluster.status(A).peers[0].ready);
     cluster.run(3 * 1200);
-    assert_eq!((cluster.primary_node(), cluster.phase(A)), (None, PhaseName::Yielding), "however long that takes");
+    assert_eq!(
+        (cluster.primary_node(), cluster.phase(A)),
+        (None, PhaseName::Yielding),
+        "however long that takes"
+    );
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(5);
-    assert_eq!((cluster.primary_node(), cluster.status(B).epoch), (Some(B), Epoch(2)));
-    assert!(cluster.answers.iter().any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2)))));
+    assert_eq!(
+        (cluster.primary_node(), cluster.status(B).epoch),
+        (Some(B), Epoch(2))
+    );
+    assert!(
+        cluster
+            .answers
+            .iter()
+            .any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))))
+    );
     assert!(!cluster.status(B).expects && !forgotten(&cluster, B));
 }
 
 fn has_asked(cluster: &VirtualCluster) -> bool {
     let mut all = cluster.commands.iter();
-    all.any(|(.., command)| matches!(command, Command::ToPeer { message: PeerMessage::Ask { .. }, .. }))
+    all.any(|(.., command)| {
+        matches!(
+            command,
+            Command::ToPeer {
+                message: PeerMessage::Ask { .. },
+                ..
+            }
+        )
+    })
 }
 
 #[test]
@@ -77,7 +125,12 @@ fn cancelled_handover_sends_no_request() {
             assert!(forgotten(&cluster, B), "no gate needs to be started");
             gate_comes(&mut cluster, B); // it was on its way
         }
-        assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
+        assert_eq!(
+            cluster
+                .last_answer()
+                .map(|(node, _, verdict)| (node, verdict)),
+            Some((B, Verdict::Lost))
+        );
         assert!(
             cluster.primary_node() == Some(A) && !has_asked(&cluster),
             "H9: only an operator's request starts a handover"
@@ -85,7 +138,14 @@ fn cancelled_handover_sends_no_request() {
         cluster.input(B, Input::Standby(true));
         cluster.input(B, Input::Standby(false));
         cluster.input(B, Input::GateWaiting(true));
-        cluster.input(B, Input::Request(Request { id: 41, to: None, ask: true }));
+        cluster.input(
+            B,
+            Input::Request(Request {
+                id: 41,
+                to: None,
+                ask: true,
+            }),
+        );
         assert!(has_asked(&cluster), "an operator's gate does");
     }
 }
@@ -100,7 +160,12 @@ fn gate_that_was_started_early_sends_no_request_after_a_restart() {
     cluster.leases.insert(B, restarted);
     cluster.run(100);
     gate_comes(&mut cluster, B);
-    assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
+    assert_eq!(
+        cluster
+            .last_answer()
+            .map(|(node, _, verdict)| (node, verdict)),
+        Some((B, Verdict::Lost))
+    );
     assert!(!has_asked(&cluster) && !cluster.leases[&B].has_prestart());
 }
 
@@ -143,8 +208,16 @@ fn an_announced_gate_stops_when_a_third_node_is_primary() {
     cluster.partitioned.clear();
     cluster.run(500);
     assert_eq!(cluster.primary_node(), Some(C));
-    assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
-    let refused = cluster.reported(B).iter().any(|event| matches!(event, Event::RequestRefused { .. }));
+    assert_eq!(
+        cluster
+            .last_answer()
+            .map(|(node, _, verdict)| (node, verdict)),
+        Some((B, Verdict::Lost))
+    );
+    let refused = cluster
+        .reported(B)
+        .iter()
+        .any(|event| matches!(event, Event::RequestRefused { .. }));
     assert!(!refused, "no operator requested it");
 }
 
@@ -159,8 +232,15 @@ fn holder_death_during_handover_fails_over() {
             cluster.input(B, Input::Pause(true));
         }
         cluster.run(3000);
-        assert_eq!(cluster.phase(B) == PhaseName::Held, !paused, "an announcement is not a request: a pause holds");
-        assert!(!paused || !cluster.status(B).expects, "and the gate is stopped");
+        assert_eq!(
+            cluster.phase(B) == PhaseName::Held,
+            !paused,
+            "an announcement is not a request: a pause holds"
+        );
+        assert!(
+            !paused || !cluster.status(B).expects,
+            "and the gate is stopped"
+        );
     }
 }
 
@@ -172,16 +252,26 @@ fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     gate_comes(&mut cluster, B);
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(5);
-    let held = cluster.answers.iter().filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
+    let held = cluster
+        .answers
+        .iter()
+        .filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
 
     let mut cluster = slow_to_stop();
     cluster.ask(A, Some(B));
     gate_comes(&mut cluster, B);
-    assert_eq!(cluster.ask(B, None), [], "an operator who asks for what is under way waits with the gate");
+    assert_eq!(
+        cluster.ask(B, None),
+        [],
+        "an operator who asks for what is under way waits with the gate"
+    );
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(5);
-    let held = cluster.answers.iter().filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
+    let held = cluster
+        .answers
+        .iter()
+        .filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
 }
 
@@ -191,7 +281,10 @@ fn withdrawal_cancels_only_that_request() {
     cluster.ask(B, None);
     gate_comes(&mut cluster, B);
     cluster.leases.get_mut(&B).unwrap().withdraw(7);
-    assert!(cluster.status(B).expects, "the caller is gone, the gate waits on");
+    assert!(
+        cluster.status(B).expects,
+        "the caller is gone, the gate waits on"
+    );
     cluster.leases.get_mut(&B).unwrap().withdraw(40);
     assert!(!cluster.status(B).expects && cluster.leases[&B].pending.is_none());
 
@@ -199,7 +292,10 @@ fn withdrawal_cancels_only_that_request() {
     cluster.ask(B, None);
     gate_comes(&mut cluster, B);
     cluster.leases.get_mut(&B).unwrap().withdraw(40);
-    assert!(cluster.leases[&B].pending.is_some(), "the gate is gone, the request remains");
+    assert!(
+        cluster.leases[&B].pending.is_some(),
+        "the gate is gone, the request remains"
+    );
 }
 
 #[test]
@@ -210,11 +306,20 @@ fn a_role_that_is_stopped_by_hand_is_announced_to_the_next_once() {
     gate_comes(&mut cluster, B);
     cluster.input(A, Input::Standby(false)); // an operator restarted it
     cluster.run(700);
-    assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
+    assert_eq!(
+        cluster
+            .last_answer()
+            .map(|(node, _, verdict)| (node, verdict)),
+        Some((B, Verdict::Lost))
+    );
     cluster.input(B, Input::Standby(true));
     cluster.input(A, Input::Standby(true));
     cluster.run(700);
-    assert_eq!(prepared(&cluster, B), 1, "a gate that could not be started is not started again and again");
+    assert_eq!(
+        prepared(&cluster, B),
+        1,
+        "a gate that could not be started is not started again and again"
+    );
 }
 
 #[test]
@@ -237,7 +342,10 @@ fn predecessor_does_not_see_lease_as_free() {
     cluster.run(100);
     assert_eq!(cluster.primary_node(), Some(B));
     assert!(
-        !cluster.reported(A).iter().any(|event| matches!(event, Event::BidStarted { .. })),
+        !cluster
+            .reported(A)
+            .iter()
+            .any(|event| matches!(event, Event::BidStarted { .. })),
         "{:?}",
         cluster.reported(A)
     );
@@ -269,11 +377,22 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
     cluster.partitioned.insert(A);
     until_prepared(&mut cluster, B);
     let left = left(&cluster, B);
-    assert!(left <= LEASE * 5 / 24 && left > LEASE / 8, "past the kill step, and early enough to be of use: {left:?}");
+    assert!(
+        left <= LEASE * 5 / 24 && left > LEASE / 8,
+        "past the kill step, and early enough to be of use: {left:?}"
+    );
     gate_comes(&mut cluster, B);
     cluster.run(300);
-    assert_eq!((cluster.primary_node(), cluster.status(B).epoch), (Some(B), Epoch(2)));
-    assert!(cluster.answers.iter().any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2)))));
+    assert_eq!(
+        (cluster.primary_node(), cluster.status(B).epoch),
+        (Some(B), Epoch(2))
+    );
+    assert!(
+        cluster
+            .answers
+            .iter()
+            .any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))))
+    );
     assert!(!cluster.status(B).expects && !forgotten(&cluster, B));
     assert_eq!(prepared(&cluster, C), 0, "it is not its turn");
 }
@@ -282,9 +401,16 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
 fn promise_counts_as_a_read() {
     let mut cluster = slow_to_stop();
     // The holder dies before it has refreshed a returning voter, which promises while the other refuses.
-    cluster
-        .voters
-        .insert(VOTERS[2], Voter::new(vec![A, B], Timetable::new(LEASE), Default::default(), Default::default(), None));
+    cluster.voters.insert(
+        VOTERS[2],
+        Voter::new(
+            vec![A, B],
+            Timetable::new(LEASE),
+            Default::default(),
+            Default::default(),
+            None,
+        ),
+    );
     cluster.partitioned.extend([A, VOTERS[0]]);
     until_prepared(&mut cluster, B);
     assert!(left(&cluster, B) > LEASE / 8, "early enough to be of use");
@@ -296,7 +422,10 @@ fn where_user_units_run_in_the_standby_role_the_end_is_waited_for() {
     cluster.run(2000);
     cluster.partitioned.insert(A);
     cluster.run(2400);
-    assert_eq!((prepared(&cluster, B), cluster.primary_node()), (0, Some(B)));
+    assert_eq!(
+        (prepared(&cluster, B), cluster.primary_node()),
+        (0, Some(B))
+    );
 }
 
 #[test]
@@ -309,17 +438,38 @@ fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
             gate_comes(&mut cluster, B);
         }
         // The message was delayed, and the holder itself is unreachable.
-        let live = Some(LiveLease { holder: A, epoch: Epoch(1), left: LEASE * 5 / 6 });
-        let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, peer_voter: None };
+        let live = Some(LiveLease {
+            holder: A,
+            epoch: Epoch(1),
+            left: LEASE * 5 / 6,
+        });
+        let message = FromVoter::State {
+            promised: Ballot::default(),
+            accepted: None,
+            live,
+            peer_voter: None,
+        };
         for from in VOTERS {
             cluster.input(B, Input::Voter { from, message });
         }
-        assert_eq!(forgotten(&cluster, B), !gate_is_there, "no gate needs to be started");
+        assert_eq!(
+            forgotten(&cluster, B),
+            !gate_is_there,
+            "no gate needs to be started"
+        );
         if !gate_is_there {
             gate_comes(&mut cluster, B); // it was on its way
         }
-        assert_eq!(cluster.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
-        assert!(!cluster.status(B).expects && !has_asked(&cluster), "no operator requested it");
+        assert_eq!(
+            cluster
+                .last_answer()
+                .map(|(node, _, verdict)| (node, verdict)),
+            Some((B, Verdict::Lost))
+        );
+        assert!(
+            !cluster.status(B).expects && !has_asked(&cluster),
+            "no operator requested it"
+        );
     }
 }
 
@@ -329,20 +479,29 @@ fn an_operators_gate_is_there_already_when_the_lease_of_a_dead_holder_ends() {
     cluster.partitioned.insert(A);
     gate_comes(&mut cluster, B);
     cluster.run(1500); // and no timer fires without end
-    assert_eq!((cluster.primary_node(), prepared(&cluster, B)), (Some(B), 0));
+    assert_eq!(
+        (cluster.primary_node(), prepared(&cluster, B)),
+        (Some(B), 0)
+    );
 }
 
 #[test]
 fn missed_renewals_are_logged_once() {
     for prepares in [true, false] {
-        let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| config.prepares = prepares);
+        let mut cluster =
+            VirtualCluster::new(&[A, B], &[A, B], |config| config.prepares = prepares);
         cluster.run(30_000);
         let cut = cluster.ms();
         cluster.partitioned.insert(A);
         cluster.run(5000);
-        let reported: Vec<_> =
-            cluster.events.iter().filter(|(.., event)| matches!(event, Event::Suspects { .. })).collect();
-        let [(B, at, Event::Suspects { holder: A, .. })] = reported.as_slice() else { panic!("{reported:?}") };
+        let reported: Vec<_> = cluster
+            .events
+            .iter()
+            .filter(|(.., event)| matches!(event, Event::Suspects { .. }))
+            .collect();
+        let [(B, at, Event::Suspects { holder: A, .. })] = reported.as_slice() else {
+            panic!("{reported:?}")
+        };
         assert!(cut < *at && Some(*at) < cluster.acquired(B));
     }
 }

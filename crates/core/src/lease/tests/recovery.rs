@@ -9,7 +9,10 @@ use crate::{Ballot, Epoch, NodeSet, Timetable};
 
 fn both_in_sync() -> VirtualCluster {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
-        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true });
+        config.data = Some(ReplicaState {
+            is_initial: config.me == A,
+            promotable: true,
+        });
     });
     cluster.run(2000);
     cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
@@ -37,17 +40,35 @@ fn h8_the_holder_repairs_a_restored_voter() {
     let snapshot = *cluster.voters[&VOTERS[2]].register();
     cluster.input(A, Input::InSync(NodeSet::only(A)));
     cluster.run(1000);
-    let restored = Voter::new(vec![A, B], Timetable::new(LEASE), snapshot, VolatileState::default(), None);
+    let restored = Voter::new(
+        vec![A, B],
+        Timetable::new(LEASE),
+        snapshot,
+        VolatileState::default(),
+        None,
+    );
     cluster.voters.insert(VOTERS[2], restored);
     cluster.run(500);
-    assert_eq!(cluster.voters[&VOTERS[2]].register().accepted.unwrap().1.copies.insync, NodeSet::only(A));
+    assert_eq!(
+        cluster.voters[&VOTERS[2]]
+            .register()
+            .accepted
+            .unwrap()
+            .1
+            .copies
+            .insync,
+        NodeSet::only(A)
+    );
 }
 
 #[test]
 fn a_survivor_that_returns_after_a_quorum_override_does_not_bring_back_the_old_in_sync_set() {
     let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
         config.epoch_floor = Epoch(1 << 32);
-        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true });
+        config.data = Some(ReplicaState {
+            is_initial: config.me == A,
+            promotable: true,
+        });
     });
     cluster.partitioned.insert(VOTERS[2]);
     cluster.run(4000);
@@ -58,14 +79,36 @@ fn a_survivor_that_returns_after_a_quorum_override_does_not_bring_back_the_old_i
     value.epoch = Epoch(7);
     value.holder = B;
     value.copies.insync = NodeSet::only(B);
-    let ballot = Ballot { counter: 1000, node: B, nonce: 0 };
-    let register = Register { promised: ballot, accepted: Some((ballot, value)) };
-    let survivor = Voter::new(vec![A, B], Timetable::new(LEASE), register, VolatileState::default(), None);
+    let ballot = Ballot {
+        counter: 1000,
+        node: B,
+        nonce: 0,
+    };
+    let register = Register {
+        promised: ballot,
+        accepted: Some((ballot, value)),
+    };
+    let survivor = Voter::new(
+        vec![A, B],
+        Timetable::new(LEASE),
+        register,
+        VolatileState::default(),
+        None,
+    );
     cluster.voters.insert(VOTERS[2], survivor);
     cluster.partitioned = [VOTERS[0]].into();
     cluster.run(4000);
     assert_eq!(cluster.primary_node(), Some(A));
-    assert_eq!(cluster.voters[&VOTERS[2]].register().accepted.unwrap().1.copies.insync, NodeSet::only(A));
+    assert_eq!(
+        cluster.voters[&VOTERS[2]]
+            .register()
+            .accepted
+            .unwrap()
+            .1
+            .copies
+            .insync,
+        NodeSet::only(A)
+    );
 }
 
 #[test]
@@ -93,13 +136,26 @@ fn a_pause_for_a_quorum_override_ends_only_with_a_later_resume() {
     let restart = |cluster: &mut VirtualCluster, node: crate::NodeId, pause: Pause| {
         let mut config = cluster.leases[&node].config.clone();
         config.epoch_floor = Epoch(1 << 32);
-        cluster.leases.insert(node, Lease::new(config, cluster.now, node.0, 90 + node.0).with_pause(pause));
+        cluster.leases.insert(
+            node,
+            Lease::new(config, cluster.now, node.0, 90 + node.0).with_pause(pause),
+        );
     };
     // A was off when the operator resumed, and B is unreachable during the override.
-    let outdated = Pause { version: 1, on: true };
+    let outdated = Pause {
+        version: 1,
+        on: true,
+    };
     let mut cluster = both_in_sync();
     restart(&mut cluster, A, outdated);
-    restart(&mut cluster, B, Pause { version: 2, on: false });
+    restart(
+        &mut cluster,
+        B,
+        Pause {
+            version: 2,
+            on: false,
+        },
+    );
     cluster.input(A, Input::Standby(true));
     cluster.input(B, Input::Standby(true));
     cluster.run(4000);
@@ -118,9 +174,21 @@ fn a_pause_for_a_quorum_override_ends_only_with_a_later_resume() {
 fn a_refused_handover_ballot_does_not_make_the_timer_spin() {
     let mut cluster = both_in_sync();
     cluster.gates = false;
-    let ballot = Ballot { counter: 1000, node: A, nonce: 0 };
+    let ballot = Ballot {
+        counter: 1000,
+        node: A,
+        nonce: 0,
+    };
     for voter in cluster.voters.values_mut() {
-        voter.handle(cluster.now, A, ToVoter::Prepare { ballot, park: false, fenced: None });
+        voter.handle(
+            cluster.now,
+            A,
+            ToVoter::Prepare {
+                ballot,
+                park: false,
+                fenced: None,
+            },
+        );
     }
     cluster.ask(A, Some(B));
     cluster.input(A, Input::InSync(NodeSet::only(A)));
@@ -135,13 +203,23 @@ fn f7_taking_an_idle_lock_does_not_fence_a_healthy_peer() {
             let devices = NodeSet::only(if config.me == A { B } else { A });
             config.automatic = false;
             config.voters = vec![A, B];
-            config.fence =
-                Some(FenceConfig { silence: LEASE / 4, delay: std::time::Duration::ZERO, votes: true, devices });
+            config.fence = Some(FenceConfig {
+                silence: LEASE / 4,
+                delay: std::time::Duration::ZERO,
+                votes: true,
+                devices,
+            });
         });
         cluster.run(idle);
         cluster.ask(A, None);
         cluster.run(500);
         assert_eq!(cluster.primary_node(), Some(A));
-        assert!(!cluster.commands.iter().any(|(.., command)| matches!(command, Command::Fence(_))), "after {idle} ms");
+        assert!(
+            !cluster
+                .commands
+                .iter()
+                .any(|(.., command)| matches!(command, Command::Fence(_))),
+            "after {idle} ms"
+        );
     }
 }

@@ -5,10 +5,13 @@ use crate::NodeId;
 use crate::lease::{Event, Input, StopReason};
 
 fn yielded(cluster: &VirtualCluster) -> Vec<(NodeId, StopReason)> {
-    let all = cluster.events.iter().filter_map(|(node, _, event)| match event {
-        Event::Yielding { why, .. } => Some((*node, *why)),
-        _ => None,
-    });
+    let all = cluster
+        .events
+        .iter()
+        .filter_map(|(node, _, event)| match event {
+            Event::Yielding { why, .. } => Some((*node, *why)),
+            _ => None,
+        });
     all.collect()
 }
 
@@ -18,10 +21,16 @@ fn the_role_goes_to_one_that_reaches_its_clients_and_stays_there() {
     cluster.run(3000);
     cluster.input(A, Input::Uplink(false));
     cluster.run(500);
-    assert_eq!((cluster.primary_node(), yielded(&cluster)), (Some(B), vec![(A, StopReason::UplinkLost { to: B })]));
+    assert_eq!(
+        (cluster.primary_node(), yielded(&cluster)),
+        (Some(B), vec![(A, StopReason::UplinkLost { to: B })])
+    );
     cluster.input(A, Input::Uplink(true));
     cluster.run(10_000);
-    assert_eq!((cluster.primary_node(), yielded(&cluster).len()), (Some(B), 1));
+    assert_eq!(
+        (cluster.primary_node(), yielded(&cluster).len()),
+        (Some(B), 1)
+    );
 }
 
 #[test]
@@ -33,7 +42,11 @@ fn shared_uplink_loss_neither_causes_nor_prevents_failover() {
         cluster.run(later);
         cluster.input(second, Input::Uplink(false));
         cluster.run(10_000);
-        assert_eq!((cluster.primary_node(), yielded(&cluster)), (Some(A), Vec::new()), "{first:?} noticed first");
+        assert_eq!(
+            (cluster.primary_node(), yielded(&cluster)),
+            (Some(A), Vec::new()),
+            "{first:?} noticed first"
+        );
         cluster.partitioned.insert(A);
         cluster.leases.remove(&A);
         cluster.run(3000);
@@ -53,7 +66,11 @@ fn a_hello_from_before_the_fault_causes_no_handover() {
         cluster.partitioned.remove(&B);
         cluster.run(1000);
         cluster.input(A, Input::Uplink(true));
-        assert_eq!((cluster.primary_node(), yielded(&cluster)), (Some(A), Vec::new()), "{offset}");
+        assert_eq!(
+            (cluster.primary_node(), yielded(&cluster)),
+            (Some(A), Vec::new()),
+            "{offset}"
+        );
     }
 }
 
@@ -64,10 +81,17 @@ fn not_while_paused_and_not_before_both_have_settled() {
     cluster.input(A, Input::Pause(true));
     cluster.input(A, Input::Uplink(false));
     cluster.run(10_000);
-    assert_eq!((cluster.primary_node(), yielded(&cluster)), (Some(A), Vec::new()));
+    assert_eq!(
+        (cluster.primary_node(), yielded(&cluster)),
+        (Some(A), Vec::new())
+    );
     cluster.input(A, Input::Pause(false));
     cluster.run(100);
-    assert_eq!(yielded(&cluster), Vec::new(), "B was not ready while everything was paused");
+    assert_eq!(
+        yielded(&cluster),
+        Vec::new(),
+        "B was not ready while everything was paused"
+    );
     cluster.run(4000);
     assert_eq!(cluster.primary_node(), Some(B));
     cluster.input(A, Input::Uplink(true));
