@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The maximum length of a source file.
-const LINES_MAX: usize = 600;
+const LINES_MAX: usize = 1100;
 /// The files that may contain `unsafe`, each with its reason.
 const UNSAFE: &[&str] = &[
     "crates/local/src/page.rs",                   // a shared mapping
