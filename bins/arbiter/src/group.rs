@@ -1,7 +1,6 @@
 //! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
 use crate::reports::CandidateReports;
-use crate::store::{RegisterError, RegisterFile, StoredRegister};
 use crate::volatile::{StateScope, VolatileStore};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
@@ -12,6 +11,7 @@ use hotspare_core::timetable::LEASE_MAX;
 use hotspare_core::voter::{Register, VolatileState, VoterCommand};
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
+use hotspare_voter::store::{RegisterError, RegisterFile, StoredRegister};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl GroupVoter {
         boot: u64,
         list_confirmed: bool,
     ) -> Result<GroupVoter, Failure> {
-        let owner = crate::store::owner(&me.name, &config.cluster);
+        let owner = hotspare_voter::store::owner(&me.name, &config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
         let list = identity::voter_list(config);
         let volatile = VolatileStore::new(

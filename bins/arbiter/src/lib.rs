@@ -13,12 +13,8 @@ mod group;
 mod quorum_disk;
 mod reports;
 mod resources;
-pub mod safeguards;
-mod store;
 mod volatile;
 pub mod witness;
-
-pub use quorum_disk::format::{DiskContent, DiskState, inspect_disk};
 
 use args::Args;
 use cluster::{ClusterVoter, Outgoing};
@@ -45,11 +41,11 @@ const STATE: &str = "/var/lib/hotspare-arbiter";
 pub fn main() -> ExitCode {
     run(
         |args: Args| match (&args.format_disk, &args.test_disk, &args.quorum_disk) {
-            (Some(device), ..) => quorum_disk::format::format_disk(
+            (Some(device), ..) => hotspare_voter::quorum_disk::format::format_disk(
                 device,
                 args.cluster.as_deref().unwrap_or_default(),
             ),
-            (_, Some(device), _) => quorum_disk::format::test_disk(device),
+            (_, Some(device), _) => hotspare_voter::quorum_disk::format::test_disk(device),
             (.., Some(name)) => quorum_disk::vote(name, &args),
             (None, None, None) => vote(&args),
         },

@@ -3,10 +3,6 @@
 //! It is separate from the arbiter because it needs `CAP_SYS_RAWIO` and blocks in I/O. It has no network access: the
 //! arbiter relays its messages to other voters.
 
-pub mod format;
-mod scsi;
-mod store;
-
 use crate::args::Args;
 use hotspare_config::{Config, Group, QuorumDisk};
 use hotspare_core::quorum_disk::{DiskMessage, DiskRequest, DiskVoter};
@@ -21,12 +17,12 @@ use hotspare_daemon::{
     Exit, Failure, active_config, atomic_file, clock, identity, journal, reload,
 };
 use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
+use hotspare_voter::quorum_disk::store::{ScsiStore, SectorStore};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use store::{ScsiStore, SectorStore};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The interval between attempts to open the device.

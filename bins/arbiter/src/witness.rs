@@ -7,7 +7,6 @@
 //! child when the configuration has changed or the child has exited.
 
 pub mod node;
-pub mod revisions;
 mod supervisor;
 
 use clap::Parser;

@@ -1,11 +1,11 @@
 //! Lets the stop commands of a service run after the lease was lost.
 
 use crate::args::Args;
-use crate::paths::open_file;
 use crate::seal;
 use crate::strays::{systemctl_on, unit_name};
 use hotspare_daemon::invocation::value;
 use hotspare_daemon::{Exit, Failure};
+use hotspare_local::gate_files::open_file;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

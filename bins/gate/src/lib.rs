@@ -15,10 +15,7 @@ mod addresses;
 mod args;
 mod cleanup;
 mod enter;
-pub mod foreign_mounts;
 mod guard;
-pub mod mount_point;
-pub mod paths;
 mod premount;
 mod prove;
 mod replica;
@@ -45,7 +42,6 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use slice::Slice;
 use std::process::ExitCode;
 use std::time::Duration;
-pub use strays::split_list;
 
 /// How long the gate waits for the lease client to start.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,9 +54,9 @@ pub fn main() -> ExitCode {
         Action::Prove => prove::after_exit(&args),
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
-        Action::Mounts => foreign_mounts::verify(&args.group, &args.mount),
-        Action::Unprotect => mount_point::suspend(),
-        Action::Protect => Ok(mount_point::resume()),
+        Action::Mounts => hotspare_daemon::foreign_mounts::verify(&args.group, &args.mount),
+        Action::Unprotect => hotspare_local::mount_point::suspend(),
+        Action::Protect => Ok(hotspare_local::mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),
         Action::AwaitProof => cleanup::await_proof(&args),
         Action::Demote => replica::stop(&args),
@@ -141,8 +137,8 @@ fn call_lease_client(ask: &ControlRequest) -> Result<Exit, Failure> {
 
 fn guard(args: &Args) -> Result<Exit, Failure> {
     let _ = std::fs::create_dir_all(hotspare_local::GATES);
-    let _ = std::fs::remove_file(paths::open_file(&args.group));
-    let _ = std::fs::remove_file(paths::file(&args.group, "proof"));
+    let _ = std::fs::remove_file(hotspare_local::gate_files::open_file(&args.group));
+    let _ = std::fs::remove_file(hotspare_local::gate_files::file(&args.group, "proof"));
     let signals = signals()?;
     let timer =
         Timer::new().map_err(Exit::OsErr.context("cannot create a CLOCK_BOOTTIME timer"))?;
@@ -175,7 +171,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let page = PageReader::open(&hotspare_local::page::path(&args.group))
         .map_err(|error| Failure::new(Exit::OsErr, error))?;
     let slice = replica::cover(
-        slice.with_external_cgroups(paths::external_cgroups(&args.group)),
+        slice.with_external_cgroups(hotspare_local::gate_files::external_cgroups(&args.group)),
         args,
     );
     let incarnation_id = term.value.incarnation;
@@ -183,7 +179,10 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         boot: incarnation_id.boot.to_string(),
         nonce: incarnation_id.nonce.to_string(),
     };
-    prove::write(&paths::file(&args.group, "claim"), &incarnation_id)?;
+    prove::write(
+        &hotspare_local::gate_files::file(&args.group, "claim"),
+        &incarnation_id,
+    )?;
     if let Err(error) = prove::save_config(args) {
         eprintln!(
             "cannot keep a copy of {}: {error}, proceeding",
@@ -216,7 +215,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         &format!("open, epoch {epoch}"),
         &term,
     );
-    let gate_file = GateFile::open(&paths::open_file(&args.group))
+    let gate_file = GateFile::open(&hotspare_local::gate_files::open_file(&args.group))
         .map_err(Exit::CantCreate.context("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
     match Guard::new(

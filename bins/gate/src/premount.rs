@@ -1,8 +1,8 @@
 //! Prepares a mount: protects the mount point, waits for the device, and checks the file system.
 
 use crate::args::Args;
-use crate::mount_point;
 use hotspare_daemon::{Exit, Failure, clock, shell_quote};
+use hotspare_local::mount_point;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;

@@ -5,7 +5,6 @@
 
 use crate::addresses::Addresses;
 use crate::args::Args;
-use crate::paths::{self, file, open_file};
 use crate::slice::Slice;
 use crate::{replica, seal};
 use hotspare_core::Timetable;
@@ -14,6 +13,7 @@ use hotspare_daemon::reset::reboot;
 use hotspare_daemon::{
     Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify,
 };
+use hotspare_local::gate_files::{self, file, open_file};
 use hotspare_local::page::PageReader;
 use hotspare_local::{
     Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof,
@@ -91,7 +91,7 @@ fn digest() -> Option<String> {
 /// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here. If
 /// the generator of an earlier release has left no copy, the active configuration is assumed.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
-    let source = paths::unit_source(Path::new(paths::GENERATED), &args.group);
+    let source = gate_files::unit_source(Path::new(gate_files::GENERATED), &args.group);
     let text = hotspare_config::read(&source)
         .or_else(|_| active_config::text(&args.config, digest().as_deref()))?;
     let mut sources = active_config::last_good_paths(&args.config)
@@ -174,7 +174,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
     }
     seal::seal(slice);
     let mut slice = replica::cover(
-        Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
+        Slice::new(slice).with_external_cgroups(gate_files::external_cgroups(group)),
         args,
     );
     let mut addresses =
@@ -222,7 +222,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
         }
         std::thread::sleep(Duration::from_millis(1));
     }
-    let _ = std::fs::remove_file(paths::external_cgroups(group));
+    let _ = std::fs::remove_file(gate_files::external_cgroups(group));
     request_reload_if_stale(args);
     // Without a claim, either an earlier run completed the proof or no gate ever started. A lease that the page shows as
     // held then belongs to the next gate and must not be released.

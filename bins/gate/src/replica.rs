@@ -4,10 +4,10 @@
 //! names that slice as one of the group's cgroups. Without the file, the gate and the proof leave the unit alone.
 
 use crate::args::Args;
-use crate::paths::{file, open_file};
 use crate::slice::Slice;
 use hotspare_config::Group;
 use hotspare_daemon::{Exit, Failure, atomic_file, cgroup, child};
+use hotspare_local::gate_files::{file, open_file};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;

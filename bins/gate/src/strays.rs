@@ -4,11 +4,12 @@
 //! - If the gate is closed, they are stopped and their remaining processes are killed.
 //! - If the gate is open, their cgroups are first registered with the gate, and then they are restarted in the slice.
 
-use crate::paths::{external_cgroups, file, open_file};
 use crate::slice::LIST_MAX;
 use hotspare_daemon::invocation::value;
 use hotspare_daemon::{Exit, Failure, Priority, atomic_file, cgroup, clock, journal, message_id};
+use hotspare_local::gate_files::{external_cgroups, file, open_file};
 use hotspare_local::strays;
+use hotspare_units::text::split_list;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -101,31 +102,6 @@ impl Unit {
         now.filter(|directory| own(directory))
             .or(next.filter(|directory| own(directory)))
     }
-}
-
-/// Splits a list from `systemctl show`, which quotes items with special characters, such as escaped unit names and paths
-/// with spaces.
-pub fn split_list(list: &str) -> impl Iterator<Item = String> {
-    let mut rest = list.chars();
-    std::iter::from_fn(move || {
-        let first = rest.find(|next| !next.is_whitespace())?;
-        if first != '"' {
-            return Some(
-                std::iter::once(first)
-                    .chain(rest.by_ref().take_while(|next| !next.is_whitespace()))
-                    .collect(),
-            );
-        }
-        let mut item = String::new();
-        while let Some(next) = rest.next().filter(|next| *next != '"') {
-            item.extend(if next == '\\' {
-                rest.next()
-            } else {
-                Some(next)
-            });
-        }
-        Some(item)
-    })
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {

@@ -8,37 +8,18 @@
 extern crate hotspare_daemon;
 
 mod args;
-mod cleanup;
-#[cfg(test)]
-mod escaping_tests;
-pub mod former;
-mod fragments;
-pub mod hostname;
-pub mod membership;
-pub mod mounts;
-mod names;
-mod node;
-mod probes;
-mod replica;
-mod routing;
 mod source;
-mod stack;
-mod storage;
-pub mod text;
-mod timers;
-pub mod unit_files;
-mod units;
 
 use args::Args;
-use fragments::Files;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::active_config::{self, ActiveConfig};
 use hotspare_daemon::{Exit, Failure, Priority, atomic_file, identity, message_id, run};
+use hotspare_units::fragments::Files;
+use hotspare_units::group::ConfigSource;
 use source::ConfigLoader;
 use std::path::Path;
 use std::process::ExitCode;
 use std::rc::Rc;
-use units::ConfigSource;
 
 /// Runs the generator.
 #[must_use]
@@ -74,7 +55,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     let others: Vec<&Group> = others
         .filter(|group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name))
         .collect();
-    let members = membership::gated(
+    let members = hotspare_units::membership::gated(
         &held
             .iter()
             .map(|(group, _)| group)
@@ -84,15 +65,23 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
 
     let mut files = Files::new();
     let mut sources: Vec<(&str, &Config)> = Vec::new();
-    let unit_files = unit_files::UnitFiles::system();
+    let unit_files = hotspare_units::unit_files::UnitFiles::system();
     for group in held
         .iter()
         .map(|(group, _)| group)
         .chain(others.iter().copied().filter(|_| me.is_some()))
     {
-        files.extend(cleanup::render(group, &members[&group.name], &unit_files));
-        files.extend(hostname::render(group, &members[&group.name], &unit_files));
-        files.extend([units::render_resources(group)]);
+        files.extend(hotspare_units::cleanup::render(
+            group,
+            &members[&group.name],
+            &unit_files,
+        ));
+        files.extend(hotspare_units::hostname::render(
+            group,
+            &members[&group.name],
+            &unit_files,
+        ));
+        files.extend([hotspare_units::group::render_resources(group)]);
     }
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     if let (Some(found), Some(me)) = (&found, me) {
@@ -101,31 +90,40 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
             fallback: found.file != args.config,
         };
         for group in others {
-            files.extend(units::render_group(
+            files.extend(hotspare_units::group::render_group(
                 &group.on(&me.name),
                 &members[&group.name],
                 origin,
             ));
             sources.push((group.name.as_str(), &found.config));
         }
-        files.extend(node::fence_drop_ins(&found.config, &me.name));
-        files.extend(node::disk_heartbeat_drop_ins(&found.config, &me.name));
-        files.extend(node::daemon_drop_ins(
+        files.extend(hotspare_units::node::fence_drop_ins(
+            &found.config,
+            &me.name,
+        ));
+        files.extend(hotspare_units::node::disk_heartbeat_drop_ins(
+            &found.config,
+            &me.name,
+        ));
+        files.extend(hotspare_units::node::daemon_drop_ins(
             Some((&found.config, &me.name)),
             votes_elsewhere,
         ));
     } else {
-        others
-            .iter()
-            .for_each(|group| files.extend(units::render_blocked(group, &members[&group.name])));
-        files.extend(node::daemon_drop_ins(None, votes_elsewhere));
+        others.iter().for_each(|group| {
+            files.extend(hotspare_units::group::render_blocked(
+                group,
+                &members[&group.name],
+            ))
+        });
+        files.extend(hotspare_units::node::daemon_drop_ins(None, votes_elsewhere));
     }
     // These come last, so that a unit that moves to another group stays behind the gate that started it.
     for (group, config) in &held {
         sources.push((group.name.as_str(), Rc::as_ref(config)));
         let me = identity::this_node(config, args.node.as_deref());
         let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
-        files.extend(units::render_group(
+        files.extend(hotspare_units::group::render_group(
             &group,
             &members[&group.name],
             ConfigSource {
@@ -135,7 +133,12 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         ));
     }
     if let (Some(found), Some(me)) = (&found, me) {
-        files.extend(former::render(&found.config, &me.name, &files, &unit_files));
+        files.extend(hotspare_units::former::render(
+            &found.config,
+            &me.name,
+            &files,
+            &unit_files,
+        ));
     }
     write(&args.normal, &files)?;
     for (group, config) in sources {

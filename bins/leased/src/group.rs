@@ -18,7 +18,6 @@ mod status;
 mod strays;
 mod supervision;
 
-pub use pin::has_stored_promise;
 pub use resources::RunningGroup;
 pub use status::add_forecasts;
 

@@ -46,7 +46,6 @@ mod voter_budgets;
 use args::Args;
 use daemon::Daemon;
 use daemon::main_loop::{Shutdown, serve};
-pub use group::has_stored_promise;
 use hotspare_daemon::reload::reexec;
 use hotspare_daemon::{Exit, identity, journal, run, say};
 use std::process::ExitCode;

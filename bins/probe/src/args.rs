@@ -1,6 +1,5 @@
-use clap::{Parser, Subcommand};
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use clap::Parser;
+use hotspare_prober::check::Kind;
 use std::time::Duration;
 
 /// Run a periodic health check.
@@ -37,45 +36,6 @@ pub struct Args {
     pub once: bool,
     #[command(subcommand)]
     pub kind: Kind,
-}
-
-/// The type and target of a check.
-#[derive(Clone, Debug, Subcommand)]
-pub enum Kind {
-    /// Send an ICMP echo request and expect a reply (requires CAP_NET_RAW).
-    Ping {
-        #[arg(value_name = "ADDRESS")]
-        address: std::net::IpAddr,
-    },
-    /// Send an HTTP or HTTPS GET request and expect a status from 200 to 399.
-    ///
-    /// Redirects are not followed, and certificates are not verified.
-    Http {
-        #[arg(value_name = "URL")]
-        url: String,
-    },
-    /// Open a TCP connection.
-    Tcp {
-        #[arg(value_name = "ADDRESS:PORT", value_parser = parse_socket_address)]
-        address: SocketAddr,
-    },
-    /// Run a program and expect exit status 0. On timeout, it is killed along with its children.
-    Exec {
-        #[arg(value_name = "PROGRAM")]
-        program: PathBuf,
-        #[arg(
-            value_name = "ARGUMENT",
-            trailing_var_arg = true,
-            allow_hyphen_values = true
-        )]
-        arguments: Vec<String>,
-    },
-}
-
-fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| {
-        "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into()
-    })
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {

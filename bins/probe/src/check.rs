@@ -1,10 +1,11 @@
 //! A `check` that every candidate must pass, reported to the lease client.
 
 use crate::args::Args;
-use crate::{ask, describe};
+use crate::describe;
 use hotspare_core::probe::ProbeCounter;
 use hotspare_daemon::{Exit, Failure, notify};
 use hotspare_local::{Client, ControlReply, ControlRequest, wait_readable};
+use hotspare_prober::check::ask;
 use std::time::{Duration, Instant};
 
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);

@@ -5,18 +5,13 @@
 
 mod args;
 mod check;
-mod ping;
 mod uplink;
 
 use args::Args;
-pub use args::Kind;
 use hotspare_core::probe::{ProbeCounter, Verdict};
-use hotspare_daemon::child::{is_still_blocked, spawn_within, wait_or_abandon};
 use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, notify, record, run};
-use std::net::TcpStream;
-use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use hotspare_prober::check::{Kind, ask};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Check interval until the service is first healthy, so that a failover does not wait for a full interval.
@@ -118,61 +113,5 @@ fn describe(kind: &Kind) -> String {
         Kind::Http { url } => format!("http {url}"),
         Kind::Tcp { address } => format!("tcp {address}"),
         Kind::Exec { program, .. } => format!("exec {}", program.display()),
-    }
-}
-
-/// Runs one check.
-///
-/// # Errors
-/// Returns the reason why the check failed.
-pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
-    match kind {
-        Kind::Ping { address } => ping::ping(*address, timeout),
-        Kind::Http { url } => {
-            // The certificate is not verified. It rarely names the local address, and if it has expired,
-            // it has done so on every node, so that a failover would only take the service down.
-            let tls = ureq::tls::TlsConfig::builder()
-                .disable_verification(true)
-                .build();
-            #[allow(deprecated)]
-            // The ring provider lacks post-quantum key exchange, which a probe does not need.
-            let _ = rustls::crypto::ring::default_provider().install_default(); // Fails if already installed.
-            let config = ureq::Agent::config_builder()
-                .tls_config(tls)
-                .timeout_global(Some(timeout))
-                .max_redirects(0)
-                .build();
-            let agent = ureq::Agent::new_with_config(config);
-            agent
-                .get(url)
-                .call()
-                .map(|_| ())
-                .map_err(|error| error.to_string())
-        }
-        Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
-            .map(|_| ())
-            .map_err(|error| error.to_string()),
-        Kind::Exec { program, arguments } => {
-            let mut command = Command::new(program);
-            command
-                .args(arguments)
-                .stdin(Stdio::null())
-                .process_group(0);
-            exec(program, command, timeout)
-        }
-    }
-}
-
-fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
-    if is_still_blocked(program, timeout) {
-        return Err("an earlier run timed out and cannot be killed".into());
-    }
-    let child = spawn_within(command, timeout)
-        .map_err(|error| format!("cannot run the program: {error}"))?;
-    match wait_or_abandon(program, child, timeout) {
-        Ok(Some(status)) if status.success() => Ok(()),
-        Ok(Some(status)) => Err(status.to_string()),
-        Ok(None) => Err(format!("timed out after {} ms", timeout.as_millis())),
-        Err(error) => Err(format!("cannot wait for the program: {error}")),
     }
 }

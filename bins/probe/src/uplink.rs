@@ -1,10 +1,11 @@
 //! The uplink check, which runs on every candidate and reports its result to the lease client.
 
 use crate::args::Args;
-use crate::{ask, describe};
+use crate::describe;
 use hotspare_core::probe::{ProbeCounter, Verdict};
 use hotspare_daemon::{Exit, Failure, notify};
 use hotspare_local::{Client, ControlError, ControlRequest};
+use hotspare_prober::check::ask;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 

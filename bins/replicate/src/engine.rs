@@ -24,7 +24,6 @@ mod report;
 mod requests;
 
 use crate::backoff;
-use crate::buffer::{Buffer, Shared};
 use crate::control::{self, EngineReply};
 use crate::net::clients::{Clients, Segment};
 use crate::net::events::EngineEvent;
@@ -34,8 +33,9 @@ use crate::net::peer::PeerConnection;
 use crate::net::sockets::{Poll, WAKER};
 use crate::storage::crash_record::CrashRecord;
 use crate::storage::disk::{Disk, RING};
-use crate::storage::job::Job;
 use buffers::Buffers;
+use hotspare_backing::buffer::{Buffer, Shared};
+use hotspare_backing::job::Job;
 use hotspare_config::Config;
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet, Timestamp};
 use hotspare_daemon::{clock, notify};

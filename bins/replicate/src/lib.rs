@@ -10,7 +10,6 @@ extern crate hotspare_daemon;
 
 mod args;
 mod backoff;
-mod buffer;
 mod commands;
 mod control;
 mod control_client;
@@ -22,10 +21,10 @@ mod stack;
 mod storage;
 mod tools;
 
-pub use storage::offline;
-
 use args::{Action, Args};
 use engine::{Engine, bus, leased};
+use hotspare_backing::backing::Backing;
+use hotspare_backing::{DISK_TIMEOUT, fingerprint, length};
 use hotspare_config::{Config, Group, Node, Volume as VolumeSpec};
 use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, Failure, block, clock, identity, journal, notify, run};
@@ -40,9 +39,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-use storage::backing::Backing;
 use storage::crash_record::CrashRecord;
-use storage::{adopt, create, disk, fingerprint, length, local_backing, udev};
+use storage::{adopt, create, disk, local_backing, udev};
 
 // The reserved memory must hold a full ublk queue.
 const _: () = assert!(
@@ -53,9 +51,6 @@ const _: () = assert!(
 const GRACE: Duration = Duration::from_secs(2);
 /// How long a new primary waits for the previous primary's replica.
 const TAKEOVER_GRACE: Duration = Duration::from_millis(500);
-/// How long a disk may stall. Disks retry for many seconds before they report an error, which is not worth waiting for
-/// while another replica is in sync.
-pub const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_EVERY: Duration = Duration::from_secs(1);
 /// Extents that are idle this long lose their write-intent mark and need no resync after a crash.
 const COOL_AFTER: Duration = Duration::from_secs(5);

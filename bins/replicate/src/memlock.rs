@@ -64,7 +64,7 @@ fn prefault_heap(times: usize) {
 #[cfg(target_env = "gnu")]
 mod tests {
     use super::*;
-    use crate::buffer::Buffer;
+    use hotspare_backing::buffer::Buffer;
     use nix::sys::resource::{UsageWho, getrusage};
 
     #[test]

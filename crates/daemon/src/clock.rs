@@ -5,6 +5,7 @@ use nix::libc;
 use nix::sys::time::{TimeSpec, TimeValLike};
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 use std::time::Duration;
+use std::time::UNIX_EPOCH;
 
 /// Reads both clocks that the lease protocol uses.
 #[must_use]
@@ -85,4 +86,8 @@ pub fn started() -> Option<Duration> {
 pub fn seed() -> u64 {
     let key = hotspare_wire::Key::generate().0;
     u64::from_ne_bytes(*key.first_chunk().expect("a key has 32 bytes"))
+}
+
+pub fn unix_time() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
 }

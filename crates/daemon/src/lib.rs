@@ -2,6 +2,7 @@
 
 #[macro_use]
 mod print;
+pub mod foreign_mounts;
 
 pub mod active_config;
 pub mod alarm;

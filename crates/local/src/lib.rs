@@ -6,10 +6,13 @@
 pub mod calls;
 mod client;
 pub mod data_change;
+pub mod gate_files;
 pub mod health;
 pub mod listener;
+pub mod mount_point;
 pub mod moves;
 pub mod page;
+pub mod pin_file;
 pub mod reachability;
 pub mod replica;
 pub mod status;

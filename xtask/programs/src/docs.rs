@@ -17,7 +17,7 @@ programs!(
     gate "../../../bins/gate/src/args.rs",
     generator "../../../bins/generator/src/args.rs",
     heartbeat "../../../bins/heartbeat/src/args.rs",
-    hotspare "../../../bins/hotspare/src/args.rs",
+    hotspare "../../../crates/ui/src/args.rs",
     lease "../../../bins/lease/src/args.rs",
     leased "../../../bins/leased/src/args.rs",
     probe "../../../bins/probe/src/args.rs",

@@ -1,13 +1,15 @@
 //! `hotspare node` on a standalone witness: the requests of `remote/protocol.rs` that concern a voter.
 
-use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, revisions, status};
-use crate::safeguards::{register_refusals, voter_refusals};
+use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, status};
 use hotspare_config::{Config, PATH};
 use hotspare_core::joining::JoinStage;
+use hotspare_daemon::clock::unix_time;
 use hotspare_daemon::clusters::{self, ClusterSelector};
 use hotspare_daemon::{Exit, Failure, atomic_file, identity, say};
 use hotspare_local::status::voter::{self, ClusterStatus, VotingState};
 use hotspare_local::{ControlError, OTHER_VOTERS};
+use hotspare_protocol::revisions;
+use hotspare_voter::safeguards::{register_refusals, voter_refusals};
 use hotspare_wire::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +17,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// The maximum size of a request, which may contain a JSON-encoded configuration.
 const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
@@ -396,10 +398,6 @@ fn leave(file: &Path) -> Result<(), Failure> {
         .ok_or_else(|| timed_out("stop"))?;
     remove(&revisions::path(file), std::fs::remove_file)?;
     remove(&Path::new(STATE).join(&cluster), std::fs::remove_dir_all)
-}
-
-pub(super) fn unix_time() -> u64 {
-    UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
 }
 
 /// Returns the reply to [`Request::Facts`].

@@ -8,9 +8,10 @@ use hotspare_core::lease::{Input, PhaseName, PinRecord, TakeoverRefusal};
 use hotspare_core::message::Pin;
 use hotspare_core::{Epoch, NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, atomic_file, clock};
+use hotspare_local::pin_file::{encode, read};
 use hotspare_local::{ControlReply, PinSummary};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
@@ -84,60 +85,6 @@ impl PinFile {
             u64::MAX
         }
     }
-}
-
-fn encode(PinRecord { pin, wish, relied }: PinRecord) -> String {
-    let relied = relied.map_or("-".into(), |digest| digest.to_string());
-    format!(
-        "{} {} {} {wish} {relied}\n",
-        pin.epoch.0, pin.version, pin.holder.0
-    )
-}
-
-fn decode(text: &str) -> Option<PinRecord> {
-    let words: Vec<&str> = text.strip_suffix('\n')?.split(' ').collect();
-    let [epoch, version, holder, wish, relied, ..] = words.as_slice() else {
-        return None;
-    };
-    let number = |word: &str| word.parse::<u64>().ok();
-    let pin = Pin {
-        epoch: Epoch(number(epoch)?),
-        version: number(version)?,
-        holder: NodeId(number(holder)?),
-    };
-    let relied = if *relied == "-" {
-        None
-    } else {
-        Some(number(relied)?)
-    };
-    Some(PinRecord {
-        pin,
-        wish: number(wish)?,
-        relied,
-    })
-}
-
-fn read(path: &Path) -> io::Result<PinRecord> {
-    match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(PinRecord::default()),
-        text => {
-            decode(&text?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "invalid content"))
-        }
-    }
-}
-
-/// Returns whether `GROUP.pin` in `directory` would bind the lease client when it starts with `config`.
-///
-/// # Errors
-/// Fails if the file exists but cannot be read.
-pub fn has_stored_promise(directory: &Path, config: &Config, group: &str) -> io::Result<bool> {
-    let pin = read(&directory.join(format!("{group}.pin")))?.pin;
-    let is_voter = config
-        .voters
-        .iter()
-        .any(|name| NodeId::from_name(name) == pin.holder);
-    // `hotspare force --lost` ends the promise to a lost node (P6).
-    Ok(pin.is_promise() && (is_voter || pin.epoch > config.epoch_floor()))
 }
 
 impl GroupDriver {

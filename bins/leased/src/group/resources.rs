@@ -220,7 +220,7 @@ impl GroupDriver {
                 return members.chain(request).collect();
             }
             ResourceMessage::Reserved(resource) => {
-                drop(self.coverage.announced.insert(voter, resource))
+                self.coverage.announced.insert(voter, resource);
             }
             _ => {}
         }

@@ -1,9 +1,9 @@
 //! Lets the relay serve an NBD socket.
 
 use super::request::{Client, Payload, REPLY_HEADER_LEN, RawRequest, handle, set_handle};
-use crate::buffer::{Buffer, Shared};
 use crate::net::connection::Connection;
 use crate::net::sockets::Poll;
+use hotspare_backing::buffer::{Buffer, Shared};
 use std::io;
 
 impl Client for Connection {

@@ -6,17 +6,16 @@
 //! ```
 
 use super::request::{Client, Payload, READ, REPLY_HEADER_LEN, RawRequest, WRITE, handle};
-use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::{HEADER_LEN, NO_HOLE, REQUEST_MAGIC, protocol_error};
 use crate::net::sockets::Poll;
+use hotspare_backing::buffer::{Buffer, Shared};
 use io_uring::types::Fd;
 use io_uring::{IoUring, opcode};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::ptr;
+use std::{io, ptr};
 
 /// The queue depth.
 pub const DEPTH: u16 = 128;

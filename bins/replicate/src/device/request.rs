@@ -1,8 +1,8 @@
 //! The relay's request types and its client interface.
 
-use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::HEADER_LEN;
 use crate::net::sockets::{Poll, RecvBuffer, read_some};
+use hotspare_backing::buffer::{Buffer, Shared};
 use std::io;
 use std::os::unix::net::UnixStream;
 

@@ -1,8 +1,8 @@
 //! The data in flight. The state machine never sees data, and refers to it by [`BufferId`].
 
 use super::ids::{PayloadId, RequestTag, SessionId, TaskId};
-use crate::buffer::Shared;
 use crate::net::clients::Segment;
+use hotspare_backing::buffer::Shared;
 use hotspare_volume::BufferId;
 use std::collections::BTreeMap;
 

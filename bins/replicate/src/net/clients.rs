@@ -1,11 +1,11 @@
 //! The engine's NBD clients after the handshake. Requests are split into segments and answered when all segments have
 //! completed. Everything runs in the engine's loop.
 
-use crate::buffer::{Buffer, Shared};
 use crate::net::connection::{Connection, Incoming};
 use crate::net::lending;
 use crate::net::nbd::{self, CONNECTIONS_MAX, RequestHeader, protocol_error};
 use crate::net::sockets::Poll;
+use hotspare_backing::buffer::{Buffer, Shared};
 use hotspare_volume::{Op, Range, WriteKind};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

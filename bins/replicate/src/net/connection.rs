@@ -4,10 +4,10 @@
 //! socket and the log sends the remaining replies and gets the unanswered requests again. The client notices only a
 //! pause.
 
-use crate::buffer::Shared;
 use crate::net::nbd::{self, HEADER_LEN, REQUEST_MAGIC, RequestHeader};
 use crate::net::request_log::{self, Positions, RequestLog};
 use crate::net::sockets::{Interest, Poll, Registration};
+use hotspare_backing::buffer::Shared;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;

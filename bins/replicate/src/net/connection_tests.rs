@@ -1,6 +1,6 @@
 use super::*;
-use crate::buffer::Buffer;
 use crate::net::nbd::testing::request;
+use hotspare_backing::buffer::Buffer;
 use hotspare_core::rng::Rng;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{ForkResult, Pid, fork};

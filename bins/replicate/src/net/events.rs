@@ -1,9 +1,9 @@
 //! Events that other threads send to the engine's loop.
 
-use crate::buffer::Shared;
 use crate::control::{EngineReply, EngineRequest};
 use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
+use hotspare_backing::buffer::Shared;
 use hotspare_core::NodeId;
 use std::os::unix::net::UnixStream;
 use tokio::sync::mpsc::Sender as ReplySender;

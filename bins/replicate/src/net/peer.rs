@@ -1,8 +1,8 @@
 //! An established, encrypted connection to a peer replica.
 
-use crate::buffer::Shared;
 use crate::net::inbox::Inbox;
 use crate::net::sockets::{Interest, Poll, SendQueue};
+use hotspare_backing::buffer::Shared;
 use hotspare_core::Checkpoint;
 use hotspare_volume::codec::{
     Message, decode, encode_to_primary, encode_to_replica, encode_without_checksums,

@@ -1,7 +1,7 @@
 //! Buffers for non-blocking sockets, and the epoll wrapper of the event loops.
 
-use crate::buffer::Shared;
 use crate::net::busy_poll::BusyPoll;
+use hotspare_backing::buffer::Shared;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::Cell;
@@ -402,7 +402,7 @@ impl Poll {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::buffer::Buffer;
+    use hotspare_backing::buffer::Buffer;
     use std::os::unix::net::UnixStream;
 
     #[test]

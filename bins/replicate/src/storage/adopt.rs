@@ -1,8 +1,9 @@
 //! Follows the renaming of a volume. The metadata holds only a hash of the old name, but this node's state files are
 //! named after it, so the replica can be recognised and kept.
 
-use crate::storage::backing::Backing;
-use crate::{control, storage::length};
+use crate::control;
+use hotspare_backing::backing::Backing;
+use hotspare_backing::length;
 use hotspare_config::{Config, Volume};
 use hotspare_volume::Superblock;
 use std::io;
@@ -85,7 +86,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let backing =
-            Backing::open(&crate::storage::backing::internal_metadata(file.path())).unwrap();
+            Backing::open(&hotspare_backing::backing::internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); layout::PEERS_MAX];
         peers[0] = NodeId(7);
         let config = Config::parse(
@@ -100,7 +101,7 @@ mod tests {
         );
         let first = layout::page(1, 0, 0, page);
         let mut content =
-            crate::storage::create::new_superblock(&backing, 1, NodeId(3), peers, true);
+            hotspare_backing::offline::new_superblock(&backing, 1, NodeId(3), peers, true);
         backing
             .write_meta(
                 layout::page_at(&content.geometry(backing.capacity), 0, 0),

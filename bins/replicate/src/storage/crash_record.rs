@@ -5,9 +5,9 @@
 //! ```
 //! It is mapped, so that an update needs no system call and survives the process.
 
-use crate::storage::backing::Backing;
-use crate::storage::fingerprint;
 use blake2::{Blake2s256, Digest};
+use hotspare_backing::backing::Backing;
+use hotspare_backing::fingerprint;
 use hotspare_volume::recovery::{RECORD_VERSION, RECORD_WORDS};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use rustix::mm::{MapFlags, ProtFlags, mmap};
@@ -100,7 +100,7 @@ impl CrashRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::internal_metadata;
+    use hotspare_backing::backing::internal_metadata;
 
     #[test]
     fn a_record_is_returned_once_and_only_for_the_same_backing() {

@@ -6,14 +6,16 @@
 mod blank;
 mod existing;
 mod sectors;
-pub mod signatures;
 
 pub use blank::{create_if_blank, has_metadata};
 
-use crate::storage::backing::Backing;
-use crate::storage::{length, local_backing};
+use crate::storage::local_backing;
 use crate::tools::make_file_system;
 use existing::{ExistingReplica, VoterRecord};
+use hotspare_backing::backing::Backing;
+use hotspare_backing::length;
+use hotspare_backing::offline::new_superblock;
+use hotspare_backing::signatures::Signature;
 use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Checkpoint, Epoch, NodeId};
 use hotspare_daemon::{Exit, Failure, say};
@@ -21,7 +23,6 @@ use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, MetadataError, PEERS_MAX};
 use hotspare_volume::{Range, SectorSizes, Superblock};
-use signatures::Signature;
 use std::io;
 
 /// The `--destroy` keyword for what may be the only up-to-date replica.
@@ -82,12 +83,14 @@ pub fn create(
         check_first_after_disk_loss(&shown, volume, me, options, &record.copies)?;
     }
     check_existing_replica(&shown, volume, me, options, &existing, &backing, &record)?;
-    let found = signatures::scan(&place.path)?;
+    let found = hotspare_backing::signatures::scan(&place.path)?;
     backing.capacity = backing.capacity_of(backing.total);
     let head = backing
         .read(Range {
             at: 0,
-            len: backing.capacity.min(signatures::PROBE_LEN),
+            len: backing
+                .capacity
+                .min(hotspare_backing::signatures::PROBE_LEN),
         })
         .map_err(unread())?;
     let destroyed = check_signatures(&shown, options, &existing, &found, head.bytes(), &backing)?;
@@ -118,7 +121,7 @@ pub fn create(
         let size = backing.capacity;
         drop(backing); // wipefs and mkfs need exclusive access
         if !destroyed.is_empty() {
-            signatures::erase(&place.path, &destroyed)?;
+            hotspare_backing::signatures::erase(&place.path, &destroyed)?;
         }
         match options.format {
             Some(kind) if volume.stack.has_devices() => {
@@ -187,33 +190,6 @@ pub fn initial_sync_advice(volume: &str) -> String {
         "If no node has the data yet, run `hotspare volume create {volume} --first` on the node that should \
          provide it. If that node already has a replica, stop hotspare-replicate@{volume} and add --again."
     )
-}
-
-/// Returns the superblock of a new replica.
-pub fn new_superblock(
-    backing: &Backing,
-    volume: u64,
-    node: NodeId,
-    peers: [NodeId; PEERS_MAX],
-    whole: bool,
-) -> Superblock {
-    let size = backing.capacity;
-    let block = BLOCK;
-    let generation = 0;
-    let min_epoch = Epoch(0);
-    let past = History::default();
-    Superblock {
-        volume,
-        node,
-        peers,
-        size,
-        block,
-        generation,
-        min_epoch,
-        consistent: whole,
-        history: past,
-        sectors: None,
-    }
 }
 
 /// Writes the metadata of a new replica and returns its usable size. With `first`, the operator declares the data
@@ -360,7 +336,7 @@ fn check_signatures<'a>(
         let there = if found.is_empty() {
             "no known signature".into()
         } else {
-            signatures::describe(found)
+            hotspare_backing::signatures::describe(found)
         };
         let message = format!(
             "{shown} has no {kind} signature to destroy (found: {there})\nCheck that this is the right disk."
@@ -410,7 +386,7 @@ fn check_signatures<'a>(
     let message = format!(
         "{shown} contains data that would be overwritten: {}\nTo keep it as the volume's data, use --first without \
          --format. To discard it, add --destroy {}",
-        signatures::describe(missed),
+        hotspare_backing::signatures::describe(missed),
         kinds.join(",")
     );
     Err(Failure::new(Exit::CantCreate, message))
@@ -431,12 +407,15 @@ fn describe_plan(
     let there = match (existing, kept.as_slice()) {
         (ExistingReplica::None, []) => "the existing content (no known signature)".into(),
         (ExistingReplica::None, kept) => {
-            format!("the {}", signatures::describe(kept.iter().copied()))
+            format!(
+                "the {}",
+                hotspare_backing::signatures::describe(kept.iter().copied())
+            )
         }
         (_, []) => "the existing replica".into(),
         (_, kept) => format!(
             "the existing replica (with {})",
-            signatures::describe(kept.iter().copied())
+            hotspare_backing::signatures::describe(kept.iter().copied())
         ),
     };
     let mut line = match options.format {
@@ -453,7 +432,7 @@ fn describe_plan(
     if !destroyed.is_empty() {
         line = format!(
             "the {} is destroyed; {line}",
-            signatures::describe(destroyed.iter().copied())
+            hotspare_backing::signatures::describe(destroyed.iter().copied())
         );
     }
     line
@@ -632,7 +611,7 @@ pub fn add_new_peers(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::internal_metadata;
+    use hotspare_backing::backing::internal_metadata;
 
     #[test]
     fn abandon_applies_only_to_a_consistent_replica_of_that_generation() {
@@ -776,7 +755,7 @@ mod tests {
             .unwrap();
         make_file_system("ext4", &path, 8 << 20).unwrap();
         let head = std::fs::read(&path).unwrap();
-        let found = signatures::scan(&path).unwrap();
+        let found = hotspare_backing::signatures::scan(&path).unwrap();
         assert!(check_fits("x", &found[0], &head, 8 << 20).is_ok());
         let refused = check_fits("x", &found[0], &head, (8 << 20) - 1)
             .unwrap_err()

@@ -1,13 +1,13 @@
 //! Asynchronous disk I/O: io_uring where possible and a thread pool otherwise. Every job ends with an event for the
 //! engine.
 
-use crate::buffer::Shared;
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
-use crate::storage::backing::Backing;
-use crate::storage::job::Job;
-use crate::storage::ring::{Outcome, Ring};
 use blake2::{Blake2s256, Digest};
+use hotspare_backing::backing::Backing;
+use hotspare_backing::buffer::Shared;
+use hotspare_backing::job::Job;
+use hotspare_backing::ring::{Outcome, Ring};
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{HOLE, WriteKind};
 use std::io;

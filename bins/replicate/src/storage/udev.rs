@@ -1,8 +1,8 @@
 //! Identifies backing disks for udev (`units/udev/63-zz-hotspare-copies.rules`). A file system, partition table or LVM
 //! label on a backing belongs to the volume and must be hidden, or a mount by UUID would bypass replication.
 
-use crate::storage::backing::data_bytes;
-use crate::storage::length;
+use hotspare_backing::backing::data_bytes;
+use hotspare_backing::length;
 use hotspare_config::{BackingConfig, Config, Node, PATH, Volume};
 use hotspare_core::NodeId;
 use hotspare_daemon::{active_config, identity, say};
@@ -135,7 +135,7 @@ fn has_replica(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::{Backing, internal_metadata};
+    use hotspare_backing::backing::{Backing, internal_metadata};
     use hotspare_core::Epoch;
     use hotspare_volume::geometry::BLOCK;
     use hotspare_volume::{Superblock, layout};

@@ -1,9 +1,10 @@
 //! `create --if-blank`: idempotent creation for declarative deployments.
 
 use super::existing::query_record;
-use super::{CreateOptions, create, signatures};
-use crate::storage::backing::data_bytes;
-use crate::storage::{length, local_backing};
+use super::{CreateOptions, create};
+use crate::storage::local_backing;
+use hotspare_backing::backing::data_bytes;
+use hotspare_backing::{length, signatures};
 use hotspare_config::{BackingConfig, Group, Node, Volume};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_local::Client;

@@ -1,7 +1,7 @@
 //! Finds an existing replica on a backing and decides whether it is safe to overwrite.
 
-use crate::storage::backing::Backing;
-use crate::storage::external::ExternalMetadata;
+use hotspare_backing::backing::Backing;
+use hotspare_backing::external::ExternalMetadata;
 use hotspare_config::{Group, Node, Volume};
 use hotspare_local::status::voter;
 pub use hotspare_local::status::voter::VoterRecord;

@@ -1,0 +1,13 @@
+//! One module per subcommand. Commands use the shared layers and never import each other.
+
+pub mod check;
+pub mod config;
+pub mod doctor;
+pub mod events;
+pub mod explain;
+pub mod health;
+pub mod install;
+pub mod keygen;
+pub mod push;
+pub mod timeline;
+pub mod what_if;

@@ -1,0 +1,121 @@
+//! `hotspare doctor`: run the host and unit checks and print the findings.
+
+use hotspare_checks::{Finding, Grade, Report, check_all, start};
+use hotspare_cluster::network::PortTest;
+use hotspare_config::Config;
+use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
+use hotspare_remote::login;
+use hotspare_status::assessment::assess;
+use hotspare_status::doctor::report_verdict;
+use hotspare_status::snapshot::Snapshot;
+use std::path::Path;
+
+/// Checks this host and prints the findings. With `only_start`, checks only that its groups could start.
+///
+/// # Errors
+/// Fails if there is no usable configuration or this machine is not part of it.
+pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
+    let found = active_config::find(file, hotspare_config::load)?;
+    let config = found.config;
+    let me = identity::this_node(&config, None)?.clone();
+    let mut report = Report::default();
+    if let Some(why) = &found.refused {
+        report.bad(
+            "configuration",
+            active_config::fallback_message(file, &found.file, why),
+        );
+    }
+    if !only_start {
+        check_all(&config, &me, &mut report);
+    }
+    if permissions::is_installed(file) {
+        if !only_start {
+            check_ports(&config, &mut report);
+            match Snapshot::collect() {
+                Ok(snapshot) => {
+                    let verdict = assess(&snapshot);
+                    report_verdict(&verdict, &me.name, &mut report);
+                    // These include what the health and footprint monitors have found.
+                    verdict
+                        .warnings()
+                        .into_iter()
+                        .for_each(|text| report.warn("status", text));
+                }
+                Err(_) => report.warn(
+                    "status",
+                    "the state of the cluster is unknown (see `hotspare status`)",
+                ),
+            }
+        }
+        start::check(&config, &me, &mut report);
+    }
+    let worst = report
+        .0
+        .iter()
+        .map(|finding| finding.grade)
+        .max()
+        .unwrap_or(Grade::Passed);
+    if json {
+        let line = |finding: &Finding| {
+            let grade = match finding.grade {
+                Grade::Passed => "fine",
+                Grade::Warn => "warn",
+                Grade::Bad => "bad",
+            };
+            serde_json::json!({"grade": grade, "what": finding.what, "text": finding.text})
+        };
+        print(format!(
+            "{}\n",
+            serde_json::Value::from(report.0.iter().map(line).collect::<Vec<_>>())
+        ));
+    } else {
+        let line = |finding: &Finding| {
+            let grade = match finding.grade {
+                Grade::Passed => "ok  ",
+                Grade::Warn => "warn",
+                Grade::Bad => "BAD ",
+            };
+            format!("{grade}  {}: {}\n", finding.what, finding.text)
+        };
+        print(report.0.iter().map(line).collect::<String>());
+    }
+    Ok(if worst == Grade::Bad {
+        Exit::No
+    } else {
+        Exit::Done
+    })
+}
+
+/// Sends test packets between all nodes that ssh reaches.
+fn check_ports(config: &Config, report: &mut Report) {
+    if !nix::unistd::geteuid().is_root() {
+        return report.warn(
+            "firewall",
+            "run as root to test the ports between the nodes",
+        );
+    }
+    login::register(config);
+    let nodes: Vec<String> = config
+        .active_nodes()
+        .map(|node| node.name.clone())
+        .collect();
+    let (test, before) = (PortTest::run(config, &nodes), report.0.len());
+    test.blocked()
+        .into_iter()
+        .for_each(|text| report.bad("firewall", text));
+    test.warnings
+        .iter()
+        .for_each(|text| report.warn("firewall", text));
+    for (node, reason) in &test.skipped {
+        report.warn(
+            "firewall",
+            format!("the ports to and from {node} were not tested: {reason}"),
+        );
+    }
+    if report.0.len() == before {
+        report.passed(
+            "firewall",
+            "test packets arrive on all ports that the nodes need",
+        );
+    }
+}

@@ -1,0 +1,99 @@
+//! `hotspare install`: install the units, users, rules and man pages that `cargo install` cannot. They are embedded in
+//! this binary, together with the scripts that `make install` and the packages use.
+
+use hotspare_daemon::{Exit, Failure};
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The embedded files, by their path in the source tree.
+pub type EmbeddedFiles = &'static [(&'static str, &'static [u8])];
+
+/// Hands over the groups, removes the files, and lists the units that it disables.
+const UNINSTALL: &str = "packaging/uninstall.sh";
+/// The components that have a post-installation script.
+const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
+/// Runs the script in `$0` without Debian's wrappers of systemctl, which are missing elsewhere or require dpkg.
+const WITHOUT_DPKG: &str =
+    "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
+
+/// Installs everything under /usr, or removes it.
+pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit, Failure> {
+    let from = binary_dir()?;
+    let source =
+        UnpackedFiles::new(files).map_err(Exit::CantCreate.context("cannot unpack the files"))?;
+    if remove {
+        source.run_script(UNINSTALL, &from, None)?;
+        return Ok(Exit::Done);
+    }
+    if from == Path::new("/usr/bin") {
+        let why = "cannot install from /usr/bin into itself\nRun the new binary by its path, for example: \
+             ~/.cargo/bin/hotspare install";
+        return Err(Failure::new(Exit::Usage, why));
+    }
+    source.run_script("packaging/install.sh", &from, None)?;
+    if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
+        for part in POSTINST_COMPONENTS {
+            source.run_script(
+                &format!("packaging/deb/{part}.postinst"),
+                &from,
+                Some("configure"),
+            )?;
+        }
+    }
+    say!("installed\nOnce every node has hotspare, create the cluster with `hotspare setup`.");
+    Ok(Exit::Done)
+}
+
+/// Returns the directory that contains hotspare's binaries.
+fn binary_dir() -> Result<PathBuf, Failure> {
+    let me = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
+    Ok(me.parent().unwrap_or(Path::new("/")).to_owned())
+}
+
+/// A temporary directory with the embedded files, removed on drop.
+struct UnpackedFiles(PathBuf);
+
+impl UnpackedFiles {
+    fn new(files: EmbeddedFiles) -> std::io::Result<UnpackedFiles> {
+        let dir = std::env::temp_dir().join(format!("hotspare-install-{}", std::process::id()));
+        fs::DirBuilder::new().mode(0o700).create(&dir)?; // Fails if another user created it first.
+        let unpacked = UnpackedFiles(dir);
+        for (path, bytes) in files {
+            let path = unpacked.0.join(path);
+            fs::create_dir_all(path.parent().expect("the path has a parent"))?;
+            fs::write(&path, bytes)?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
+        }
+        Ok(unpacked)
+    }
+
+    fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result<(), Failure> {
+        let mut command = Command::new("sh");
+        let result = command
+            .args(["-c", WITHOUT_DPKG, path])
+            .args(argument)
+            .current_dir(&self.0)
+            .env("FROM", from)
+            .stdout(if path == UNINSTALL {
+                Stdio::inherit()
+            } else {
+                Stdio::null()
+            })
+            .status();
+        match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
+            status if status.success() => Ok(()),
+            status => Err(Failure::new(
+                Exit::CantCreate,
+                format!("{path} failed ({status})\nCheck that you are running as root."),
+            )),
+        }
+    }
+}
+
+impl Drop for UnpackedFiles {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

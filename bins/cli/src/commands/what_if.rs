@@ -1,0 +1,61 @@
+//! `hotspare what-if`: predict the effect of a failure.
+
+use hotspare_daemon::{Exit, Failure, print};
+use hotspare_status::assessment::{assess, unknown_config};
+use hotspare_status::forecast::predict;
+use hotspare_status::snapshot::Snapshot;
+use hotspare_ui::args::WhatIf;
+
+/// Prints the predicted effect of `event` on each group.
+pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
+    let snapshot = Snapshot::collect()?;
+    let named: &[String] = match event {
+        WhatIf::Stalled { node } => std::slice::from_ref(node),
+        event => event.lost_nodes(),
+    };
+    if let Some(unknown) = named.iter().find(|name| {
+        snapshot
+            .config
+            .possible_voters()
+            .all(|known| known != *name)
+    }) {
+        let all: Vec<_> = snapshot
+            .config
+            .possible_voters()
+            .map(String::as_str)
+            .collect();
+        return Err(Failure::new(
+            Exit::Usage,
+            format!(
+                "unknown node \"{unknown}\" (configured nodes: {})",
+                all.join(", ")
+            ),
+        ));
+    }
+    if let Some(unknown) = assess(&snapshot)
+        .unknown()
+        .cloned()
+        .or_else(|| unknown_config(&snapshot))
+    {
+        return Err(Failure::new(Exit::Unavailable, &unknown.text));
+    }
+    if let WhatIf::Fails { group } | WhatIf::Switchover { group } = event
+        && !snapshot
+            .groups()
+            .iter()
+            .any(|facts| facts.group.name == *group)
+    {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("there is no group \"{group}\" with a service"),
+        ));
+    }
+    let facts = snapshot.groups();
+    for of in &facts {
+        print(format!(
+            "{}\n",
+            predict(&snapshot.config, &facts, of, event)
+        ));
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,401 @@
+//! Disk I/O with io_uring: one system call submits the reads, writes and flushes of a loop iteration.
+
+use crate::backing::Backing;
+use crate::buffer::{Buffer, Shared};
+use crate::job::Job;
+use hotspare_volume::WriteKind;
+use io_uring::squeue::Entry;
+use io_uring::types::{Fd, FsyncFlags};
+use io_uring::{IoUring, opcode};
+use std::collections::HashMap;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::sync::Arc;
+
+/// Size of the submission queue. More jobs than this can be in flight.
+const ENTRIES: u32 = 256;
+
+/// An in-flight job and its read buffer.
+struct InFlight {
+    job: Job,
+    buffer: Option<Buffer>,
+}
+
+impl InFlight {
+    fn length(&self) -> usize {
+        match (&self.job, &self.buffer) {
+            (_, Some(buffer)) => buffer.bytes().len(),
+            (
+                Job::Write {
+                    bytes: Some(bytes), ..
+                },
+                None,
+            ) => bytes.bytes().len(),
+            _ => 0,
+        }
+    }
+}
+
+/// The outcome of a job.
+pub enum Outcome {
+    Done(io::Result<Option<Shared>>),
+    /// The job was short or interrupted and must be repeated in the thread pool.
+    Retry(Job),
+}
+
+/// Submits disk I/O through io_uring.
+pub struct Ring {
+    ring: IoUring,
+    backing: Arc<Backing>,
+    in_flight: HashMap<u64, InFlight>,
+}
+
+impl Ring {
+    /// # Errors
+    /// Fails if io_uring is unavailable or not permitted.
+    pub fn new(backing: Arc<Backing>) -> io::Result<Ring> {
+        Ok(Ring {
+            ring: IoUring::new(ENTRIES)?,
+            backing,
+            in_flight: HashMap::new(),
+        })
+    }
+
+    /// Queues a job. Returns it if it is unsupported, its range is locked or the queue is full.
+    pub fn enqueue(&mut self, id: u64, job: Job) -> Option<Job> {
+        let mut buffer = None;
+        let backing = self.backing.clone();
+        let (disk, file) = (backing.disk(), Fd(backing.disk().file().as_raw_fd()));
+        let entry = match &job {
+            Job::Read(range) if disk.is_aligned(*range) => {
+                let length = u32::try_from(range.len).expect("segments are small");
+                let place = buffer
+                    .insert(Buffer::for_overwrite(length as usize))
+                    .bytes_mut()
+                    .as_mut_ptr();
+                opcode::Read::new(file, place, length)
+                    .offset(range.at)
+                    .build()
+            }
+            Job::Write {
+                what: WriteKind::Data,
+                range,
+                durable,
+                bytes: Some(bytes),
+            } if disk.is_aligned(*range) && disk.try_lock(*range) => {
+                let (place, length) = (
+                    bytes.bytes().as_ptr(),
+                    u32::try_from(bytes.bytes().len()).expect("segments are small"),
+                );
+                let flags = if *durable { nix::libc::RWF_DSYNC } else { 0 };
+                opcode::Write::new(file, place, length)
+                    .offset(range.at)
+                    .rw_flags(flags)
+                    .build()
+            }
+            Job::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
+            _ => return Some(job),
+        };
+        if !self.push(&entry.user_data(id)) {
+            job.written()
+                .into_iter()
+                .for_each(|range| disk.unlock(range));
+            return Some(job);
+        }
+        self.in_flight.insert(id, InFlight { job, buffer });
+        None
+    }
+
+    /// Queues `entry`. Its buffer is on the heap, so moves do not affect it, and is kept until completion. Write
+    /// buffers are immutable (R9), and read buffers have no other owner.
+    #[allow(unsafe_code)]
+    fn push(&mut self, entry: &Entry) -> bool {
+        if self.ring.submission().is_full() {
+            self.submit();
+        }
+        // SAFETY: the buffer and the backing's descriptor both outlive the job.
+        unsafe { self.ring.submission().push(entry) }.is_ok()
+    }
+
+    /// Submits the queued jobs. Those that the kernel cannot accept now go with the next call.
+    pub fn submit(&mut self) {
+        if self.ring.submission().is_empty() {
+            return;
+        }
+        if let Err(error) = self.ring.submit() {
+            let later = [nix::libc::EINTR, nix::libc::EAGAIN, nix::libc::EBUSY];
+            let later = error
+                .raw_os_error()
+                .is_some_and(|code| later.contains(&code));
+            assert!(later, "io_uring submission failed: {error}");
+        }
+    }
+
+    /// Collects completions.
+    pub fn collect_completions(&mut self, completions: &mut Vec<(u64, Outcome)>) {
+        for done in self.ring.completion() {
+            let Some(in_flight) = self.in_flight.remove(&done.user_data()) else {
+                continue;
+            };
+            in_flight
+                .job
+                .written()
+                .into_iter()
+                .for_each(|range| self.backing.disk().unlock(range));
+            let end = match usize::try_from(done.result()) {
+                // A transient kernel condition, not a disk error.
+                Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-done.result()) => {
+                    Outcome::Retry(in_flight.job)
+                }
+                Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-done.result()))),
+                Ok(length) if length < in_flight.length() => Outcome::Retry(in_flight.job),
+                Ok(_) => Outcome::Done(Ok(in_flight.buffer.map(Arc::new))),
+            };
+            completions.push((done.user_data(), end));
+        }
+    }
+}
+
+impl AsFd for Ring {
+    #[allow(unsafe_code)]
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the borrow cannot outlive the ring that owns the descriptor.
+        unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
+    }
+}
+
+impl Drop for Ring {
+    fn drop(&mut self) {
+        // Leak the buffers, because the kernel may still access them.
+        std::mem::forget(std::mem::take(&mut self.in_flight));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backing::internal_metadata;
+    use crate::direct::tests::Disk;
+    use hotspare_volume::Range;
+    use std::fs::File;
+    use std::os::unix::fs::FileExt;
+    use std::path::Path;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    fn completions(ring: &mut Ring, count: usize) -> Vec<(u64, Outcome)> {
+        let mut completions = Vec::new();
+        ring.submit();
+        while completions.len() < count {
+            ring.ring.submit_and_wait(1).unwrap();
+            ring.collect_completions(&mut completions);
+        }
+        completions
+    }
+
+    #[test]
+    fn writes_of_all_sizes_read_back() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(4 << 20).unwrap();
+        let mut ring = Ring::new(Arc::new(
+            Backing::open(&internal_metadata(file.path())).unwrap(),
+        ))
+        .unwrap();
+        let ranges = [
+            (0, 8192, false),
+            (8192, 4096, true),
+            (12_800, 1024, true),
+            (16_384, 512, false),
+        ];
+        for (id, (at, len, durable)) in (1..).zip(ranges) {
+            let bytes = Buffer::from(
+                vec![u8::try_from(id).unwrap(); usize::try_from(len).unwrap()].as_slice(),
+            );
+            let (range, bytes) = (Range { at, len }, Some(Arc::new(bytes)));
+            assert!(
+                ring.enqueue(
+                    id,
+                    Job::Write {
+                        what: WriteKind::Data,
+                        range,
+                        durable,
+                        bytes
+                    }
+                )
+                .is_none()
+            );
+            assert!(
+                matches!(completions(&mut ring, 1)[0], (done, Outcome::Done(Ok(None))) if done == id)
+            );
+        }
+        assert!(ring.enqueue(9, Job::Flush).is_none());
+        assert!(matches!(
+            completions(&mut ring, 1)[..],
+            [(9, Outcome::Done(Ok(None)))]
+        ));
+        for (id, (at, len, _)) in (1..).zip(ranges) {
+            ring.enqueue(id, Job::Read(Range { at, len }));
+        }
+        for (id, end) in completions(&mut ring, 4) {
+            let Outcome::Done(Ok(Some(buffer))) = end else {
+                panic!("{id} was not read")
+            };
+            assert!(buffer.bytes().iter().all(|byte| u64::from(*byte) == id));
+        }
+    }
+
+    #[test]
+    fn unsupported_jobs_are_returned_and_short_ones_retried() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(4 << 20).unwrap();
+        let mut ring = Ring::new(Arc::new(
+            Backing::open(&internal_metadata(file.path())).unwrap(),
+        ))
+        .unwrap();
+        assert!(
+            ring.enqueue(
+                1,
+                Job::Meta {
+                    at: 0,
+                    bytes: vec![0; 4096]
+                }
+            )
+            .is_some()
+        );
+        assert!(
+            ring.enqueue(2, Job::Digest(Range { at: 0, len: 4096 }))
+                .is_some()
+        );
+        file.as_file().set_len(2048).unwrap();
+        ring.enqueue(3, Job::Read(Range { at: 0, len: 4096 }));
+        assert!(matches!(
+            completions(&mut ring, 1)[..],
+            [(3, Outcome::Retry(Job::Read(Range { at: 0, len: 4096 })))]
+        ));
+        file.as_file().set_len(4 << 20).unwrap();
+        for id in 10..10 + 3 * u64::from(ENTRIES) {
+            assert!(
+                ring.enqueue(id, Job::Read(Range { at: 0, len: 512 }))
+                    .is_none(),
+                "a full queue is submitted"
+            );
+        }
+        assert_eq!(
+            completions(&mut ring, 3 * ENTRIES as usize).len(),
+            3 * ENTRIES as usize
+        );
+    }
+
+    /// Writes pages and then one sector of each, while other threads read through the page cache, as blkid and
+    /// partition scans do. Returns the number of corrupted pages.
+    fn count_lost_writes(path: &Path, rounds: u32) -> usize {
+        const PAGES: u64 = 32;
+        let (mut ring, done) = (
+            Ring::new(Arc::new(Backing::open(&internal_metadata(path)).unwrap())).unwrap(),
+            AtomicBool::new(false),
+        );
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| {
+                    let (file, mut page) = (File::open(path).unwrap(), [0; 4096]);
+                    while !done.load(Ordering::Relaxed) {
+                        (0..PAGES).for_each(|number| {
+                            file.read_exact_at(&mut page, number * 4096).unwrap()
+                        });
+                    }
+                });
+            }
+            let mut lost = 0;
+            for round in 1..=rounds {
+                let sector = u64::from(round) % 8 * 512;
+                for (word, at, len) in [(2 * round, 0, 4096), (2 * round + 1, sector, 512)] {
+                    for page in 0..PAGES {
+                        let (range, what) = (
+                            Range {
+                                at: page * 4096 + at,
+                                len,
+                            },
+                            WriteKind::Data,
+                        );
+                        let bytes = word.to_le_bytes().repeat(usize::try_from(len / 4).unwrap());
+                        let bytes = Some(Arc::new(Buffer::from(bytes.as_slice())));
+                        ring.enqueue(
+                            page,
+                            Job::Write {
+                                what,
+                                range,
+                                durable: false,
+                                bytes,
+                            },
+                        );
+                    }
+                    completions(&mut ring, PAGES as usize);
+                }
+                (0..PAGES).for_each(|page| {
+                    _ = ring.enqueue(
+                        page,
+                        Job::Read(Range {
+                            at: page * 4096,
+                            len: 4096,
+                        }),
+                    )
+                });
+                let mut expected = (2 * round).to_le_bytes().repeat(1024);
+                expected[usize::try_from(sector).unwrap()..][..512]
+                    .copy_from_slice(&(2 * round + 1).to_le_bytes().repeat(128));
+                let same = |end: &Outcome| matches!(end, Outcome::Done(Ok(Some(page))) if page.bytes() == expected);
+                lost += completions(&mut ring, PAGES as usize)
+                    .iter()
+                    .filter(|(_, end)| !same(end))
+                    .count();
+            }
+            done.store(true, Ordering::Relaxed);
+            lost
+        })
+    }
+
+    #[test]
+    fn buffered_readers_cause_no_lost_writes() {
+        let disk = Disk::new(16 << 20, 512);
+        assert_eq!(count_lost_writes(&disk.path, 300), 0);
+    }
+
+    /// The writes of a killed process can land late, and its successor must not read before then.
+    #[test]
+    fn file_stays_locked_until_its_last_request_completes() {
+        use rustix::fs::{FlockOperation, flock};
+        use std::io::Write;
+        let (dir, file) = (
+            tempfile::tempdir().unwrap(),
+            tempfile::NamedTempFile::new().unwrap(),
+        );
+        file.as_file().set_len(4 << 20).unwrap();
+        let mut ring = Ring::new(Arc::new(
+            Backing::open(&internal_metadata(file.path())).unwrap(),
+        ))
+        .unwrap();
+        let slow = dir.path().join("slow"); // a FIFO read blocks until the test writes
+        nix::unistd::mkfifo(&slow, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let open = || {
+            std::fs::File::options()
+                .read(true)
+                .write(true)
+                .open(&slow)
+                .unwrap()
+        };
+        let lock = |file: &std::fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);
+        let (ours, other, mut place) = (open(), open(), Buffer::for_overwrite(1));
+        lock(&ours).unwrap();
+        assert!(ring.push(
+            &opcode::Read::new(Fd(ours.as_raw_fd()), place.bytes_mut().as_mut_ptr(), 1).build()
+        ));
+        ring.submit();
+        drop(ours);
+        assert_eq!(lock(&other), Err(rustix::io::Errno::WOULDBLOCK));
+        (&other).write_all(b"x").unwrap();
+        ring.ring.submit_and_wait(1).unwrap();
+        while lock(&other).is_err() {
+            std::thread::yield_now(); // the kernel closes it a moment later
+        }
+        assert_eq!(place.bytes(), b"x");
+    }
+}

@@ -1,0 +1,258 @@
+//! Read-only checks of the host and its units, shared by `doctor`, `health`, `check` and `setup`.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+mod cluster;
+pub mod components;
+pub mod containers;
+mod dependencies;
+pub mod devices;
+pub mod health;
+pub mod host;
+mod hostname;
+pub mod locations;
+mod mtu;
+mod programs;
+pub mod properties;
+mod registers;
+pub mod start;
+mod strays;
+mod units;
+mod volumes;
+
+use hotspare_config::{Config, Group, Node};
+use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_units::membership::{self, Members, MembersByGroup};
+use hotspare_units::unit_files::UnitFiles;
+use hotspare_units::{former, mounts};
+use properties::LoadedUnits;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The severity of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grade {
+    Passed,
+    /// Works, but carries a risk.
+    Warn,
+    /// Does not work, or would not work during a failover.
+    Bad,
+}
+
+/// The result of one check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub grade: Grade,
+    pub what: String,
+    /// The observation, followed by the fix if there is a problem.
+    pub text: String,
+}
+
+/// Collects findings.
+#[derive(Default)]
+pub struct Report(pub Vec<Finding>);
+
+impl Report {
+    fn add(&mut self, grade: Grade, what: &str, text: impl Into<String>) {
+        self.0.push(Finding {
+            grade,
+            what: what.into(),
+            text: text.into(),
+        });
+    }
+    pub fn texts(&self, grade: Grade) -> Vec<String> {
+        self.0
+            .iter()
+            .filter(|finding| finding.grade == grade)
+            .map(|finding| finding.text.clone())
+            .collect()
+    }
+    pub fn passed(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Passed, what, text);
+    }
+    pub fn warn(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Warn, what, text);
+    }
+    pub fn bad(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Bad, what, text);
+    }
+}
+
+/// Returns the problems of this node's configured units, to be shown when the configuration changes.
+pub fn notes(config: &Config) -> Vec<String> {
+    let Ok(me) = identity::this_node(config, None) else {
+        return Vec::new();
+    };
+    let mut report = Report::default();
+    check_units(&config.groups_of(&me.name).collect::<Vec<_>>(), &mut report);
+    report.texts(Grade::Bad)
+}
+
+/// Returns the problems of this node's links and interfaces.
+pub fn network_errors(config: &Config) -> Vec<String> {
+    let mut report = Report::default();
+    identity::this_node(config, None)
+        .iter()
+        .for_each(|me| host::links(config, me, &mut report));
+    report.texts(Grade::Bad)
+}
+
+/// Checks the listed units and the implicit members of `groups`.
+fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
+    let loaded = LoadedUnits::prefetch(groups);
+    let members = all_members(&loaded, groups);
+    for group in groups {
+        units::check_listed(&loaded, group, report);
+        members[&group.name]
+            .keys()
+            .for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
+        dependencies::check_group(&loaded, group, &members[&group.name], report);
+        hostname::check_group(&loaded, group, &members[&group.name], report);
+    }
+    loaded
+}
+
+/// Returns the implicit members that either the unit files or the loaded units reveal.
+fn all_members(loaded: &LoadedUnits, groups: &[&Group]) -> MembersByGroup {
+    let mut all = membership::resolve(&UnitFiles::system(), groups);
+    for (group, members) in membership::resolve(loaded, groups) {
+        all.entry(group).or_default().extend(members);
+    }
+    all
+}
+
+/// Rejects units whose processes would escape the gate, and warns where that cannot be determined. Groups whose units
+/// and mounts are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
+pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
+    let me = identity::this_node(config, None).ok();
+    let is_new = |group: &&Group| {
+        before
+            .and_then(|before| before.group(&group.name))
+            .is_none_or(|old| old.units != group.units || !mounts::all(old).eq(mounts::all(group)))
+    };
+    let groups = || {
+        config
+            .groups
+            .iter()
+            .filter(is_new)
+            .filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)))
+    };
+    let mut report = Report::default();
+    // Other distributions run the server in postgresql.service itself.
+    let dummy = Path::new("/etc/debian_version").exists()
+        && !Path::new("/etc/systemd/system/postgresql.service").is_file();
+    if dummy && groups().any(|group| group.units.iter().any(|unit| unit == "postgresql.service")) {
+        report.bad(
+            "unit",
+            "\"postgresql.service\" is a dummy on Debian: list the cluster's unit, e.g. \"postgresql@17-main.service\"",
+        );
+    }
+    if let Some(me) = me.filter(|_| groups().next().is_some()) {
+        let local: Vec<&Group> = config.groups_of(&me.name).collect();
+        let loaded = LoadedUnits::prefetch(&local);
+        let members = all_members(&loaded, &local);
+        for group in local.into_iter().filter(is_new) {
+            for unit in group.units.iter().chain(members[&group.name].keys()) {
+                units::check_placement(unit, &loaded.get(unit), group, &mut report);
+            }
+        }
+    }
+    let is_moved = |group: &&Group| {
+        is_new(group)
+            || before
+                .and_then(|it| it.group(&group.name))
+                .is_some_and(|old| old.candidates != group.candidates)
+    };
+    if let Some(me) = me.filter(|me| !former::foreign_groups(config, &me.name).is_empty())
+        && config.groups_of(&me.name).next().is_some()
+        && config.groups.iter().any(|group| is_moved(&group))
+    {
+        let local: Vec<&Group> = config.groups_of(&me.name).collect();
+        for (group, members) in membership::resolve(&LoadedUnits::prefetch(&local), &local) {
+            shared_members(config, &me.name, &group, &members)
+                .into_iter()
+                .for_each(|text| report.bad("unit", text));
+        }
+    }
+    report
+        .texts(Grade::Warn)
+        .iter()
+        .for_each(|text| say!("note: {text}"));
+    let refused = report.texts(Grade::Bad);
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::Config, refused.join("\nhotspare: ")))
+    }
+}
+
+/// Describes the implicit `members` of a local group that a group of other nodes lists. Both groups would run them.
+pub fn shared_members(config: &Config, me: &str, group: &str, members: &Members) -> Vec<String> {
+    let listed = former::foreign_groups(config, me)
+        .into_iter()
+        .flat_map(|it| it.units.iter().map(|unit| (unit, &it.name)));
+    let describe = |(unit, other)| {
+        format!(
+            "{unit} can run twice: group {other} lists it, and {group} includes it here (remove that dependency)"
+        )
+    };
+    listed
+        .filter(|(unit, _)| members.contains_key(*unit))
+        .map(describe)
+        .collect()
+}
+
+/// Returns the problems that `doctor` would report for a planned group, as far as they show without the daemons.
+pub fn preview(config: &Config, me: &Node, group: &Group) -> BTreeSet<String> {
+    let mut report = Report::default();
+    check_host(config, me, &mut report);
+    if group.candidates.contains(&me.name) {
+        let loaded = check_units(&[group], &mut report);
+        start::preview(config, me, group, &loaded, &mut report);
+    }
+    report
+        .0
+        .into_iter()
+        .filter(|it| it.grade > Grade::Passed)
+        .map(|it| format!("{}: {}", it.what, it.text))
+        .collect()
+}
+
+/// Runs the checks of the host that need no installed configuration.
+fn check_host(config: &Config, me: &Node, report: &mut Report) {
+    host::systemd(config, report);
+    host::selinux(Path::new("/sys/fs/selinux/enforce"), report);
+    host::tools(report);
+    host::links(config, me, report);
+    locations::problems(config)
+        .iter()
+        .for_each(|text| report.warn("storage", text.replace('\n', ". ")));
+    devices::problems(config)
+        .iter()
+        .for_each(|text| report.warn("configuration", text.replace('\n', ". ")));
+    host::clocks(report);
+    host::pauses(config, report);
+    host::run_directory(report);
+    host::watchdog(report);
+}
+
+/// Runs all checks except the start check.
+pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
+    check_host(config, me, report);
+    host::key(config, me, report);
+    host::files(config, me, report);
+    host::disk(config, me, report);
+    cluster::daemons(config, me, report);
+    cluster::joining(report);
+    registers::check(config, report);
+    cluster::reachable(report);
+    cluster::same_config(config, report);
+    let groups: Vec<&Group> = config.groups_of(&me.name).collect();
+    let loaded = check_units(&groups, report);
+    for group in groups {
+        units::check_group(&loaded, group, report);
+        strays::check_group(group, report);
+        volumes::check_group(config, me, group, report);
+    }
+}

@@ -1,0 +1,118 @@
+//! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
+
+use super::components::find_program;
+use hotspare_config::{Config, FenceKind, ProbeKind};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// Returns the command lines that `node` runs as root.
+fn root_commands<'a>(config: &'a Config, node: &'a str) -> Vec<&'a [String]> {
+    let mut commands = Vec::new();
+    for fence in config.nodes.iter().flat_map(|target| &target.fences) {
+        match &fence.kind {
+            FenceKind::Agent(program) => commands.push(std::slice::from_ref(program)),
+            FenceKind::Run(words) => commands.push(words),
+            FenceKind::Pill => {}
+        }
+    }
+    for group in config.groups_of(node) {
+        commands.extend(
+            group
+                .attachments()
+                .map(|(.., attach)| attach.command.as_slice()),
+        );
+        let probes = group
+            .probes
+            .iter()
+            .filter(|probe| matches!(probe.user.as_deref(), Some("root" | "0")));
+        for probe in probes.chain(&group.uplinks).chain(&group.checks) {
+            match &probe.kind {
+                ProbeKind::Exec(words) => commands.push(words),
+                ProbeKind::Ping(_) | ProbeKind::Http(_) | ProbeKind::Tcp(_) => {}
+            }
+        }
+    }
+    commands
+}
+
+/// Checks whether an argument is code, which a wrapper or an interpreter may run.
+fn is_code(path: &Path) -> bool {
+    let is_script = path
+        .extension()
+        .is_some_and(|suffix| ["sh", "py", "pl", "rb"].iter().any(|it| suffix == *it));
+    path.is_absolute()
+        && path
+            .metadata()
+            .is_ok_and(|it| it.is_file() && (is_script || it.permissions().mode() & 0o111 != 0))
+}
+
+/// Returns the files that `node` executes as root.
+pub fn run_as_root(config: &Config, node: &str) -> Vec<PathBuf> {
+    let plugins = std::fs::read_dir(super::health::PLUGIN_DIRECTORY)
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut files: Vec<PathBuf> = plugins.map(|entry| entry.path()).collect();
+    for (program, arguments) in root_commands(config, node)
+        .into_iter()
+        .filter_map(<[String]>::split_first)
+    {
+        files.extend(find_program(program));
+        if !Path::new(program).ends_with("runuser") {
+            files.extend(
+                arguments
+                    .iter()
+                    .map(PathBuf::from)
+                    .filter(|path| is_code(path)),
+            );
+        }
+    }
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_that_runs_a_program_as_root_is_covered() {
+        let text = r#"
+            node "n" key="3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=" {
+                link "192.0.2.9"; fence "agent" "fence_x"; fence "run" "/ROOT/fence"
+            }
+            group "g" {
+                candidates "alpha" "n"; unit "g.service"
+                address "192.0.2.99/24" interface="eth0" { attach "/ROOT/attach"; }
+                check "exec" "/bin/sh" "/ROOT/check.sh" "/OTHER/data"
+                uplink "exec" "/ROOT/uplink"
+                probe "exec" "/ROOT/probe" user="root"
+                probe "exec" "/OTHER/probe"
+            }"#;
+        let directory = tempfile::tempdir().unwrap();
+        let place = |kind: &str| format!("{}/{kind}-", directory.path().display());
+        let text = text
+            .replace("/ROOT/", &place("root"))
+            .replace("/OTHER/", &place("other"));
+        let files = || {
+            text.split('"')
+                .filter(|word| Path::new(word).starts_with(&directory))
+        };
+        files().for_each(|file| std::fs::write(file, "").unwrap());
+        let head = include_str!("../../../kdl-examples/three-node.kdl");
+        let config = Config::parse("", &format!("{head}{text}"))
+            .unwrap_or_else(|it| panic!("{}", it.render(false)));
+        assert!(
+            root_commands(&config, "alpha")
+                .iter()
+                .any(|words| words[0] == "fence_x")
+        );
+        let found = run_as_root(&config, "alpha");
+        files().for_each(|file| {
+            assert_eq!(
+                found.contains(&file.into()),
+                file.starts_with(&place("root")),
+                "{file}"
+            )
+        });
+    }
+}

@@ -1,0 +1,458 @@
+//! Checks that the listed units are suitable for a group (see docs/configuration.md).
+
+use super::properties::{LoadedUnits, Properties};
+use super::{Report, containers};
+use hotspare_config::Group;
+use hotspare_node::process::output;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// A longer stop timeout causes a warning.
+const STOP_MAX: Duration = Duration::from_secs(90);
+
+pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
+    for unit in group.units.iter().chain(&group.standby_units) {
+        check_unit(unit, &shown.get(unit), group, report);
+    }
+    if let Some(replica) = &group.replica {
+        check_replica(&replica.unit, &shown.get(&replica.unit), group, report);
+    }
+}
+
+/// Checks that the replica unit exists, has processes, and does not override the slice that the gate kills.
+fn check_replica(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    let slice = Group::replica_slice(&group.name);
+    let generated = properties.get("DropInPaths").contains("/50-hotspare.conf");
+    match (properties.get("LoadState"), properties.get("Type")) {
+        ("loaded", "oneshot") => report.bad(
+            "unit",
+            format!("{unit} is a oneshot: name the unit that runs the server"),
+        ),
+        ("loaded", _) if generated && properties.get("Slice") != slice => {
+            report.bad(
+                "unit",
+                format!("{unit} must run in {slice}: remove Slice= from its drop-ins"),
+            );
+        }
+        ("loaded", _) => report.passed("unit", format!("{unit} is suitable as a replica")),
+        (state, _) => report.bad(
+            "unit",
+            format!("{unit} cannot be loaded ({state}): systemctl status {unit}"),
+        ),
+    }
+}
+
+pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
+    let lease_client_active =
+        output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
+    for path in group.path_units() {
+        if let Some(why) = explain_inactive(&path, &shown.get(&path), lease_client_active) {
+            report.bad(
+                "unit",
+                format!("{path} is not active, so this node cannot change its role: {why}"),
+            );
+        }
+    }
+    if group.fails_over_on_hang.is_none() && !group.units.is_empty() {
+        let name = &group.name;
+        let advice = "add `on-hang \"failover\"` to the group, or `on-hang \"warn\"` if it serves one client at a time";
+        report.warn(
+            "unit",
+            format!("a hung server of {name} causes only a warning: {advice}"),
+        );
+    }
+    for address in &group.addresses {
+        check_listeners(group, address.net.ip(), report);
+    }
+}
+
+/// Explains why a path unit is not active, or returns `None` if it is.
+fn explain_inactive(path: &str, shown: &Properties, lease_client_active: bool) -> Option<String> {
+    let get = |key| shown.get(key);
+    match (get("LoadState"), get("Result")) {
+        _ if get("ActiveState") == "active" => None,
+        ("not-found", _) => Some("it has not been generated yet (systemctl daemon-reload)".into()),
+        ("loaded", _) if !lease_client_active => {
+            Some("it is started by hotspare-leased.service, which is not running".into())
+        }
+        (_, "resources") => Some(format!(
+            "root may have exhausted its {} inotify instances. Each group needs two; raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
+            instances()
+        )),
+        _ => Some(format!("see `systemctl status {path}`")),
+    }
+}
+
+fn instances() -> String {
+    std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances")
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
+}
+
+/// Checks the properties of one unit.
+fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    let get = |key: &str| properties.get(key);
+    match get("LoadState") {
+        "loaded" => {}
+        "masked" => {
+            return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}"));
+        }
+        "not-found" => {
+            return report.bad(
+                "unit",
+                format!("{unit} is not installed here, so the group cannot start"),
+            );
+        }
+        other => {
+            return report.bad(
+                "unit",
+                format!("{unit} cannot be loaded ({other}): systemctl status {unit}"),
+            );
+        }
+    }
+    let before = report.0.len();
+    if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
+        report.bad(
+            "unit",
+            format!(
+                "{unit} is a oneshot service that does not stay active: set RemainAfterExit=yes"
+            ),
+        );
+    }
+    if [
+        "path=/bin/true",
+        "path=/usr/bin/true",
+        "-- /bin/true",
+        "-- /usr/bin/true",
+    ]
+    .iter()
+    .any(|it| get("ExecStart").contains(it))
+    {
+        report.bad(
+            "unit",
+            format!(
+                "{unit} does nothing itself: list the unit that does the work (systemctl list-dependencies {unit})"
+            ),
+        );
+    }
+    for (n, ip) in group
+        .addresses
+        .iter()
+        .map(|address| address.net.ip())
+        .enumerate()
+        .filter(|_| !group.addresses_first)
+    {
+        if properties
+            .commands()
+            .flat_map(|command| command.split([' ', ';']))
+            .collect::<Vec<_>>()
+            .windows(2)
+            .any(|two| two == ["src", &ip.to_string()])
+        {
+            report.bad(
+                "unit",
+                format!(
+                    "{unit} adds a route with source {ip}, which is assigned only after the services start: use `route` in the `address` instead, \
+                     or remove the unit from the group, set BindsTo={address}, After={address} and WantedBy={address} in it, and enable it",
+                    address = group.unit_name(&format!("cluster-address-{}", n + 1), "service")
+                ),
+            );
+        }
+    }
+    if !group.standby_units.iter().any(|listed| listed == unit) {
+        check_placement(unit, properties, group, report);
+    }
+    if get("Type") == "dbus" {
+        report.warn(
+            "unit",
+            format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"),
+        );
+    }
+    let wanted: Vec<&str> = get("WantedBy")
+        .split_whitespace()
+        .filter(|by| !by.starts_with("cluster-"))
+        .collect();
+    if !wanted.is_empty() {
+        report.passed(
+            "unit",
+            format!(
+                "{unit} is enabled in {}: its start at boot is skipped, which is harmless",
+                wanted.join(", ")
+            ),
+        );
+    }
+    if get("TimeoutStopUSec") == "infinity"
+        || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX)
+    {
+        report.warn(
+            "unit",
+            format!(
+                "{unit} has a stop timeout of {}, which can delay a switchover: set TimeoutStopSec=",
+                get("TimeoutStopUSec")
+            ),
+        );
+    }
+    if report.0.len() == before {
+        report.passed("unit", format!("{unit} is suitable for a group"));
+    }
+}
+
+/// Checks that a member's processes stay in the group's slice, and that it can use the group's mounts.
+pub fn check_placement(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    containers::check_unit(unit, properties, group, report);
+    if properties.get("DynamicUser") != "yes" {
+        return;
+    }
+    // systemd turns these directories into symbolic links, which fails if one is or contains a mount point.
+    for (key, base) in [
+        ("StateDirectory", "/var/lib"),
+        ("CacheDirectory", "/var/cache"),
+        ("LogsDirectory", "/var/log"),
+    ] {
+        for mount in hotspare_units::mounts::all(group) {
+            if properties
+                .list(&[key])
+                .iter()
+                .any(|name| Path::new(&mount.mount_point).starts_with(Path::new(base).join(name)))
+            {
+                let (place, private) = (
+                    &mount.mount_point,
+                    mount
+                        .mount_point
+                        .replacen(base, &format!("{base}/private"), 1),
+                );
+                report.bad(
+                    "unit",
+                    format!(
+                        "{unit} has DynamicUser=yes and cannot start with a mount on {place}: mount {private} instead"
+                    ),
+                );
+            }
+        }
+    }
+}
+
+/// Parses a systemctl time span such as "1min 30s".
+fn span(text: &str) -> Option<Duration> {
+    text.split_whitespace()
+        .map(hotspare_config::parse_duration)
+        .sum()
+}
+
+/// Reports processes that listen on a group's address from outside its slice, such as containers or manually started
+/// daemons. The gate would not stop them.
+fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
+    let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else {
+        return;
+    };
+    let slice = format!("cluster-{}.slice", group.name);
+    let mut listeners: Vec<String> = Vec::new();
+    for pid in sockets
+        .split("pid=")
+        .skip(1)
+        .filter_map(|rest| rest.split(',').next())
+    {
+        let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup"))
+            .unwrap_or_default();
+        if cgroup.is_empty() || cgroup.contains(&slice) {
+            continue;
+        }
+        let name =
+            std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
+        let text = format!("pid {pid} ({})", name.trim());
+        if !listeners.contains(&text) {
+            listeners.push(text);
+        }
+    }
+    for listener in listeners {
+        report.bad(
+            "slice",
+            format!("{listener} listens on {address} outside {slice} and will not stop with the group; run it as one of the group's units"),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Grade;
+
+    fn findings(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
+        let text = include_str!("../../../kdl-examples/three-node.kdl");
+        let config = hotspare_config::Config::parse("three-node.kdl", text).unwrap();
+        let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n"
+            .to_owned();
+        let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
+        let properties = Properties::parse(&[usual].into_iter().chain(own).collect::<String>());
+        let mut report = Report::default();
+        check_unit("web.service", &properties, &config.groups[0], &mut report);
+        report
+            .0
+            .into_iter()
+            .map(|finding| (finding.grade, finding.text))
+            .collect()
+    }
+
+    #[test]
+    fn rejects_a_mount_on_the_state_directory_of_a_dynamic_user() {
+        let properties = Properties::parse("DynamicUser=yes\nStateDirectory=shop\n");
+        let check = |place| {
+            let text = include_str!("../../../tests/golden/05-volume/cluster.kdl")
+                .replace("/srv/shop-data", place);
+            let (config, mut report) = (
+                hotspare_config::Config::parse("", &text).unwrap(),
+                Report::default(),
+            );
+            check_placement("shop.service", &properties, &config.groups[0], &mut report);
+            report.texts(Grade::Bad).concat()
+        };
+        assert!(check("/var/lib/shop").contains("mount /var/lib/private/shop instead"));
+        assert_eq!(check("/var/lib/private/shop"), "");
+    }
+
+    #[test]
+    fn explains_inactive_path_units() {
+        let why = |load: &str, result: &str, lease_client_active| {
+            let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
+            explain_inactive(
+                "cluster-take.path",
+                &Properties::parse(&shown),
+                lease_client_active,
+            )
+            .unwrap()
+        };
+        assert!(why("not-found", "success", false).contains("daemon-reload"));
+        assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
+        assert!(why("loaded", "resources", true).contains("inotify"));
+        assert!(!why("masked", "success", true).contains("inotify"));
+        let active = Properties::parse("LoadState=loaded\nActiveState=active\n");
+        assert_eq!(explain_inactive("cluster-take.path", &active, false), None);
+    }
+
+    #[test]
+    fn grades_each_kind_of_unit() {
+        type Case<'a> = (&'a [(&'a str, &'a str)], Grade, &'a str);
+        let route = "{ path=/sbin/ip ; argv[]=/sbin/ip route replace default via 192.0.2.254 src 192.0.2.10 ; }";
+        let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
+        let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
+        let cases: [Case<'_>; 22] = [
+            (
+                &[("ExecStartPost", "argv[]=docker exec app npm run migrate")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStartPre", "argv[]=systemctl start docker")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")],
+                Grade::Warn,
+                "if the variables expand",
+            ),
+            (
+                &[("ExecStartPost", route)],
+                Grade::Bad,
+                "WantedBy=cluster-address-1.service",
+            ),
+            (
+                &[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")],
+                Grade::Bad,
+                "--cgroup-parent",
+            ),
+            (
+                &[(
+                    "ExecStartPre",
+                    "argv[]=podman run --cgroupns=host --cgroups=no-conmon x",
+                )],
+                Grade::Bad,
+                "--cgroups=split",
+            ),
+            (
+                &[("ExecStart", "argv[]=podman run --cgroups split x")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStartPre", "argv[]=docker network create x")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[
+                    (
+                        "ExecStartPre",
+                        "argv[]=docker create --cgroup-parent=cluster-default.slice x",
+                    ),
+                    ("ExecStart", "argv[]=docker start x"),
+                ],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStart", "argv[]=virsh start x")],
+                Grade::Warn,
+                "<partition>/cluster/default",
+            ),
+            (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
+            (
+                &[("ExecStart", docker)],
+                Grade::Bad,
+                "--cgroup-parent=cluster-default.slice",
+            ),
+            (
+                &[("ExecStart", route)],
+                Grade::Bad,
+                "WantedBy=cluster-address-1.service",
+            ),
+            (&[], Grade::Passed, "suitable for a group"),
+            (
+                &[("WantedBy", "multi-user.target cluster-primary.target")],
+                Grade::Passed,
+                "enabled in multi-user.target:",
+            ),
+            (
+                &[("TriggeredBy", "web.socket")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
+            (
+                &[("Type", "oneshot"), ("RemainAfterExit", "yes")],
+                Grade::Passed,
+                "suitable for a group",
+            ),
+            (
+                &[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")],
+                Grade::Bad,
+                "list the unit that does the work",
+            ),
+            (&[("Type", "dbus")], Grade::Warn, "activated by D-Bus"),
+            (
+                &[("TimeoutStopUSec", "infinity")],
+                Grade::Warn,
+                "TimeoutStopSec=",
+            ),
+            (
+                &[("LoadState", "not-found")],
+                Grade::Bad,
+                "not installed here",
+            ),
+        ];
+        for (pairs, grade, text) in cases {
+            let found = findings(pairs);
+            assert!(
+                found.iter().any(|(g, t)| *g == grade && t.contains(text)),
+                "{pairs:?}: {found:?}"
+            );
+            assert_eq!(
+                found.iter().map(|(grade, _)| *grade).max(),
+                Some(grade),
+                "{pairs:?}: {found:?}"
+            );
+        }
+    }
+}

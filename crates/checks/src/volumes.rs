@@ -1,0 +1,213 @@
+//! Checks shared disks, the local replicas, their connections, and kernel support for volume devices.
+
+use super::Report;
+use hotspare_config::{Config, Frontend, Group, Node, Volume};
+use hotspare_daemon::{Exit, block};
+use hotspare_local::status::volume::VolumeStatus;
+use hotspare_node::process::output;
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+
+pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Report) {
+    for (n, disk) in group.shared.iter().enumerate() {
+        let device = disk.device.display();
+        // This directory exists while the primary has the disk reserved.
+        let claimed = Path::new(hotspare_local::DISKS)
+            .join(format!("{}-{}", group.name, n + 1))
+            .exists();
+        // Only mounts matter, not processes that have the device open (multipathd). An exclusive open would be a more direct
+        // test, but could disturb a takeover.
+        let users = block::used_by(&disk.device)
+            .into_iter()
+            .filter_map(|(user, path)| path.map(|_| user));
+        let users: Vec<String> = users.collect();
+        match std::fs::metadata(&disk.device) {
+            Ok(_) if !claimed && !users.is_empty() => {
+                let help =
+                    "stop these processes and unmount it before this node can become primary";
+                report.bad(
+                    "disk",
+                    format!(
+                        "{device} is still in use on this standby: {}; {help}",
+                        users.join(", ")
+                    ),
+                );
+            }
+            Ok(found) if found.file_type().is_block_device() => {
+                report.passed("disk", format!("{device} is present"))
+            }
+            Ok(_) => report.bad("disk", format!("{device} is not a block device")),
+            Err(error) => report.bad(
+                "disk",
+                format!("{device}: {error}; the group cannot start on this node"),
+            ),
+        }
+    }
+    group
+        .volumes
+        .iter()
+        .for_each(|volume| check_volume(config, me, volume, report));
+    if !group.volumes.is_empty() {
+        super::mtu::check_paths(config, me, group, report);
+    }
+}
+
+fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
+    let name = &volume.name;
+    if let Some(place) = volume.backings.get(&me.name)
+        && let Some(missing) = [Some(&place.path), place.metadata.as_ref()]
+            .into_iter()
+            .flatten()
+            .find(|path| !path.exists())
+    {
+        let missing = missing.display();
+        report.bad(
+            "volume",
+            format!("{name}: the backing storage {missing} does not exist"),
+        );
+    }
+    if let Some(cause) = missing_driver(volume) {
+        report.bad(
+            "volume",
+            format!("{name}: {cause}; install it or use frontend \"socket\""),
+        );
+    }
+    match hotspare_node::control::volume_status(name) {
+        Err(failure) if failure.exit == Exit::NoPerm => {
+            report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
+        }
+        Err(_) => report.bad(
+            "volume",
+            format!("{name}: the replication daemon is not responding: systemctl status hotspare-replicate@{name}"),
+        ),
+        Ok(status) => check_replicas(config, volume, &status, report),
+    }
+}
+
+/// Describes why the kernel cannot provide the device of `volume`.
+pub fn missing_driver(volume: &Volume) -> Option<String> {
+    let modules: &[&str] = match volume.frontend {
+        Frontend::Device => &["ublk_drv", "nbd"],
+        Frontend::Ublk => &["ublk_drv"],
+        Frontend::Nbd => &["nbd"],
+        Frontend::Socket => &[],
+    };
+    (!modules.is_empty() && !modules.iter().any(|module| has_module(module)))
+        .then(|| format!("the kernel has no {} module", modules.join(" or ")))
+}
+
+/// Returns whether a kernel module is built in, loaded or installed.
+fn has_module(module: &str) -> bool {
+    Path::new("/sys/module").join(module).exists()
+        || super::components::find_tool("modinfo")
+            .is_some_and(|tool| output(&tool.to_string_lossy(), &[module]).is_some())
+}
+
+fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, report: &mut Report) {
+    let (name, port) = (&volume.name, volume.port);
+    if !status.whole && status.generation == "0" {
+        let help = format!(
+            "stop hotspare-replicate@{name} on the node that should provide it and run `hotspare volume create {name} --first --again` there"
+        );
+        report.warn(
+            "volume",
+            format!("{name}: the local replica is empty and has never been synced. If no replica has data, {help}"),
+        );
+    } else if status.restored {
+        report.bad(
+            "volume",
+            format!("{name}: the local replica was rolled back and cannot become primary until it resyncs. If no replica is up to date, see `hotspare volume status {name}`"),
+        );
+    } else if !status.whole {
+        report.warn(
+            "volume",
+            format!("{name}: the local replica is inconsistent and cannot become primary until the resync completes"),
+        );
+    }
+    for copy in status
+        .copies
+        .iter()
+        .filter(|copy| !config.is_lost(&copy.node))
+    {
+        let node = &copy.node;
+        if !copy.connected {
+            let help = format!(
+                "check that the node is up, that its replica is running, and that no firewall drops TCP {port}"
+            );
+            report.bad(
+                "volume",
+                format!("{name}: the replica on {node} is disconnected; {help}"),
+            );
+        } else if !copy.joined {
+            report.warn(
+                "volume",
+                format!(
+                    "{name}: the replica on {node} is resyncing ({} bytes remaining)",
+                    copy.differs
+                ),
+            );
+        } else {
+            report.passed(
+                "volume",
+                format!("{name}: the replica on {node} is up to date"),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Grade;
+    use hotspare_local::status::volume::ReplicaStatus;
+
+    #[test]
+    fn reports_replica_problems() {
+        let config = Config::parse(
+            "volume.kdl",
+            include_str!("../../../kdl-examples/volume.kdl"),
+        )
+        .unwrap();
+        let volume = config.volume("data").unwrap().1;
+        let check = |connected: bool, joined: bool, whole: bool| {
+            let copy = ReplicaStatus {
+                node: "beta".into(),
+                connected,
+                joined,
+                differs: 4096,
+                ..ReplicaStatus::default()
+            };
+            let mut report = Report::default();
+            check_replicas(
+                &config,
+                volume,
+                &VolumeStatus {
+                    whole,
+                    copies: vec![copy],
+                    ..VolumeStatus::default()
+                },
+                &mut report,
+            );
+            report
+                .0
+                .into_iter()
+                .map(|finding| (finding.grade, finding.text))
+                .collect::<Vec<_>>()
+        };
+        let away = check(false, false, true);
+        assert!(
+            away[0].0 == Grade::Bad && away[0].1.contains("TCP 7403"),
+            "{away:?}"
+        );
+        let behind = check(true, false, false);
+        assert!(
+            behind[0].0 == Grade::Warn && behind[0].1.contains("inconsistent"),
+            "{behind:?}"
+        );
+        assert!(
+            behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"),
+            "{behind:?}"
+        );
+        assert_eq!(check(true, true, true)[0].0, Grade::Passed);
+    }
+}

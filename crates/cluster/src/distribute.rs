@@ -1,0 +1,533 @@
+//! Applies a configuration on all reachable nodes or on none. Every node is locked and validates it first.
+
+use super::network::PortTest;
+use super::readmission::lacks_vote;
+use super::safeguards::new_groups_with_moved_resources;
+use hotspare_config::{Config, PATH};
+use hotspare_daemon::{Exit, Failure, print, say};
+use hotspare_node::edit::parse;
+use hotspare_node::local_data;
+use hotspare_node::revisions::ConfigState;
+use hotspare_remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
+use hotspare_ui::diff::difference;
+use hotspare_ui::prompt::{confirm, explain_undo, reveal};
+use std::collections::BTreeMap;
+
+/// Applies `text` on every reachable node that it names.
+pub fn distribute(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+    let rollout = Rollout::begin(&parse(text)?)?;
+    rollout.ensure_current(text)?;
+    rollout.apply(
+        text,
+        RolloutOptions {
+            dry_run,
+            yes,
+            ..RolloutOptions::default()
+        },
+    )
+}
+
+/// How a configuration is applied.
+#[derive(Clone, Copy, Default)]
+pub struct RolloutOptions {
+    pub dry_run: bool,
+    pub yes: bool,
+    /// Report failed checks of units, interfaces, ports and voters as warnings.
+    pub force: bool,
+    /// Keep this revision number, and skip the nodes that already have the configuration.
+    pub existing: Option<u64>,
+    /// This is one step of a change that can only go forward: do not roll back a failure or print a summary.
+    pub is_step: bool,
+}
+
+/// The reachable nodes, locked against other changes.
+pub struct Rollout {
+    /// The state of each node, in configuration order.
+    pub nodes: Vec<(String, ConfigState)>,
+    pub unreachable: Vec<String>,
+    locks: Vec<PendingCall>,
+}
+
+impl Drop for Rollout {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Builds the error for a change that is refused before it starts.
+pub fn preflight_error(problems: &[String]) -> Failure {
+    Failure::new(
+        Exit::No,
+        format!("no changes were made:\n  {}", problems.join("\n  ")),
+    )
+}
+
+/// Returns a node's configuration state. An earlier release reports only its active configuration.
+pub fn read_state(name: &str) -> Result<ConfigState, RemoteError> {
+    let reply = match call(name, &NodeRequest::ConfigState) {
+        Err(error) if error.exit == Exit::Usage => call(name, &NodeRequest::Read),
+        reply => reply,
+    };
+    Ok(match reply? {
+        NodeReply::ConfigState(state) => state,
+        NodeReply::Text { text } => ConfigState {
+            active: text,
+            ..ConfigState::default()
+        },
+        _ => ConfigState::default(),
+    })
+}
+
+/// Returns the state whose configuration takes those of all other nodes into account.
+pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState, Failure> {
+    let states = || nodes.iter().map(|(_, state)| state);
+    let complete =
+        states().filter(|it| it.number().is_some() && states().all(|other| it.includes(other)));
+    complete.max_by_key(|state| state.number()).ok_or_else(|| {
+        preflight_error(&[format!(
+            "the nodes have conflicting changes (see `hotspare config list`)\nMerge them in {PATH} on one node, and \
+             run there: hotspare push --force"
+        )])
+    })
+}
+
+impl Rollout {
+    /// Locks the nodes of `config` and reads their state.
+    pub fn begin(config: &Config) -> Result<Rollout, Failure> {
+        login::register(config);
+        let mut names: Vec<&String> = config.active_nodes().map(|node| &node.name).collect();
+        names.sort(); // With one locking order, one of two simultaneous changes succeeds.
+        let (mut states, mut unreachable, mut locks) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for name in names {
+            match hold(name, &NodeRequest::Lock).and_then(|lock| Ok((lock, read_state(name)?))) {
+                Ok((lock, state)) => {
+                    locks.extend(lock);
+                    states.insert(name.clone(), state);
+                }
+                Err(error) if error.unreachable => {
+                    unreachable.push(format!("{name} ({})", error.reason))
+                }
+                Err(error) => {
+                    let failure = error.into_failure(name);
+                    return Err(Failure::new(
+                        failure.exit,
+                        preflight_error(&[failure.message]).message,
+                    ));
+                }
+            }
+        }
+        let nodes = config
+            .nodes
+            .iter()
+            .filter_map(|node| states.remove_entry(&node.name))
+            .collect();
+        Ok(Rollout {
+            nodes,
+            unreachable,
+            locks,
+        })
+    }
+
+    /// Unlocks the nodes, and waits until they are free for the next change.
+    pub fn release(&mut self) {
+        self.locks.drain(..).for_each(|lock| drop(lock.finish()));
+    }
+
+    /// Returns the state of this host, if it is one of the nodes.
+    pub fn local(&self) -> Option<&ConfigState> {
+        self.nodes
+            .iter()
+            .find(|(name, _)| login::is_local(name))
+            .map(|(_, state)| state)
+    }
+
+    /// Refuses `text` if it would revert a change that this node has missed.
+    pub fn ensure_current(&self, text: &str) -> Result<(), Failure> {
+        let Some(local) = self.local() else {
+            return Ok(());
+        };
+        let Some((name, newer)) = self
+            .nodes
+            .iter()
+            .find(|(_, it)| !it.runs(text) && !local.includes(it))
+        else {
+            return Ok(());
+        };
+        let (ours, theirs) = (
+            local.number().unwrap_or_default(),
+            newer.number().unwrap_or_default(),
+        );
+        let changes = difference(&local.active, &newer.active);
+        Err(preflight_error(&[format!(
+            "this node has revision {ours} and has missed revision {theirs} of {name}:\n{changes}To catch up, run \
+             `hotspare config sync` and repeat your change. To overwrite that revision, run `hotspare push --force`."
+        )]))
+    }
+
+    /// Checks `text` on all nodes, shows the changes and applies them.
+    pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+        let config = parse(text)?;
+        ensure_data_follows(&self.nodes, &config)?;
+        login::register(&config);
+        let is_target = |(_, state): &&(String, ConfigState)| {
+            options.existing.is_none() || state.active != text
+        };
+        let targets: Vec<&(String, ConfigState)> = self.nodes.iter().filter(is_target).collect();
+        let (mut refusals, mut problems) = (Vec::new(), Vec::new());
+        for (name, state) in &targets {
+            let predicted = call(name, &NodeRequest::Predict { text: text.into() });
+            refusals.extend(
+                predicted
+                    .err()
+                    .map(|error| format!("{name}: {}", error.reason)),
+            );
+            problems.extend(
+                new_problems(name, &state.active, text)
+                    .iter()
+                    .map(|line| format!("{name}: {line}")),
+            );
+        }
+        if !refusals.is_empty() {
+            return Err(preflight_error(&refusals));
+        }
+        let ports = PortTest::run(
+            &config,
+            &self
+                .nodes
+                .iter()
+                .map(|(name, _)| name.clone())
+                .collect::<Vec<_>>(),
+        );
+        problems.extend(ports.problems());
+        problems.extend(self.founding_problems(&config));
+        if !problems.is_empty() && !options.force {
+            return Err(preflight_error(&problems));
+        }
+        problems
+            .iter()
+            .for_each(|line| eprintln!("hotspare: warning: {line}"));
+        let plan = render_changes(&targets, text) + &ports.plan();
+        print(&plan);
+        for name in &self.unreachable {
+            eprintln!("hotspare: warning: {name} is unreachable and keeps its old configuration");
+        }
+        if options.dry_run {
+            return Ok(Exit::Done);
+        }
+        if !options.yes {
+            reveal(&plan);
+            confirm("Apply this configuration?")?;
+        }
+        ports.open(&config, text)?;
+        let targets = in_safe_order(&config, targets);
+        for (done, (name, _)) in targets.iter().enumerate() {
+            let result = call(
+                name,
+                &NodeRequest::Install {
+                    text: text.into(),
+                    open: ports.has_skipped(name),
+                },
+            );
+            if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
+                if options.is_step {
+                    return Err(error.into_failure(name));
+                }
+                let rollback = roll_back(&targets[..=done]);
+                return Err(Failure::new(
+                    Exit::No,
+                    format!("{name}: {}; {rollback}", error.reason),
+                ));
+            }
+            eprintln!("hotspare: {name}: applied");
+        }
+        self.record(text, options.existing);
+        if options.is_step {
+            return Ok(Exit::Done);
+        }
+        if self.unreachable.is_empty() {
+            say!("applied on all nodes");
+            return Ok(Exit::Done);
+        }
+        let (done, all) = (self.nodes.len(), self.nodes.len() + self.unreachable.len());
+        say!(
+            "applied on {done} of {all} nodes\nWhen the others are reachable again, run: hotspare config sync"
+        );
+        Ok(Exit::TempFail)
+    }
+
+    /// Lists the voters whose absence would stop a service that `config` moves to a new group.
+    fn founding_problems(&self, config: &Config) -> Vec<String> {
+        let active: Vec<Config> = self
+            .nodes
+            .iter()
+            .filter_map(|(_, state)| parse(&state.active).ok())
+            .collect();
+        let Some(group) = new_groups_with_moved_resources(&active, config).pop_first() else {
+            return Vec::new();
+        };
+        let is_running = |name: &String| {
+            self.nodes.iter().any(|(reached, _)| reached == name)
+                && match call(name, &NodeRequest::VoterStatus) {
+                    Ok(reply) => {
+                        reply
+                            != NodeReply::Text {
+                                text: "null".into(),
+                            }
+                    }
+                    Err(error) => error.exit == Exit::Usage, // An earlier release cannot report it.
+                }
+        };
+        let problem = |name: &String| {
+            format!(
+                "the voter {name} is not running, so the new group {group} could not start what moves into it\nBring \
+                 {name} back first, or keep the units and addresses in their group."
+            )
+        };
+        absent_voters(config, is_running, uses_disk)
+            .into_iter()
+            .map(problem)
+            .collect()
+    }
+
+    /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes.
+    pub fn apply_reversibly(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+        let exit = self.apply(text, options)?;
+        let changed = self
+            .nodes
+            .iter()
+            .filter(|(_, state)| state.active != text && !options.dry_run);
+        if let Some((name, state)) =
+            changed.max_by_key(|(name, state)| (state.number(), login::is_local(name)))
+        {
+            let hint = match state.number() {
+                Some(number) => {
+                    format!("To undo this, run on {name}: hotspare config rollback {number}")
+                }
+                None => {
+                    "To undo this, revert the changes shown above and run: hotspare push".into()
+                }
+            };
+            explain_undo(options.yes, &hint);
+        }
+        Ok(exit)
+    }
+
+    /// Gives `text` the same revision number on all nodes. A node that misses this numbers it by itself later.
+    fn record(&self, text: &str, existing: Option<u64>) {
+        let latest = self
+            .nodes
+            .iter()
+            .filter_map(|(_, state)| state.number())
+            .max()
+            .unwrap_or_default();
+        let is_new = self
+            .nodes
+            .iter()
+            .any(|(_, state)| state.number() == Some(latest) && state.active != text);
+        let number = existing
+            .filter(|number| *number >= latest)
+            .unwrap_or(latest + u64::from(is_new))
+            .max(1);
+        for (name, _) in self
+            .nodes
+            .iter()
+            .filter(|(_, state)| state.number() != Some(number) || state.active != text)
+        {
+            let _ = call(
+                name,
+                &NodeRequest::Record {
+                    number,
+                    text: text.into(),
+                },
+            );
+        }
+    }
+}
+
+/// Refuses a candidate that would lack a group's local data. An outdated node may catch up, unless it has that data.
+fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Result<(), Failure> {
+    let latest = newest(nodes).ok();
+    for (name, state) in nodes {
+        let Ok(before) = parse(&state.active) else {
+            continue;
+        };
+        let is_current = latest.is_none_or(|latest| latest.runs(&state.active));
+        let groups = before
+            .groups
+            .iter()
+            .filter(|group| is_current || local_data::holder(group) == Some(name));
+        let problems: Vec<String> = groups
+            .filter_map(|group| local_data::check(&before, group, after))
+            .collect();
+        if !problems.is_empty() {
+            return Err(preflight_error(&problems));
+        }
+    }
+    Ok(())
+}
+
+/// Lists the voters that keep a new group from starting. Each node must hear from a quorum disk itself.
+fn absent_voters(
+    config: &Config,
+    is_running: impl Fn(&String) -> bool,
+    uses_disk: impl Fn(&str, &str) -> bool,
+) -> Vec<&String> {
+    let votes = |name: &String| match config.quorum_disk(name) {
+        Some(_) => config.voting_nodes().all(|node| uses_disk(node, name)),
+        None => is_running(name),
+    };
+    config.voters.iter().filter(|name| !votes(name)).collect()
+}
+
+/// Returns whether `node` reports that it can use the vote of the quorum disk `disk`.
+fn uses_disk(node: &str, disk: &str) -> bool {
+    let Ok(NodeReply::Text { text }) = call(node, &NodeRequest::VoterStatus) else {
+        return false;
+    };
+    serde_json::from_str::<hotspare_local::status::voter::ClusterStatus>(&text)
+        .is_ok_and(|status| status.quorum_disk_problem(disk).is_none())
+}
+
+/// Runs the checks of `hotspare setup` on a node. Problems that it already has do not block an unrelated change.
+fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
+    let check = |text: &str| match call(name, &NodeRequest::Check { text: text.into() }) {
+        Ok(NodeReply::Problems { lines }) => lines,
+        Ok(_) => Vec::new(),
+        Err(error) => vec![error.reason],
+    };
+    let mut problems = if before == after {
+        Vec::new()
+    } else {
+        check(after)
+    };
+    if !problems.is_empty() && !before.is_empty() {
+        let existing = check(before);
+        problems.retain(|line| !existing.contains(line));
+    }
+    problems
+}
+
+fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
+    let mut diffs: Vec<(String, Vec<&str>)> = Vec::new();
+    for (name, state) in nodes {
+        let change = difference(&state.active, text);
+        match diffs.iter_mut().find(|(known, _)| *known == change) {
+            Some((_, names)) => names.push(name),
+            None => diffs.push((change, vec![name.as_str()])),
+        }
+    }
+    let render = |(change, names): &(String, Vec<&str>)| {
+        format!(
+            "{}:\n{}",
+            names.join(", "),
+            if change.is_empty() {
+                "  no changes\n"
+            } else {
+                change
+            }
+        )
+    };
+    diffs.iter().map(render).collect()
+}
+
+/// Orders the nodes so that a new key never costs quorum. Its node goes first, and the primaries next, so that they
+/// reach it again before another voter restarts. The same holds for a restored vote, which the primaries need at once.
+fn in_safe_order<'a>(
+    config: &Config,
+    mut nodes: Vec<&'a (String, ConfigState)>,
+) -> Vec<&'a (String, ConfigState)> {
+    let key = |config: &Config, name: &str| config.node(name).map(|node| node.key);
+    let goes_first = |(name, state): &(String, ConfigState)| {
+        parse(&state.active).is_ok_and(|before| {
+            key(&before, name) != key(config, name)
+                || (lacks_vote(&before, name) && config.voters.contains(name))
+        })
+    };
+    if nodes.iter().any(|node| goes_first(node)) {
+        nodes.sort_by_cached_key(|node| {
+            (
+                !goes_first(node),
+                primary_groups(&node.0).unwrap_or_default().is_empty(),
+            )
+        });
+    }
+    nodes
+}
+
+/// Lists the groups for which a node is primary.
+pub fn primary_groups(name: &str) -> Result<Vec<String>, RemoteError> {
+    Ok(match call(name, &NodeRequest::PrimaryGroups)? {
+        NodeReply::Text { text } => text.lines().map(str::to_owned).collect(),
+        _ => Vec::new(),
+    })
+}
+
+/// Restores the previous configuration, so that all nodes agree again, and then any edit. Returns a summary.
+fn roll_back(done: &[&(String, ConfigState)]) -> String {
+    let mut failures = Vec::new();
+    for (name, state) in done.iter().filter(|(_, state)| !state.active.is_empty()) {
+        let install = |text: &String| {
+            call(
+                name,
+                &NodeRequest::Install {
+                    text: text.clone(),
+                    open: false,
+                },
+            )
+        };
+        let result = install(&state.active).and_then(|_| call(name, &NodeRequest::Apply));
+        failures.extend(
+            result
+                .err()
+                .map(|error| format!("{name}: {}", error.reason)),
+        );
+        // An invalid edit cannot be installed, but it was saved when it was replaced.
+        let _ = state.edit.as_ref().map(install);
+    }
+    if failures.is_empty() {
+        "all nodes were rolled back".into()
+    } else {
+        format!("the rollback failed on {}", failures.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_node::revisions::Revision;
+
+    #[test]
+    fn only_a_node_without_the_local_data_may_skip_the_revision_that_gives_it_up() {
+        let head = include_str!("../../../kdl-examples/three-node.kdl");
+        let texts = ["; removed-data \"1f\"", "", " \"beta\""].map(|rest| {
+            format!("{head}\ngroup \"g\" {{ unit \"g.service\"; candidates \"alpha\"{rest}; }}")
+        });
+        let node = |name: &str, count: usize| {
+            let revisions = (1..).take(count).map(|number: u64| Revision {
+                number,
+                digest: number.to_string(),
+                ..Revision::default()
+            });
+            let state = ConfigState {
+                active: texts[count - 1].clone(),
+                edit: None,
+                revisions: revisions.collect(),
+            };
+            (name.to_owned(), state)
+        };
+        let after = parse(&texts[2]).unwrap();
+        assert!(ensure_data_follows(&[node("beta", 1)], &after).is_err());
+        assert!(ensure_data_follows(&[node("alpha", 1), node("beta", 3)], &after).is_err());
+        assert!(ensure_data_follows(&[node("alpha", 2), node("beta", 1)], &after).is_ok());
+    }
+
+    #[test]
+    fn a_new_group_needs_the_quorum_disk_on_both_nodes() {
+        let config = parse(include_str!("../../../kdl-examples/quorum-disk.kdl")).unwrap();
+        assert!(absent_voters(&config, |_| true, |_, _| true).is_empty());
+        assert_eq!(
+            absent_voters(&config, |_| true, |node, _| node == "alpha"),
+            ["disk-3f9a1c2e"]
+        );
+    }
+}

@@ -1,0 +1,404 @@
+//! Checks and plans the move of a service's data directory to a new volume.
+//!
+//! The commit is the moment at which the source node's configuration gains the volume. Before it, the directory is
+//! authoritative and a rerun copies again. After it, the volume is, and nothing is ever copied over it.
+
+use super::distribute::preflight_error;
+use super::procedure::Plan;
+use super::procedure::cluster::Cluster;
+use super::volume::{ClusterVolume, LAST_PASS};
+use hotspare_daemon::Failure;
+use hotspare_remote::volume::{Account, DataFacts, MigrationRole, VolumeAction};
+use hotspare_storage::service::is_named_after;
+use hotspare_ui::args::DataOptions;
+use hotspare_ui::format::bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+const DEFAULT_SIZE_MIN: u64 = 1 << 30;
+/// ext4 has a fixed number of inodes, by default one for this many bytes.
+const BYTES_PER_INODE: u64 = 16 << 10;
+/// A rough allowance for the journal and the replica's metadata.
+const OVERHEAD: u64 = 24 << 20;
+
+/// The checked move of a local directory onto a new volume.
+#[derive(Clone)]
+pub struct Migration {
+    pub volume: ClusterVolume,
+    /// The node whose data is used.
+    pub source: String,
+    pub is_committed: bool,
+    /// A description for the confirmation prompt.
+    pub summary: String,
+    /// The units that run on the source.
+    pub running: Vec<String>,
+    /// A directory that the service may find only under the host name of the source.
+    pub named_after_host: Option<String>,
+    size: u64,
+    overwrite: bool,
+    /// The ids that `--align-ids` sets on each node.
+    new_ids: BTreeMap<String, Vec<(Account, u32)>>,
+}
+
+/// Returns the source of an unfinished migration.
+pub fn interrupted_source(volume: &ClusterVolume) -> Option<String> {
+    let found = volume
+        .states
+        .iter()
+        .find(|(_, state)| state.migration == Some(MigrationRole::Source));
+    found.map(|(node, _)| node.clone())
+}
+
+/// Adds the steps that move the data of a stopped volume back into the original directory.
+pub fn reclaim(
+    cluster: &dyn Cluster,
+    volume: &mut ClusterVolume,
+    plan: &mut Plan,
+    source: &str,
+) -> Result<(), Failure> {
+    volume.survey(cluster, source)?;
+    volume.run(plan, source, volume.stop_replica());
+    volume.run_with_undo(
+        plan,
+        source,
+        VolumeAction::Reclaim,
+        VolumeAction::CancelExport,
+    );
+    plan.result =
+        "The service runs on its local directory again. To reuse the disks, add --overwrite."
+            .into();
+    Ok(())
+}
+
+impl Migration {
+    /// Runs all checks without changing anything.
+    pub fn check(
+        cluster: &dyn Cluster,
+        mut volume: ClusterVolume,
+        source: &str,
+        options: &DataOptions,
+    ) -> Result<Migration, Failure> {
+        let disk = volume.survey(cluster, source)?;
+        let name = &volume.volume.name;
+        let is_configured = volume.states[source].configured;
+        let has_data = disk
+            .replica
+            .is_some_and(|replica| replica.consistent || replica.generation != 0);
+        if is_configured && !has_data && !disk.is_staged {
+            return Err(preflight_error(&[format!(
+                "{source}: volume {name} is configured, but {} does not hold its data; check that path, or remove a \
+                 volume that was never created from the configuration",
+                volume.backing(source)
+            )]));
+        }
+        let mut migration = Migration {
+            summary: format!("Volume {name} already exists, so no data will be copied.\n"),
+            is_committed: is_configured && has_data,
+            source: source.into(),
+            running: Vec::new(),
+            named_after_host: None,
+            size: disk
+                .capacity
+                .max(
+                    options
+                        .size
+                        .filter(|_| !volume.backing(source).starts_with("/dev/")),
+                )
+                .unwrap_or(0),
+            overwrite: options.overwrite,
+            new_ids: BTreeMap::new(),
+            volume,
+        };
+        let mut problems = Vec::new();
+        if !migration.is_committed {
+            problems = migration.problems(cluster, options)?;
+        } else if options.align_ids && !migration.volume.states[source].is_primary() {
+            // An interrupted run has aligned the ids before its commit, and this one has to start the group.
+            migration.summary += &format!(
+                "The ids will not be compared, because the group is stopped on {source}.\n"
+            );
+        } else if options.align_ids {
+            let accounts: BTreeSet<Account> =
+                migration
+                    .volume
+                    .query(cluster, source, VolumeAction::ListAccounts)?;
+            problems = migration.compare_ids(cluster, &accounts, true)?;
+            let changes = migration.check_new_ids(cluster, &mut problems)?;
+            migration.summary +=
+                &format!("The other candidates will have the ids of {source}.\n{changes}");
+        }
+        if problems.is_empty() {
+            Ok(migration)
+        } else {
+            Err(preflight_error(&problems))
+        }
+    }
+
+    fn problems(
+        &mut self,
+        cluster: &dyn Cluster,
+        options: &DataOptions,
+    ) -> Result<Vec<String>, Failure> {
+        let source = &self.source.clone();
+        let mut facts: BTreeMap<String, DataFacts> = BTreeMap::new();
+        for node in &self.volume.nodes {
+            let inspect = VolumeAction::InspectData {
+                source: node == source,
+            };
+            facts.insert(node.clone(), self.volume.query(cluster, node, inspect)?);
+        }
+        let data = &facts[source];
+        self.running.clone_from(&data.running);
+        if self.size == 0 {
+            let for_inodes = if options.format == "ext4" {
+                data.entries * BYTES_PER_INODE
+            } else {
+                0
+            };
+            self.size = (data.bytes.max(for_inodes) * 2)
+                .max(1)
+                .next_multiple_of(DEFAULT_SIZE_MIN);
+        }
+        let mut problems = self.compare_ids(cluster, &data.accounts, options.align_ids)?;
+        if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
+            problems.push(format!(
+                "{} of data does not fit on a volume of {}",
+                bytes(data.bytes),
+                bytes(self.size)
+            ));
+        }
+        if self.volume.volume.backings[source].metadata.is_some() {
+            problems.push(format!(
+                "{source}: a new file system needs no external metadata; remove `metadata`"
+            ));
+        }
+        let dir = options.data.join(" and ");
+        for (node, _) in facts
+            .iter()
+            .filter(|(_, facts)| options.data.len() > facts.directories.max(1))
+        {
+            problems.push(format!(
+                "{node}: its version of hotspare can move only one directory; upgrade it"
+            ));
+        }
+        if std::env::current_dir()
+            .is_ok_and(|current| options.data.iter().any(|dir| current.starts_with(dir)))
+        {
+            problems.push(format!(
+                "your shell would stay in the old copy of {dir}; change to another directory"
+            ));
+        }
+        let name = &self.volume.volume.name;
+        let mut summary = format!(
+            "{dir} on {source} ({}) will be copied to volume {name}.\n",
+            bytes(data.bytes)
+        );
+        let keeps_name = |path: &str| {
+            self.volume
+                .group
+                .hostname
+                .as_ref()
+                .is_some_and(|it| is_named_after(path, it))
+        };
+        if let Some(path) = data
+            .named_after_host
+            .as_ref()
+            .filter(|path| !keeps_name(path))
+        {
+            self.named_after_host = Some(path.clone());
+            summary += &format!(
+                "warning: {path} is named after the host, so the service may not find its data under another name. To keep \
+                 the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
+            );
+        }
+        summary += &self.check_new_ids(cluster, &mut problems)?;
+        if options.align_ids {
+            summary += "If the service later uses another account, repeat `volume add --align-ids` while it does.\n";
+        }
+        for link in &data.outside_links {
+            if options.ignore_links {
+                summary += &format!("warning: {link}, which will not be replicated.\n");
+            } else {
+                problems.push(format!(
+                    "{source}: {link}, which would not be replicated; move that data into {dir}, or use --ignore-links"
+                ));
+            }
+        }
+        for (node, theirs) in &facts {
+            match self
+                .volume
+                .check_disk(cluster, node, self.size, self.overwrite)
+            {
+                Ok(line) => summary += &line,
+                Err(failure) => problems.push(failure.message),
+            }
+            if node != source && theirs.bytes > 0 {
+                summary += &format!(
+                    "{node}: its own {dir} ({}) will no longer be used.\n",
+                    bytes(theirs.bytes)
+                );
+            }
+            let paths: BTreeSet<&String> = data.files.keys().chain(theirs.files.keys()).collect();
+            for path in paths
+                .into_iter()
+                .filter(|path| data.files.get(*path) != theirs.files.get(*path))
+            {
+                let difference = format!("{path} differs between {source} and {node}");
+                if options.ignore_differences {
+                    summary += &format!("warning: {difference}.\n");
+                } else {
+                    problems.push(format!(
+                        "{difference}; copy it, or use --ignore-differences"
+                    ));
+                }
+            }
+        }
+        self.summary = summary
+            + "The service stops only for the last pass. Every node keeps its original directory.\n";
+        Ok(problems)
+    }
+
+    /// Checks that each node can take its new ids, and returns the lines for the plan.
+    fn check_new_ids(
+        &self,
+        cluster: &dyn Cluster,
+        problems: &mut Vec<String>,
+    ) -> Result<String, Failure> {
+        let source = &self.source;
+        let mut summary = String::new();
+        let config = hotspare_node::edit::parse(&self.volume.text)?;
+        for (node, ids) in &self.new_ids {
+            // Nothing shows which ids the files of such a group have.
+            for other in config
+                .groups_of(node)
+                .filter(|it| !it.storage_units().is_empty() && !it.candidates.contains(source))
+            {
+                problems.push(format!("{node}: cannot change ids, because it shares the storage of group {} with other nodes than {source}", other.name));
+            }
+            let check = VolumeAction::AlignIds {
+                ids: ids.clone(),
+                dry_run: true,
+            };
+            match self.volume.query::<Vec<String>>(cluster, node, check) {
+                Ok(lines) => summary.extend(lines.iter().map(|line| format!("{node}: {line}.\n"))),
+                Err(failure) => problems.push(failure.message),
+            }
+        }
+        Ok(summary)
+    }
+
+    /// Reports accounts whose numeric id differs, because the file system stores only the numbers. With `align`,
+    /// it plans their change instead.
+    fn compare_ids(
+        &mut self,
+        cluster: &dyn Cluster,
+        accounts: &BTreeSet<Account>,
+        align: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let resolve = |node: &str| {
+            self.volume.query::<Vec<Option<u32>>>(
+                cluster,
+                node,
+                VolumeAction::ResolveIds {
+                    accounts: accounts.clone(),
+                },
+            )
+        };
+        let (source, expected, mut problems) = (&self.source, resolve(&self.source)?, Vec::new());
+        for node in self.volume.others(source) {
+            for ((account, expected), found) in accounts.iter().zip(&expected).zip(resolve(node)?) {
+                let Some(id) = expected.filter(|id| found != Some(*id)) else {
+                    continue;
+                };
+                let (kind, label, name) = match account {
+                    Account::User(name) => ("user", "uid", name),
+                    Account::Group(name) => ("group", "gid", name),
+                };
+                let difference = match found {
+                    Some(_) if align => {
+                        self.new_ids
+                            .entry(node.clone())
+                            .or_default()
+                            .push((account.clone(), id));
+                        continue;
+                    }
+                    Some(found) => format!(
+                        "{found} on {node}; add --align-ids to change it there, with its files"
+                    ),
+                    None => format!(
+                        "does not exist on {node}; create it there with that {label}, or with any and add --align-ids"
+                    ),
+                };
+                problems.push(format!(
+                    "{kind} {name} has {label} {id} on {source} but {difference}"
+                ));
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Creates the replicas and copies the data while the service runs. A rollback keeps both for the next attempt.
+    pub fn prepare(&self, plan: &mut Plan) {
+        let volume = &self.volume;
+        plan.summary += &self.summary;
+        plan.way_back = match volume.group.volumes.len() {
+            1 => format!(
+                "To undo this, run: hotspare volume remove {}",
+                volume.volume.name
+            ),
+            _ => format!(
+                "To undo this, move the data to another volume, point the service at it, and run: hotspare volume remove {} --discard",
+                volume.volume.name
+            ),
+        };
+        for (node, ids) in &self.new_ids {
+            volume.run(
+                plan,
+                node,
+                VolumeAction::AlignIds {
+                    ids: ids.clone(),
+                    dry_run: false,
+                },
+            );
+        }
+        if self.is_committed {
+            return;
+        }
+        for node in &volume.nodes {
+            let migration = Some(if *node == self.source {
+                MigrationRole::Source
+            } else {
+                MigrationRole::Target
+            });
+            let create = VolumeAction::Create {
+                size: self.size,
+                overwrite: self.overwrite,
+                migration,
+            };
+            if volume.states[node].replica.is_none() {
+                volume.run(plan, node, create);
+            } else {
+                // An interrupted `setup` has started this replica already.
+                volume.run_with_undo(
+                    plan,
+                    node,
+                    volume.stop_replica(),
+                    VolumeAction::StartReplicas,
+                );
+                volume.run(plan, node, create);
+                plan.resume(node);
+            }
+        }
+        volume.precopy(plan, &self.source, VolumeAction::Import);
+    }
+
+    pub fn last_pass(&self, plan: &mut Plan) {
+        self.volume
+            .run(plan, &self.source, VolumeAction::Import(LAST_PASS));
+    }
+
+    /// Discards the free space of the new volume, so that the initial sync skips it, and waits for that sync.
+    pub fn initial_sync(&self, plan: &mut Plan) {
+        self.volume.run(plan, &self.source, VolumeAction::Trim);
+        self.volume.wait_for_standbys(plan, &self.source);
+    }
+}

@@ -1,0 +1,203 @@
+//! How a plan reaches the nodes. Tests replace ssh with a simulated cluster.
+
+use crate::distribute::{Rollout, RolloutOptions, newest};
+use crate::network::PortTest;
+use hotspare_daemon::{Failure, clock};
+use hotspare_node::edit::{parse, refusal};
+use hotspare_remote::session::{HostAction, SessionAction};
+use hotspare_remote::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
+use hotspare_remote::{NodeReply, NodeRequest, PendingCall};
+use hotspare_ui::progress::ProgressBar;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+pub trait Cluster {
+    /// Runs a request that needs no recovery.
+    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply, Failure>;
+    /// Opens the session on a node, which first recovers from any earlier command.
+    fn open(&self, node: &str) -> Result<(), Failure>;
+    fn send(&self, node: &str, action: SessionAction) -> Result<(), Failure>;
+    /// Ends all sessions.
+    fn close(&self);
+    /// Checks `text` on all nodes and shows the changes.
+    fn preview(&self, text: &str) -> Result<(), Failure>;
+    /// Opens the host firewalls for `text`, and fails if a port stays blocked.
+    fn open_ports(&self, text: &str) -> Result<(), Failure>;
+    /// Applies `text` on all reachable nodes, unless another change has followed `base`.
+    fn distribute(&self, base: &str, text: &str) -> Result<(), Failure>;
+    fn now(&self) -> Duration;
+    /// Pauses between two polls.
+    fn sleep(&self);
+}
+
+pub struct SshCluster {
+    id: u64,
+    /// `None` for a node whose release has no sessions.
+    sessions: RefCell<BTreeMap<String, Option<Sender<()>>>>,
+}
+
+impl SshCluster {
+    pub fn new() -> SshCluster {
+        SshCluster {
+            id: clock::seed(),
+            sessions: RefCell::default(),
+        }
+    }
+}
+
+/// Runs a request, and passes on the lines that it prints while it runs.
+fn exchange(
+    node: &str,
+    request: &NodeRequest,
+    on_line: impl FnMut(String),
+) -> Result<NodeReply, Failure> {
+    let mut call =
+        hotspare_remote::spawn(node, request).map_err(|error| error.into_failure(node))?;
+    if request.reports_progress() {
+        let lines = std::iter::repeat_with(|| call.line());
+        lines
+            .take_while(|line| !line.is_empty() && line != PROGRESS_END)
+            .for_each(on_line);
+    }
+    call.finish().map_err(|error| error.into_failure(node))
+}
+
+/// Announces a step, and returns a progress bar if it copies data.
+fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
+    let (label, copies) = match request {
+        NodeRequest::Volume { action, .. } => match action {
+            VolumeAction::Import(pass) | VolumeAction::Export(pass) => match pass {
+                CopyPass { last: true, .. } => ("last pass, service stopped", true),
+                CopyPass { since: None, .. } => ("copying the data", true),
+                _ => ("copying recent changes", true),
+            },
+            VolumeAction::Reclaim => ("copying the data back", true),
+            VolumeAction::SaveImage { .. } => ("saving the current data", true),
+            VolumeAction::WriteImage { .. } => ("writing the image", true),
+            VolumeAction::Create { .. } => ("preparing the replica", false),
+            _ => return None,
+        },
+        NodeRequest::Install { .. }
+        | NodeRequest::Host {
+            act: HostAction::Configure { .. },
+        } => ("writing the configuration", false),
+        NodeRequest::Start => ("starting", false),
+        _ => return None,
+    };
+    if !copies {
+        eprintln!("hotspare: {node}: {label}");
+    }
+    copies.then(|| ProgressBar::new(label))
+}
+
+impl Cluster for SshCluster {
+    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
+        exchange(node, request, drop)
+    }
+
+    fn open(&self, node: &str) -> Result<(), Failure> {
+        if !self.sessions.borrow().contains_key(node) {
+            let held = hotspare_remote::hold(
+                node,
+                &NodeRequest::Session {
+                    id: self.id,
+                    act: SessionAction::Hold,
+                },
+            );
+            let held = held.map_err(|error| error.into_failure(node))?;
+            self.sessions
+                .borrow_mut()
+                .insert(node.into(), held.map(PendingCall::keep_alive));
+        }
+        Ok(())
+    }
+
+    fn send(&self, node: &str, act: SessionAction) -> Result<(), Failure> {
+        self.open(node)?;
+        let mut bar = if let SessionAction::Step { request, .. } = &act {
+            announce(node, request)
+        } else {
+            None
+        };
+        let request = match act {
+            _ if self.sessions.borrow()[node].is_some() => {
+                NodeRequest::Session { id: self.id, act }
+            }
+            // An earlier release can run the steps that need no recovery.
+            SessionAction::Step { request, recovery } if recovery.is_empty() => *request,
+            SessionAction::Resume { .. } => return Ok(()),
+            _ => {
+                return Err(refusal(format!(
+                    "{node}: an earlier version of hotspare is installed; upgrade it"
+                )));
+            }
+        };
+        bar.iter_mut().for_each(|bar| bar.set(0));
+        exchange(node, &request, |line| {
+            match line.strip_prefix(PROGRESS).map(str::parse::<u64>) {
+                Some(Ok(percent)) => bar.iter_mut().for_each(|bar| bar.set(percent.min(99))),
+                _ => say!("{node}: {line}"),
+            }
+        })?;
+        bar.iter_mut().for_each(|bar| bar.set(100));
+        Ok(())
+    }
+
+    fn close(&self) {
+        self.sessions.borrow_mut().clear();
+    }
+
+    fn preview(&self, text: &str) -> Result<(), Failure> {
+        Rollout::begin(&parse(text)?)?
+            .apply(
+                text,
+                RolloutOptions {
+                    dry_run: true,
+                    ..Default::default()
+                },
+            )
+            .map(drop)
+    }
+
+    fn distribute(&self, base: &str, text: &str) -> Result<(), Failure> {
+        let rollout = Rollout::begin(&parse(text)?)?;
+        let newest = newest(&rollout.nodes)?;
+        if !newest.runs(base) && !newest.runs(text) {
+            return Err(refusal(
+                "another command has changed the configuration meanwhile",
+            ));
+        }
+        if rollout.nodes.iter().all(|(_, state)| state.active == text) {
+            return Ok(());
+        }
+        let existing = newest.number().filter(|_| newest.active == text);
+        rollout
+            .apply(
+                text,
+                RolloutOptions {
+                    dry_run: false,
+                    yes: true,
+                    force: true,
+                    existing,
+                    is_step: true,
+                },
+            )
+            .map(drop)
+    }
+
+    fn open_ports(&self, text: &str) -> Result<(), Failure> {
+        let config = parse(text)?;
+        let nodes: Vec<String> = self.sessions.borrow().keys().cloned().collect();
+        PortTest::run(&config, &nodes).open(&config, text)
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_nanos(clock::now().boot)
+    }
+
+    fn sleep(&self) {
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}

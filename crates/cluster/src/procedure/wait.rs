@@ -1,0 +1,305 @@
+//! The states of a cluster that a plan waits for.
+
+use super::cluster::Cluster;
+use hotspare_core::eligibility::Cause;
+use hotspare_daemon::{Exit, Failure};
+use hotspare_local::replica::SyncState;
+use hotspare_local::{ControlReply, GroupStatus, Role};
+use hotspare_node::edit::refusal;
+use hotspare_remote::volume::VolumeState;
+use hotspare_remote::{NodeReply, NodeRequest};
+use hotspare_storage::service::STABLE_TIME;
+use hotspare_ui::progress::ProgressBar;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+/// How long to wait for something that makes no progress.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long another candidate has to take over from one on which the service has failed.
+const TAKEOVER_TIME: Duration = Duration::from_secs(10);
+/// The lease client reports a stopped unit up to this much later.
+const REPORT_LAG: Duration = Duration::from_millis(2500);
+/// How many automatic restarts make a failed start.
+const RESTARTS_MAX: u64 = 3;
+/// The states of a normal start, such as a lack of quorum, are not shown for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(15);
+
+pub enum Condition {
+    /// No other node has become primary or has newer data. This fails at once instead of waiting.
+    StillCurrent { node: String, group: String },
+    /// `observer` knows that `node` is the only member of the in-sync set.
+    OnlyInSync {
+        node: String,
+        group: String,
+        observer: String,
+    },
+    /// The replica of `node` is up to date. `state` requests the volume's state, and the primary is among `candidates`.
+    Resynced {
+        node: String,
+        candidates: Vec<String>,
+        state: Box<NodeRequest>,
+        asynchronous: bool,
+    },
+    /// All replicas of the database are in sync.
+    DatabaseInSync { candidates: Vec<String> },
+}
+
+/// Runs a request whose reply is JSON.
+pub fn query<T: DeserializeOwned>(
+    cluster: &dyn Cluster,
+    node: &str,
+    request: &NodeRequest,
+) -> Result<T, Failure> {
+    match cluster.call(node, request)? {
+        NodeReply::Text { text } => serde_json::from_str(&text)
+            .map_err(Exit::Protocol.context(format!("{node}: invalid reply"))),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("{node}: unexpected reply {other:?}"),
+        )),
+    }
+}
+
+fn groups(cluster: &dyn Cluster, node: &str) -> Result<Vec<GroupStatus>, Failure> {
+    match query(cluster, node, &NodeRequest::Status)? {
+        ControlReply::Status(status) => Ok(status.groups),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("{node}: unexpected reply {other:?}"),
+        )),
+    }
+}
+
+/// Returns the group `name`, by default the first that is not a lock.
+pub fn group_status(
+    cluster: &dyn Cluster,
+    node: &str,
+    name: Option<&str>,
+) -> Result<GroupStatus, Failure> {
+    let is_wanted =
+        |group: &GroupStatus| name.map_or(group.role != Role::Lock, |name| group.name == name);
+    groups(cluster, node)?
+        .into_iter()
+        .find(is_wanted)
+        .ok_or_else(|| refusal(format!("{node} is not a candidate of the group")))
+}
+
+/// Polls until `progress` returns `None`, for as long as its result keeps changing.
+fn poll<T: PartialEq>(
+    cluster: &dyn Cluster,
+    what: &str,
+    mut progress: impl FnMut() -> Result<Option<T>, Failure>,
+) -> Result<(), Failure> {
+    let mut last = None;
+    let mut changed = cluster.now();
+    while let Some(state) = progress()? {
+        if last.as_ref() != Some(&state) {
+            last = Some(state);
+            changed = cluster.now();
+        } else if cluster.now() - changed > TIMEOUT {
+            let message =
+                format!("timed out waiting for {what}\nFor the reason, run: hotspare status");
+            return Err(Failure::new(Exit::TempFail, message));
+        }
+        cluster.sleep();
+    }
+    Ok(())
+}
+
+impl Condition {
+    pub fn wait(&self, cluster: &dyn Cluster) -> Result<(), Failure> {
+        match self {
+            Condition::StillCurrent { node, group } => {
+                let status = group_status(cluster, node, Some(group))?;
+                match status.holder.filter(|holder| holder != node) {
+                    Some(other) => Err(refusal(format!(
+                        "{other} has become primary in place of {node}"
+                    ))),
+                    None if !status.quorum => Err(refusal(format!("{node} has no quorum"))),
+                    None if status.copies.is_empty() || status.copies.contains(node) => Ok(()),
+                    None => Err(refusal(format!("{node} is no longer in sync"))),
+                }
+            }
+            Condition::OnlyInSync {
+                node,
+                group,
+                observer,
+            } => poll(cluster, "the in-sync set to change", || {
+                Ok(
+                    (group_status(cluster, observer, Some(group))?.copies != [node.as_str()])
+                        .then_some(()),
+                )
+            }),
+            Condition::Resynced {
+                node,
+                candidates,
+                state,
+                asynchronous,
+            } => {
+                let mut bar = ProgressBar::new(format!("syncing data to {node}"));
+                poll(cluster, &format!("the replica on {node} to resync"), || {
+                    for name in candidates {
+                        let state: VolumeState = query(cluster, name, state)?;
+                        if state.is_primary() {
+                            let left =
+                                bytes_left(&state, node, *asynchronous).filter(|_| name != node);
+                            let total = state
+                                .replica
+                                .as_ref()
+                                .map_or(1, |replica| replica.bytes.max(1));
+                            bar.set(left.map_or(100, |left| {
+                                (total.saturating_sub(left) * 100 / total).min(99)
+                            }));
+                            return Ok(left);
+                        }
+                    }
+                    Ok(Some(u64::MAX))
+                })
+            }
+            Condition::DatabaseInSync { candidates } => wait_for_database(cluster, candidates),
+        }
+    }
+}
+
+/// Returns how much the primary still has to send to `node`, or `None` if that replica is up to date.
+pub fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Option<u64> {
+    let mut peers = primary.replica.iter().flat_map(|replica| &replica.copies);
+    let Some(peer) = peers.find(|peer| peer.node == node) else {
+        return Some(u64::MAX);
+    };
+    let is_done = peer.joined && (asynchronous || peer.counts == Some(true));
+    (!is_done).then(|| peer.resync.map_or(u64::MAX, |resync| resync.bytes_left))
+}
+
+fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(), Failure> {
+    let mut shown = String::new();
+    poll(
+        cluster,
+        "the replicas; in strict mode, writes wait for them",
+        || {
+            let mut peers = Vec::new();
+            for node in candidates {
+                if peers.is_empty() {
+                    peers.extend(
+                        groups(cluster, node)?
+                            .into_iter()
+                            .flat_map(|group| group.replicas),
+                    );
+                }
+            }
+            if !peers.is_empty() && peers.iter().all(|peer| peer.state == SyncState::InSync) {
+                return Ok(None);
+            }
+            let state = peers
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join("; ");
+            if state != shown {
+                eprintln!("hotspare: {state}");
+                shown.clone_from(&state);
+            }
+            // A clone may take any time.
+            Ok(Some((
+                state,
+                peers
+                    .iter()
+                    .any(|peer| peer.state == SyncState::Cloning)
+                    .then(|| cluster.now()),
+            )))
+        },
+    )
+}
+
+/// Waits until one of `nodes` is primary with all units running. Returns the failure of a service that is known not to
+/// have started. An unknown state is an error.
+pub fn service_failure(
+    cluster: &dyn Cluster,
+    nodes: &[String],
+    name: Option<&str>,
+) -> Result<Option<Failure>, Failure> {
+    let began = cluster.now();
+    let mut last_active = began;
+    let mut up_since = None;
+    let mut last_count = None;
+    let mut restarts = 0;
+    let mut shown = String::new();
+    loop {
+        // A lease client does not answer while it starts.
+        let replies: Vec<_> = nodes
+            .iter()
+            .map(|node| Ok((node, group_status(cluster, node, name)?)))
+            .collect();
+        let known = || replies.iter().flatten();
+        let now = cluster.now();
+        // The role does not change while systemd restarts a unit. Earlier releases cannot count restarts.
+        if let Some((node, group)) =
+            known().find(|(node, group)| group.holder.as_ref() == Some(node))
+            && let Ok(count) = query::<u64>(
+                cluster,
+                node,
+                &NodeRequest::Restarts {
+                    units: group.units.clone(),
+                },
+            )
+            && last_count.replace(count).is_some_and(|last| count > last)
+        {
+            up_since = None;
+            restarts += 1;
+            if restarts == RESTARTS_MAX {
+                let message = format!(
+                    "the service keeps restarting on {node}\nFor the cause, run there: journalctl -e"
+                );
+                return Ok(Some(Failure::new(Exit::TempFail, message)));
+            }
+        }
+        if let Some((node, _)) =
+            known().find(|(_, group)| group.role == Role::Primary && group.stopped.is_empty())
+        {
+            if now - *up_since.get_or_insert(now) >= STABLE_TIME + REPORT_LAG {
+                say!("{node} is primary.");
+                return Ok(None);
+            }
+        } else {
+            up_since = None;
+            // systemd limits how long a unit may take to start.
+            if known().any(|(node, group)| {
+                group.role == Role::Starting && group.holder.as_ref() == Some(node)
+            }) {
+                last_active = now;
+            }
+            let failed = known().find(|(node, group)| is_backing_off(group, node));
+            let state = failed
+                .or(known().next())
+                .map(|(node, group)| format!("{node}: {}", group.state));
+            let state = state.unwrap_or_default();
+            if now - last_active
+                > if failed.is_some() {
+                    TAKEOVER_TIME
+                } else {
+                    TIMEOUT
+                }
+            {
+                replies.into_iter().collect::<Result<Vec<_>, Failure>>()?;
+                let message = format!(
+                    "the service did not start ({state})\nFor the cause, run there: journalctl -p err -e"
+                );
+                return Ok(Some(Failure::new(Exit::TempFail, message)));
+            }
+            if state != shown && now - began > QUIET_PERIOD {
+                eprintln!("hotspare: {state}");
+                shown = state;
+            }
+        }
+        cluster.sleep();
+    }
+}
+
+fn is_backing_off(group: &GroupStatus, node: &str) -> bool {
+    let mut reasons = group
+        .candidates
+        .iter()
+        .filter(|it| it.name == node)
+        .flat_map(|it| it.reasons.iter().flatten());
+    reasons.any(|reason| reason.cause == Cause::Backoff)
+}

@@ -1,0 +1,98 @@
+//! Gives a node that was declared lost its vote back, as `force --back` and `force --vote` do manually.
+
+use super::distribute::{Rollout, RolloutOptions};
+use super::voters::obstacle;
+use hotspare_config::Config;
+use hotspare_core::voter_change::ChangeStage;
+use hotspare_daemon::{Exit, Failure, say};
+use hotspare_node::edit::{edited, parse};
+use hotspare_remote::{NodeReply, NodeRequest, call};
+use kdl::{KdlDocument, KdlNode};
+use std::time::{Duration, Instant};
+
+/// How long the voter may take to join, which normally takes 66 s.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Returns whether `name` was declared lost and does not vote again yet.
+pub fn lacks_vote(config: &Config, name: &str) -> bool {
+    config.forced.iter().any(|it| {
+        it.lost
+            .iter()
+            .any(|lost| lost == name && !it.votes.contains(lost))
+    })
+}
+
+/// Adds `name` to the list `back` or `votes` of the quorum override.
+pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
+    let Some(forced) = document.get_mut("forced") else {
+        return;
+    };
+    let lists = forced.ensure_children();
+    if lists.get(list).is_none() {
+        lists.nodes_mut().push(KdlNode::new(list));
+    }
+    lists
+        .get_mut(list)
+        .into_iter()
+        .for_each(|line| line.push(name));
+    forced.autoformat();
+}
+
+/// Waits until the voter of `name` has caught up under the configuration `text`, and makes its vote count.
+pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
+    let retry = |why: &str| {
+        let help = format!("Fix the cause, and run again: hotspare replace-node {name}");
+        Failure::new(
+            Exit::TempFail,
+            format!("cannot restore the vote of {name}: {why}\n{help}"),
+        )
+    };
+    let next = edited(text, |document| add_to_list(document, "votes", name))?;
+    let rollout = Rollout::begin(&parse(&next)?)?;
+    // Only lists that differ by one voter are compatible, so no node may miss a step.
+    if let Some(node) = rollout.unreachable.first() {
+        return Err(retry(&format!("{node} is unreachable")));
+    }
+    if let Some((node, _)) = rollout.nodes.iter().find(|(_, state)| !state.runs(text)) {
+        return Err(retry(&format!("{node} has a different configuration")));
+    }
+    eprintln!("hotspare: waiting for {name} to copy the voters' state, which takes 66 s");
+    let deadline = Instant::now() + JOIN_TIMEOUT;
+    while let Some(why) = join_obstacle(name).map_err(|failure| retry(&failure.message))? {
+        if Instant::now() > deadline {
+            return Err(retry(&why));
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    rollout
+        .apply(
+            &next,
+            RolloutOptions {
+                yes: true,
+                is_step: true,
+                ..RolloutOptions::default()
+            },
+        )
+        .map_err(|failure| {
+            Failure::new(
+                failure.exit,
+                format!(
+                    "{}\nFix the cause, and run: hotspare config sync",
+                    failure.message
+                ),
+            )
+        })?;
+    say!("{name} is a voter again");
+    Ok(Exit::Done)
+}
+
+fn join_obstacle(name: &str) -> Result<Option<String>, Failure> {
+    let status =
+        match call(name, &NodeRequest::VoterStatus).map_err(|error| error.into_failure(name))? {
+            NodeReply::Text { text } => {
+                serde_json::from_str(&text).map_err(Exit::Protocol.context("invalid reply"))?
+            }
+            _ => None,
+        };
+    Ok(obstacle(ChangeStage::Prepare, status.as_ref()))
+}

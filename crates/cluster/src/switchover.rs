@@ -1,0 +1,193 @@
+//! Requests a switchover and waits for the group to start on the new primary.
+
+use hotspare_daemon::{Exit, Failure, say};
+use hotspare_local::{ControlReply, ControlRequest, Role};
+use hotspare_node::control::{call, follow, group_status, into_result};
+
+/// The progress of the group's start on the new primary.
+#[derive(Debug)]
+enum Progress {
+    Starting(String),
+    Up,
+    Failed(Failure),
+}
+
+/// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
+pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
+    // The request would join the pending takeover, which cannot finish.
+    if let Some(status) =
+        group_status(&group).filter(|status| status.role == Role::Starting && !status.quorum)
+    {
+        let answering = status.voters.iter().filter(|voter| voter.answering).count();
+        let message = format!(
+            "refused: no quorum: only {answering} of {} voters are reachable from this node\nFor ways to recover, run: hotspare status",
+            status.voters.len()
+        );
+        return Err(Failure::new(Exit::TempFail, message));
+    }
+    let reply = call(&ControlRequest::Switchover {
+        group: group.clone(),
+        to: to.clone(),
+    })?;
+    // The primary does not count itself among the eligible successors.
+    let settled = matches!(reply, ControlReply::Refused { retry: false, .. })
+        .then(|| group_status(&group))
+        .flatten();
+    let moved = match settled
+        .filter(|status| status.stopping.is_none())
+        .and_then(|status| status.holder)
+    {
+        Some(holder) if to.as_ref() == Some(&holder) => format!("{holder} is already primary"),
+        _ => into_result(reply)?,
+    };
+    wait_for_start(group, to, moved)
+}
+
+/// Switches `group` over to `to`. A node that is not a candidate forwards the request to `to` over ssh.
+pub fn switchover_to(group: String, to: String) -> Result<Exit, Failure> {
+    let candidates = hotspare_node::node::config_and_name().and_then(|(config, me)| {
+        Some(config.group(&group)?.candidates.clone()).filter(|all| !all.contains(&me))
+    });
+    let Some(candidates) = candidates else {
+        return switchover(group, Some(to));
+    };
+    if !candidates.contains(&to) {
+        let message = format!(
+            "\"{to}\" is not a candidate of {group} (candidates: {})",
+            candidates.join(", ")
+        );
+        return Err(Failure::new(Exit::Usage, message));
+    }
+    let request = hotspare_remote::NodeRequest::Switchover {
+        group,
+        to: Some(to.clone()),
+    };
+    hotspare_remote::call(&to, &request).map_err(|error| error.into_failure(&to))?;
+    say!("{to} is now primary");
+    Ok(Exit::Done)
+}
+
+/// Waits until `group` is up on `to`, by default its holder. `moved` describes the completed handover.
+pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit, Failure> {
+    let mut message = String::new();
+    let reply = follow(
+        &ControlRequest::Start {
+            group: group.clone(),
+            node: to,
+        },
+        |reply| match progress(&group, reply) {
+            Progress::Starting(what) => {
+                if what != message {
+                    eprintln!("hotspare: {moved}; {what}");
+                    message = what;
+                }
+                None
+            }
+            end => Some(end),
+        },
+    );
+    // Not a temporary failure: a retry would switch the group back.
+    let end =
+        reply.unwrap_or_else(|failure| unknown_state(&group, Exit::Unavailable, &failure.message));
+    if let Progress::Failed(failure) = end {
+        return Err(Failure::new(
+            failure.exit,
+            format!("{moved}, but {}", failure.message),
+        ));
+    }
+    say!("{moved}");
+    Ok(Exit::Done)
+}
+
+fn unknown_state(group: &str, exit: Exit, why: &str) -> Progress {
+    Progress::Failed(Failure::new(
+        exit,
+        format!("the state of {group} on the new primary is unknown: {why}"),
+    ))
+}
+
+/// Interprets a progress report from hotspare-leased.
+fn progress(group: &str, reply: ControlReply) -> Progress {
+    match reply {
+        ControlReply::Start {
+            node, state, units, ..
+        } => match state.as_str() {
+            "up" => Progress::Up,
+            "starting" if units.is_empty() => Progress::Starting(format!("{group} is starting")),
+            "starting" => Progress::Starting(format!("waiting for {units} on {node}")),
+            "failed" => {
+                let unit =
+                    hotspare_status::legacy::failed_unit(&units).map(hotspare_daemon::shell_quote);
+                let command = unit.map_or("hotspare events".into(), |unit| {
+                    format!("journalctl -u {unit}")
+                });
+                let why = if units.is_empty() {
+                    "the lease was lost during startup"
+                } else {
+                    &units
+                };
+                let message = format!(
+                    "{group} failed to start: {why}\nFor details, run on {node}: {command}"
+                );
+                Progress::Failed(Failure::new(Exit::No, message))
+            }
+            _ => {
+                let why = format!(
+                    "{node} is unreachable or runs an older version\nRun on {node}: hotspare status"
+                );
+                unknown_state(group, Exit::Unavailable, &why)
+            }
+        },
+        ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. } => {
+            unknown_state(group, Exit::Unavailable, &reason)
+        }
+        other => unknown_state(
+            group,
+            Exit::Protocol,
+            &format!("unexpected reply {other:?}"),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure_for(state: &str, units: &str) -> (Exit, String) {
+        let reply = ControlReply::Start {
+            node: "beta".into(),
+            epoch: 2,
+            state: state.into(),
+            units: units.into(),
+        };
+        match progress("default", reply) {
+            Progress::Failed(failure) => (failure.exit, failure.message),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_failed_start_names_the_unit_and_its_log() {
+        let (exit, message) = failure_for("failed", "nginx.service (exit-code)");
+        assert_eq!(exit, Exit::No);
+        assert!(
+            message.contains("(exit-code)\nFor details, run on beta: journalctl -u nginx.service"),
+            "{message}"
+        );
+        assert!(
+            failure_for("failed", "db.service: no end after 120 s")
+                .1
+                .contains("-u db.service")
+        );
+        assert!(
+            failure_for("failed", "")
+                .1
+                .contains("run on beta: hotspare events")
+        );
+        assert_eq!(
+            failure_for("unknown", "").0,
+            Exit::Unavailable,
+            "a retry would switch back"
+        );
+    }
+}

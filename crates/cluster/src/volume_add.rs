@@ -1,0 +1,178 @@
+//! Plans the move of a directory of a running group to a new volume.
+
+use crate::migration::{Migration, interrupted_source, reclaim};
+use crate::procedure::cluster::Cluster;
+use crate::procedure::{Plan, start_primary};
+use crate::volume::{ClusterVolume, Configurations};
+use crate::volume_config;
+use hotspare_config::PATH;
+use hotspare_daemon::Failure;
+use hotspare_node::edit::{parse, refusal};
+use hotspare_remote::session::HostAction;
+use hotspare_remote::volume::VolumeAction;
+use hotspare_ui::args::DataOptions;
+
+/// Plans the addition of volume `name` to the configuration `base`.
+pub fn plan(
+    cluster: &dyn Cluster,
+    configs: &Configurations,
+    base: &str,
+    group: &str,
+    name: &str,
+    options: &DataOptions,
+) -> Result<Plan, Failure> {
+    let storage = |text| {
+        let groups = parse(text)?
+            .groups
+            .into_iter()
+            .filter(|group| group.has_data());
+        Ok::<Vec<_>, Failure>(
+            groups
+                .map(|group| (group.name, group.volumes, group.replica))
+                .collect(),
+        )
+    };
+    if base != configs.newest && storage(base)? != storage(&configs.newest)? {
+        return Err(refusal(format!(
+            "an unapplied edit of {PATH} changes volumes or replicas\nPush or undo it first."
+        )));
+    }
+    let mut volume = ClusterVolume::read(
+        cluster,
+        &volume_config::add(base, group, name, options)?,
+        name,
+    )?;
+    volume.ensure_not_repairing()?;
+    volume.ensure_not_paused()?;
+    let group = &volume.group.name.clone();
+    let primary = volume.primary();
+    let is_running = primary.is_ok();
+    let candidates = parse(&configs.newest)?
+        .group(group)
+        .map(|group| group.candidates.clone());
+    if let Some(node) = candidates
+        .iter()
+        .flatten()
+        .find(|node| !volume.group.candidates.contains(node))
+    {
+        return Err(refusal(format!(
+            "an unapplied edit of {PATH} removes the candidate {node}\nPush or undo it first."
+        )));
+    }
+    let only_candidate = candidates
+        .filter(|all| all.len() == 1)
+        .and_then(|mut all| all.pop());
+    let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
+    let source = &match interrupted_source(&volume) {
+        Some(source) if volume.states[&source].configured => source,
+        _ => primary.or_else(|failure| only_candidate.ok_or(failure))?,
+    };
+    // The voters still record the data of a volume that the group had earlier.
+    if parse(base)?
+        .group(group)
+        .is_some_and(|group| group.volumes.is_empty())
+        && let Some(generation) = volume.generation(cluster)
+    {
+        volume.text = volume_config::abandon(
+            &volume.text,
+            group,
+            &generation,
+            source,
+            "the previous volume was removed",
+        )?;
+    }
+    let active = parse(configs.of(source))?;
+    if volume.states[source].configured && active.volume(name).is_none() {
+        return Err(refusal(format!(
+            "{source}: an unapplied edit of {PATH} already has volume {name}\nRemove it there; this command adds it."
+        )));
+    }
+    let migration = Migration::check(cluster, volume, source, options)?;
+    let volume = &migration.volume;
+    let is_new = |unit: &&String| {
+        active
+            .group(group)
+            .is_none_or(|group| !group.units.contains(unit))
+    };
+    if let Some(unit) = volume
+        .group
+        .units
+        .iter()
+        .filter(is_new)
+        .find(|unit| migration.running.contains(unit))
+    {
+        return Err(refusal(format!(
+            "{unit} runs on {source}, but is not part of group {group} yet\nStop it first."
+        )));
+    }
+    cluster.preview(&volume.text)?;
+    let mut plan = Plan::default();
+    if !migration.is_committed {
+        plan.open_ports(&volume.text);
+    }
+    migration.prepare(&mut plan);
+    if !migration.is_committed {
+        plan.summary += &format!("Group {group} will restart once on {source}.\n");
+        // The standbys do not have the new volume's data yet (D0).
+        volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
+        migration.last_pass(&mut plan);
+        volume.ensure_current(&mut plan, source);
+    }
+    if !migration.is_committed && is_running {
+        let [before, text, name, source] =
+            [configs.of(source), &volume.text, name, source].map(str::to_owned);
+        plan.reversal = Some(Box::new(move |cluster| {
+            reverse(cluster, &before, &text, &name, &source)
+        }));
+    }
+    let finish = vec![
+        volume.request(source, VolumeAction::SetAside),
+        start_primary(group),
+    ];
+    plan.commit(source, configs.of(source), &volume.text, finish);
+    plan.check_service(
+        if migration.is_committed {
+            &volume.nodes
+        } else {
+            std::slice::from_ref(source)
+        },
+        Some(group),
+    );
+    plan.distribute(&volume.text, &volume.text);
+    for node in volume.others(source) {
+        let start = HostAction::StartGroup {
+            group: group.clone(),
+            promote: false,
+        };
+        plan.run_with_undo(node, volume.request(node, VolumeAction::SetAside), start);
+        plan.resume(node);
+    }
+    migration.initial_sync(&mut plan);
+    plan.result = format!(
+        "volume {name} is replicated on {}\n",
+        volume.nodes.join(", ")
+    );
+    Ok(plan)
+}
+
+fn reverse(
+    cluster: &dyn Cluster,
+    before: &str,
+    text: &str,
+    name: &str,
+    source: &str,
+) -> Result<Plan, Failure> {
+    let mut volume = ClusterVolume::read(cluster, text, name)?;
+    let before = &volume.confirm_removal(cluster, before)?;
+    let mut plan = Plan::default();
+    volume.stop_group(&mut plan, source, false);
+    reclaim(cluster, &mut volume, &mut plan, source)?;
+    plan.commit(
+        source,
+        text,
+        before,
+        vec![start_primary(&volume.group.name)],
+    );
+    volume.finish_reversal(&mut plan, source, before);
+    Ok(plan)
+}

@@ -1,0 +1,398 @@
+//! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
+
+use hotspare_config::{Volume, quoted};
+use hotspare_daemon::{Exit, Failure, shell_quote};
+use hotspare_node::edit::{parse, refusal};
+use hotspare_storage::directories::{common_mount_point, data_directories};
+use hotspare_ui::args::DataOptions;
+use kdl::{KdlDocument, KdlNode};
+use std::path::Path;
+
+fn argument(node: &KdlNode) -> Option<&str> {
+    node.get(0)?.as_string()
+}
+
+/// Returns the node to which a line is restricted.
+fn host(node: &KdlNode) -> Option<&str> {
+    node.get("node")?.as_string()
+}
+
+fn is(node: &KdlNode, keyword: &str) -> bool {
+    node.name().value() == keyword
+}
+
+/// Appends `text` to a block, on a line of its own.
+fn append(block: &mut Vec<KdlNode>, text: &str) {
+    if let Some(format) = block
+        .last_mut()
+        .and_then(KdlNode::format_mut)
+        .filter(|format| format.terminator.is_empty())
+    {
+        format.terminator = "\n".into();
+    }
+    block.append(
+        KdlDocument::parse_v2(text)
+            .expect("all values are quoted")
+            .nodes_mut(),
+    );
+}
+
+/// Applies `edit` to the lines of a group, and validates the result.
+fn edit_group(
+    text: &str,
+    group: &str,
+    edit: impl FnOnce(&mut Vec<KdlNode>),
+) -> Result<String, Failure> {
+    let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(text))
+        .map_err(Exit::Config.context("cannot parse the configuration"))?;
+    let node = document
+        .nodes_mut()
+        .iter_mut()
+        .find(|node| is(node, "group") && argument(node) == Some(group));
+    let node = node.ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            format!("there is no group \"{group}\"; choose one with --group"),
+        )
+    })?;
+    edit(node.ensure_children().nodes_mut());
+    let edited = document.to_string();
+    parse(&edited)?;
+    Ok(hotspare_config::keep_volume_ports(&parse(text)?, &edited))
+}
+
+/// Splits the value of `--disk` into its node and path.
+fn split_disk(disk: &str) -> (Option<&str>, &str) {
+    disk.split_once('=')
+        .filter(|_| !disk.starts_with('/'))
+        .map_or((None, disk), |(node, path)| (Some(node), path))
+}
+
+/// Checks whether `volume` is a single file system whose data can be copied to local directories.
+pub fn is_plain(volume: &Volume) -> bool {
+    let is_subvolume = volume
+        .mounts()
+        .flat_map(|mount| &mount.options)
+        .any(|it| it.contains("subvol"));
+    let has_other_binds = data_directories(volume).len() < 2 && !volume.stack.binds.is_empty();
+    volume.mount.is_some() && !is_subvolume && !volume.stack.has_devices() && !has_other_binds
+}
+
+/// Renders the `--data` options that create `volume`, each after a space.
+pub fn data_arguments(volume: &Volume) -> String {
+    data_directories(volume)
+        .into_iter()
+        .map(|dir| format!(" --data {}", shell_quote(dir)))
+        .collect()
+}
+
+/// Adds a volume. If it exists already, as after an interrupted run, it must match the options.
+pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
+    let config = parse(text)?;
+    let mut directories: Vec<&str> = options.data.iter().map(String::as_str).collect();
+    directories.sort_by_key(|dir| Path::new(*dir));
+    if let Some([outer, inner]) = directories
+        .windows(2)
+        .find(|pair| Path::new(pair[1]).starts_with(pair[0]))
+    {
+        return Err(refusal(format!("--data {outer} already includes {inner}")));
+    }
+    if let Some((_, volume)) = config.volume(name) {
+        let has_disk = |disk: &String| {
+            let (node, path) = split_disk(disk);
+            volume.backings.iter().any(|(name, it)| {
+                node.is_none_or(|node| node == name) && it.path == Path::new(path)
+            })
+        };
+        // ext4 is the default, so it need not have been asked for.
+        let has_format = |kind: &str| kind == options.format || options.format == "ext4";
+        return match volume
+            .mount
+            .as_ref()
+            .filter(|_| data_directories(volume) == directories)
+        {
+            None => Err(refusal(format!(
+                "volume {name} already exists and is not mounted on {}",
+                directories.join(" and ")
+            ))),
+            Some(mount) if has_format(&mount.kind) && options.disk.iter().all(has_disk) => {
+                Ok(text.into())
+            }
+            Some(_) => Err(refusal(format!(
+                "volume {name} already exists with other disks or another file system\n\
+                 Omit --disk and --format. To move it afterwards, use: hotspare volume replace-disk"
+            ))),
+        };
+    }
+    for mount in config.volumes().flat_map(|(_, volume)| volume.mounts()) {
+        if let Some(dir) = directories
+            .iter()
+            .find(|dir| Path::new(dir).starts_with(&mount.mount_point))
+        {
+            return Err(refusal(format!(
+                "{dir} is already replicated as part of {}",
+                mount.mount_point
+            )));
+        }
+    }
+    let mut lines = Vec::new();
+    for disk in &options.disk {
+        lines.push(match split_disk(disk) {
+            (Some(node), path) => format!("backing {} node={}", quoted(path), quoted(node)),
+            (None, path) => format!("backing {}", quoted(path)),
+        });
+    }
+    if options.disk.iter().all(|disk| split_disk(disk).0.is_some()) {
+        lines.insert(
+            0,
+            format!(
+                "backing {}",
+                quoted(&format!("/var/lib/hotspare-volumes/{name}.img"))
+            ),
+        );
+    }
+    let root = if let [only] = directories[..] {
+        only.into()
+    } else {
+        common_mount_point(name)
+    };
+    lines.push(format!(
+        "mount {} type={}",
+        quoted(&root),
+        quoted(&options.format)
+    ));
+    if directories.len() > 1 {
+        if let Some(dir) = directories
+            .iter()
+            .find(|dir| Path::new(&root).starts_with(dir) || Path::new(dir).starts_with(&root))
+        {
+            return Err(refusal(format!(
+                "{dir} overlaps the volume's own mount point, {root}\nChoose other directories."
+            )));
+        }
+        lines.extend(
+            directories
+                .iter()
+                .map(|dir| format!("bind {} {}", quoted(&format!("{root}{dir}")), quoted(dir))),
+        );
+    }
+    edit_group(text, group, |block| {
+        // These settings must be the same in all volumes of a group (D0).
+        let sibling = block
+            .iter()
+            .find(|node| is(node, "volume"))
+            .into_iter()
+            .flat_map(KdlNode::iter_children);
+        let shared = sibling.filter(|node| is(node, "asynchronous") || is(node, "abandon"));
+        lines.extend(shared.map(|node| node.to_string().trim().to_owned()));
+        block.retain(|node| !is(node, "removed-data"));
+        append(
+            block,
+            &format!(
+                "    volume {} {{\n        {}\n    }}\n",
+                quoted(name),
+                lines.join("\n        ")
+            ),
+        );
+    })
+}
+
+/// Removes a volume. With `only_candidate`, the group is restricted to that node.
+pub fn remove(
+    text: &str,
+    group: &str,
+    name: &str,
+    only_candidate: Option<&str>,
+) -> Result<String, Failure> {
+    let mut outcome = Ok(());
+    let text = edit_group(text, group, |block| {
+        block.retain(|node| !is(node, "volume") || argument(node) != Some(name));
+        let Some(kept) = only_candidate else { return };
+        outcome = hotspare_node::edit::remove_node_lines(block, |node| node != kept);
+        for candidates in block.iter_mut().filter(|node| is(node, "candidates")) {
+            candidates
+                .entries_mut()
+                .retain(|entry| entry.name().is_some() || entry.value().as_string() == Some(kept));
+        }
+    });
+    outcome.and(text)
+}
+
+/// Records that the data of `generation` was removed, so that the voters' in-sync set no longer restricts the group.
+pub fn confirm_removal(text: &str, group: &str, generation: &str) -> Result<String, Failure> {
+    edit_group(text, group, |block| {
+        block.retain(|node| !is(node, "removed-data"));
+        append(block, &format!("    removed-data {}\n", quoted(generation)));
+    })
+}
+
+/// Sets the backing of one node, keeping the path of its external metadata.
+pub fn set_backing(
+    text: &str,
+    group: &str,
+    name: &str,
+    node: &str,
+    path: &str,
+) -> Result<String, Failure> {
+    let metadata = parse(text)?
+        .volume(name)
+        .and_then(|(_, volume)| volume.backings.get(node)?.metadata.clone());
+    let metadata = metadata
+        .map(|file| format!(" metadata={}", quoted(&file.to_string_lossy())))
+        .unwrap_or_default();
+    edit_group(text, group, |block| {
+        for volume in block
+            .iter_mut()
+            .filter(|line| is(line, "volume") && argument(line) == Some(name))
+        {
+            let lines = volume.ensure_children().nodes_mut();
+            lines.retain(|line| !is(line, "backing") || host(line) != Some(node));
+            append(
+                lines,
+                &format!(
+                    "        backing {} node={}{metadata}\n",
+                    quoted(path),
+                    quoted(node)
+                ),
+            );
+        }
+    })
+}
+
+/// Records that the replicas on `node` replace the group's data of `generation`.
+pub fn abandon(
+    text: &str,
+    group: &str,
+    generation: &str,
+    node: &str,
+    reason: &str,
+) -> Result<String, Failure> {
+    let line = format!(
+        "        abandon {} for={} reason={}\n",
+        quoted(generation),
+        quoted(node),
+        quoted(reason)
+    );
+    edit_group(text, group, |block| {
+        for volume in block.iter_mut().filter(|line| is(line, "volume")) {
+            let lines = volume.ensure_children().nodes_mut();
+            lines.retain(|line| !is(line, "abandon"));
+            append(lines, &line);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = include_str!("../../../kdl-examples/volume.kdl");
+
+    fn options(dir: &str, disks: &[&str]) -> DataOptions {
+        let disk = disks.iter().map(|disk| (*disk).to_owned()).collect();
+        DataOptions {
+            data: dir.split(' ').map(Into::into).collect(),
+            disk,
+            format: "ext4".into(),
+            ..DataOptions::default()
+        }
+    }
+
+    #[test]
+    fn adding_and_removing_a_volume_keeps_the_other_ports() {
+        let port = |text: &str, name| parse(text).unwrap().volume(name).unwrap().1.port;
+        let added = add(TEXT, "default", "log", &options("/srv/log", &[])).unwrap();
+        assert_eq!(port(&added, "data"), port(TEXT, "data"));
+        assert_eq!(
+            port(&remove(&added, "default", "data", None).unwrap(), "log"),
+            port(&added, "log")
+        );
+    }
+
+    #[test]
+    fn the_block_of_an_address_is_not_removed_with_a_candidate() {
+        let line = "address \"192.0.2.10/24\" interface=\"eth1\" node=\"beta\" { attach \"/bin/true\"; }\n    unit \"shop";
+        let text = TEXT.replace("unit \"shop", line);
+        assert!(
+            remove(&text, "default", "data", Some("alpha"))
+                .unwrap_err()
+                .message
+                .contains("Move the block")
+        );
+        assert!(
+            remove(&text, "default", "data", Some("beta"))
+                .unwrap()
+                .contains("attach")
+        );
+    }
+
+    #[test]
+    fn a_node_without_a_disk_gets_a_file_and_group_settings_are_inherited() {
+        let restored = abandon(TEXT, "default", "ab", "alpha", "a \"quoted\" reason").unwrap();
+        let config = parse(
+            &add(
+                &restored,
+                "default",
+                "log",
+                &options("/srv/log", &["beta=/dev/sdc"]),
+            )
+            .unwrap(),
+        )
+        .unwrap();
+        let volume = config.volume("log").unwrap().1;
+        assert_eq!(
+            volume.backings["alpha"].path,
+            Path::new("/var/lib/hotspare-volumes/log.img")
+        );
+        assert_eq!(volume.backings["beta"].path, Path::new("/dev/sdc"));
+        assert_eq!(volume.abandon.as_ref().unwrap().generation, 0xab);
+    }
+
+    #[test]
+    fn several_directories_share_a_volume_in_any_order() {
+        let added = add(
+            TEXT,
+            "default",
+            "site",
+            &options("/var/www /var/lib/mysql", &[]),
+        )
+        .unwrap();
+        assert_eq!(
+            data_arguments(parse(&added).unwrap().volume("site").unwrap().1),
+            " --data /var/lib/mysql --data /var/www"
+        );
+        assert_eq!(
+            add(
+                &added,
+                "default",
+                "site",
+                &options("/var/lib/mysql /var/www", &[])
+            )
+            .unwrap(),
+            added
+        );
+        assert!(add(&added, "default", "site", &options("/var/www", &[])).is_err());
+    }
+
+    #[test]
+    fn conflicting_and_invalid_volumes_are_refused() {
+        for (group, name, dir, disk) in [
+            ("default", "data", "/srv/other", "/dev/sdc"),
+            ("default", "data", "/srv/data", "/dev/sdc"),
+            ("default", "log", "/srv/data/log", "/dev/sdc"),
+            ("default", "log", "/srv/log", "/dev/vg0/data"),
+            ("default", "log", "/srv/log", "gamma=/dev/sdc"),
+            ("default", "\"; x", "/srv/log", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/a.b /srv/a/b", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/a", "/dev/sdc"),
+            ("default", "log", "/srv/a /srv/data/b", "/dev/sdc"),
+            ("default", "log", "/srv /var/www", "/dev/sdc"),
+            ("missing", "log", "/srv/log", "/dev/sdc"),
+        ] {
+            assert!(
+                add(TEXT, group, name, &options(dir, &[disk])).is_err(),
+                "{group} {name} {dir} {disk}"
+            );
+        }
+    }
+}

@@ -1,0 +1,576 @@
+//! The configurations that lead from one voter list to the next, and the conditions for applying them.
+//!
+//! The voters enforce safety by themselves (C2 to C6). The conditions here only keep a change from costing quorum.
+
+use hotspare_config::{Config, FenceKind, PATH, QuorumOverride, quoted};
+use hotspare_core::NodeId;
+use hotspare_core::membership::Phase;
+use hotspare_core::voter_change::{ChangeStage, VoterChange};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_local::status::voter::{ClusterStatus, VotingState};
+use hotspare_node::edit::{parse, set_string};
+use kdl::{KdlDocument, KdlNode};
+
+/// The fix for a configuration whose voters cannot be applied.
+pub const HELP: &str =
+    "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md.";
+
+/// Orders the configurations of a cluster by how far they have come in changing the voters.
+pub fn progress(config: &Config) -> (u32, ChangeStage) {
+    let of_change = |change: &VoterChange| (change.generation(), change.stage);
+    config
+        .voter_change
+        .as_ref()
+        .map_or((config.voters_generation, ChangeStage::Done), of_change)
+}
+
+/// Returns the names of `ids` in the order of the configuration.
+pub fn names(config: &Config, ids: &[NodeId]) -> Vec<String> {
+    config
+        .possible_voters()
+        .filter(|name| ids.contains(&NodeId::from_name(name)))
+        .cloned()
+        .collect()
+}
+
+/// Checks whether `config` is the stage that follows the use of the voters `before`.
+pub fn follows(before: &[&str], config: &Config) -> bool {
+    let Some(change) = &config.voter_change else {
+        return false;
+    };
+    let earlier = ChangeStage::ALL
+        .into_iter()
+        .find(|stage| stage.next() == Some(change.stage));
+    earlier
+        .map(|stage| change.voters_at(stage))
+        .is_some_and(|voters| {
+            voters.len() == before.len()
+                && before
+                    .iter()
+                    .all(|name| voters.contains(&NodeId::from_name(name)))
+        })
+}
+
+/// Returns why a new voter with the arbiter status `status` is not ready for the stage after `stage`.
+pub fn obstacle(stage: ChangeStage, status: Option<&ClusterStatus>) -> Option<String> {
+    let Some(status) = status else {
+        return Some("hotspare-arbiter is not running".into());
+    };
+    status.groups.iter().find_map(|group| {
+        let name = &group.name;
+        if let VotingState::Refused { refused } = &group.state {
+            return Some(refused.clone());
+        }
+        match (group.record().map(|record| record.voter_change), stage) {
+            (None, _) => Some(format!(
+                "it is joining {name}, which takes 66 s and needs a majority of the other voters; if this persists, \
+                 run `hotspare doctor` on them"
+            )),
+            (_, ChangeStage::Prepare) | (Some(Some(Phase::New)), _) => None,
+            (Some(Some(Phase::Sealed)), _) => Some(format!(
+                "it is copying the state of {name} from a majority of the previous voters; if {name} has no primary \
+                 and this persists, start or lock it once"
+            )),
+            _ => Some("it waits until no candidate has used the previous voters for one lease".into()),
+        }
+    })
+}
+
+/// Returns the next list on the way from `current` to `target`. Unreachable voters leave first.
+pub fn next_list(current: &[String], target: &[String], unreachable: &[String]) -> Vec<String> {
+    let added: Vec<&String> = target
+        .iter()
+        .filter(|name| !current.contains(name))
+        .collect();
+    let mut removed: Vec<&String> = current
+        .iter()
+        .filter(|name| !target.contains(name))
+        .collect();
+    removed.sort_by_key(|name| !unreachable.contains(name));
+    let two_are_down = current.len() > 3
+        && removed
+            .get(1)
+            .is_some_and(|name| unreachable.contains(name));
+    let (add, remove) = match (added.len(), removed.len()) {
+        _ if current.len() < 3 => (3 - current.len(), 0),
+        (_, 0) => (2, 0),
+        (0, _) => (0, 2),
+        _ if two_are_down => (0, 2),
+        _ => (1, 1),
+    };
+    removed.truncate(remove);
+    current
+        .iter()
+        .filter(|name| !removed.contains(name))
+        .chain(added.into_iter().take(add))
+        .cloned()
+        .collect()
+}
+
+pub fn document(text: &str) -> Result<KdlDocument, Failure> {
+    KdlDocument::parse_v2(text).map_err(Exit::Config.context(format!("cannot edit {PATH}")))
+}
+
+/// Replaces the line that starts with `keyword` and keeps its comments, or adds it below the nodes and voters.
+fn set_line(document: &mut KdlDocument, keyword: &str, names: &[String], property: &str) {
+    let names: Vec<String> = names.iter().map(|name| quoted(name)).collect();
+    let line = format!("{keyword} {}{property}\n", names.join(" "));
+    let fresh = KdlDocument::parse_v2(&line)
+        .expect("the line is valid KDL")
+        .nodes()[0]
+        .clone();
+    if let Some(existing) = document.get_mut(keyword) {
+        *existing.entries_mut() = fresh.entries().to_vec();
+        return;
+    }
+    let above = document
+        .nodes()
+        .iter()
+        .rposition(|node| matches!(node.name().value(), "node" | "quorum-disk" | "voters"));
+    document
+        .nodes_mut()
+        .insert(above.map_or(0, |at| at + 1), fresh);
+}
+
+fn set_voters(document: &mut KdlDocument, names: &[String], generation: u32, is_manual: bool) {
+    let mut property = if generation == 0 {
+        String::new()
+    } else {
+        format!(" generation={generation}")
+    };
+    if is_manual {
+        property += " failover=\"manual\"";
+    }
+    set_line(document, "voters", names, &property);
+}
+
+/// Removes the nodes and quorum disks that are in `from` but not in `to`, unless they are candidates.
+fn remove_witnesses(document: &mut KdlDocument, config: &Config, from: &[NodeId], to: &[NodeId]) {
+    let leaves = |name: &str| {
+        let id = NodeId::from_name(name);
+        from.contains(&id) && !to.contains(&id) && config.groups_of(name).next().is_none()
+    };
+    let is_leaving = |node: &KdlNode| {
+        node.get(0)
+            .and_then(|name| name.as_string())
+            .is_some_and(leaves)
+    };
+    document
+        .nodes_mut()
+        .retain(|node| !declares_voter(node) || !is_leaving(node));
+}
+
+/// Adds a `quorum-disk` line below the nodes and the other disks.
+pub fn insert_disk_line(document: &mut KdlDocument, name: &str, device: &str) {
+    let fresh = KdlDocument::parse_v2(&super::quorum_disk::line(name, device))
+        .expect("the line is valid KDL");
+    let above = document.nodes().iter().rposition(declares_voter);
+    document
+        .nodes_mut()
+        .insert(above.map_or(0, |at| at + 1), fresh.nodes()[0].clone());
+}
+
+/// Turns the document of `config` into the first stage of a change to `voters`.
+pub fn begin(mut document: KdlDocument, config: &Config, voters: &[String]) -> String {
+    set_voters(
+        &mut document,
+        voters,
+        config.voters_generation + 1,
+        config.is_manual_pair(),
+    );
+    set_line(
+        &mut document,
+        "previous-voters",
+        &config.voters,
+        " stage=\"prepare\"",
+    );
+    // All voters that an override declared lost vote again, and its lists would suspend the change.
+    document
+        .get_mut("forced")
+        .into_iter()
+        .for_each(KdlNode::clear_children);
+    document.to_string()
+}
+
+/// Returns the next stage of the unfinished change in `text`.
+pub fn advance(text: &str) -> Option<String> {
+    let (config, mut document) = (parse(text).ok()?, document(text).ok()?);
+    let change = config.voter_change.as_ref()?;
+    let stage = change.stage.next()?;
+    set_string(
+        document.get_mut("previous-voters")?.entry_mut("stage")?,
+        stage.as_str(),
+    );
+    if stage == ChangeStage::Done {
+        let entries = document.get_mut("voters")?.entries_mut();
+        entries.retain(|entry| entry.name().is_none_or(|name| name.value() != "failover"));
+        remove_witnesses(
+            &mut document,
+            &config,
+            change.old_voters(),
+            change.new_voters(),
+        );
+    }
+    Some(document.to_string())
+}
+
+/// Withdraws a change that is still in its first stage.
+pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) -> String {
+    set_voters(
+        &mut document,
+        &config.voters,
+        config.voters_generation,
+        config.is_manual_pair(),
+    );
+    document
+        .nodes_mut()
+        .retain(|node| node.name().value() != "previous-voters");
+    remove_witnesses(
+        &mut document,
+        config,
+        change.new_voters(),
+        change.old_voters(),
+    );
+    document.to_string()
+}
+
+/// Returns the list in use, including the voters that are lost.
+fn roster(config: &Config) -> Vec<String> {
+    let is_listed = |name: &String| {
+        config.voters.contains(name) || config.forced.iter().any(|it| it.lost.contains(name))
+    };
+    config
+        .possible_voters()
+        .filter(|name| is_listed(name))
+        .cloned()
+        .collect()
+}
+
+fn declares_voter(line: &KdlNode) -> bool {
+    matches!(line.name().value(), "node" | "quorum-disk")
+}
+
+fn arguments(node: &KdlNode) -> impl Iterator<Item = &str> {
+    node.entries()
+        .iter()
+        .filter(|entry| entry.name().is_none())
+        .filter_map(|entry| entry.value().as_string())
+}
+
+/// Ends a change that the override `forced` or an earlier one has interrupted at the stage `joint`, and returns the
+/// voters that replace it. Once the registers record an overridden list, the change could never continue.
+///
+/// The joint list has an even size, so one voter is left out. If that one is lost, the survivors are unaffected.
+/// Otherwise the lists differ by one member, and their majorities overlap.
+pub fn end_joint_stage(
+    document: &mut KdlDocument,
+    config: &Config,
+    forced: &mut QuorumOverride,
+) -> Option<Vec<String>> {
+    let previous = document.get("previous-voters")?;
+    let is_joint = previous.get("stage").and_then(|stage| stage.as_string())
+        == Some(ChangeStage::Joint.as_str());
+    if !is_joint || (config.voter_change.is_some() && forced.lost.is_empty()) {
+        return None;
+    }
+    let old: Vec<&str> = arguments(previous).collect();
+    let new: Vec<&str> = arguments(document.get("voters")?).collect();
+    let lines = document
+        .nodes()
+        .iter()
+        .filter(|node| node.name().value() == "group")
+        .flat_map(KdlNode::iter_children);
+    let candidates: Vec<&str> = lines
+        .filter(|line| line.name().value() == "candidates")
+        .flat_map(arguments)
+        .collect();
+    let mut voters = roster(config);
+    let can_be_fenced = |name: &String| {
+        config
+            .node(name)
+            .is_some_and(|node| node.fences.iter().any(|it| it.kind != FenceKind::Pill))
+    };
+    let is_pair = old.len() == 2 && (config.manual_failover || voters.iter().all(can_be_fenced));
+    let rank = |name: &&String| {
+        let is_in = |list: &[&str]| list.contains(&name.as_str());
+        (
+            !forced.lost.contains(name),
+            is_in(&candidates),
+            is_in(&old) && is_in(&new),
+            is_in(&new),
+        )
+    };
+    if let Some(left_out) = voters.iter().min_by_key(rank).filter(|_| !is_pair).cloned() {
+        if forced.lost.contains(&left_out) && !candidates.contains(&left_out.as_str()) {
+            let is_its_line =
+                |node: &KdlNode| declares_voter(node) && arguments(node).eq([left_out.as_str()]);
+            document.nodes_mut().retain(|node| !is_its_line(node));
+        }
+        for list in [&mut voters, &mut forced.lost, &mut forced.back] {
+            list.retain(|name| *name != left_out);
+        }
+    }
+    set_voters(
+        document,
+        &voters,
+        config.voters_generation,
+        is_pair && config.manual_failover,
+    );
+    document
+        .nodes_mut()
+        .retain(|node| node.name().value() != "previous-voters");
+    Some(voters)
+}
+
+/// Checks whether `after` has an override that ends the joint stage of `before`, as [`end_joint_stage`] writes it.
+pub fn ends_joint_stage(before: &Config, after: &Config) -> bool {
+    let (old, new) = (roster(before), roster(after));
+    after.era() > before.era()
+        && after.voter_change.is_none()
+        && old.len().is_multiple_of(2)
+        && old.len() == new.len() + 1
+        && after.voters.iter().all(|name| before.voters.contains(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_core::joining::JoinStage;
+    use hotspare_daemon::identity::voter_list;
+    use hotspare_local::status::voter::{VoterGroup, VoterRecord};
+
+    const PREPARE: &str = include_str!("../../../kdl-examples/voter-change.kdl");
+
+    fn words(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn each_stage_follows_only_the_one_before() {
+        let texts: Vec<String> =
+            std::iter::successors(Some(PREPARE.to_owned()), |text| advance(text)).collect();
+        let configs: Vec<Config> = texts.iter().map(|text| parse(text).unwrap()).collect();
+        assert_eq!(configs.len(), 3);
+        for (i, before) in configs.iter().enumerate() {
+            let voters: Vec<&str> = before.voters.iter().map(String::as_str).collect();
+            for (j, after) in configs.iter().enumerate() {
+                assert_eq!(
+                    (follows(&voters, after), progress(before) < progress(after)),
+                    (j == i + 1, i < j)
+                );
+            }
+        }
+        assert!(configs[1].node("witness").is_some() && configs[2].node("witness").is_none());
+    }
+
+    #[test]
+    fn beginning_and_cancelling_keep_the_list_in_use() {
+        let prepared = parse(PREPARE).unwrap();
+        let text = cancel(
+            document(PREPARE).unwrap(),
+            &prepared,
+            prepared.voter_change.as_ref().unwrap(),
+        );
+        let cancelled = parse(&text).unwrap();
+        assert_eq!(
+            (cancelled.node("cloud"), &cancelled.voter_change),
+            (None, &None)
+        );
+        assert_eq!(
+            voter_list(&cancelled).digest(),
+            voter_list(&prepared).digest()
+        );
+
+        let plain = PREPARE
+            .replace(" generation=1", "")
+            .replace("previous-voters", "// previous-voters")
+            + "forced count=1 reason=\"fire\" { lost \"beta\"; back \"beta\"; votes \"beta\"; }\n";
+        let before = parse(&plain).unwrap();
+        let after = parse(&begin(
+            document(&plain).unwrap(),
+            &before,
+            &words("alpha beta witness"),
+        ))
+        .unwrap();
+        assert_eq!(
+            (progress(&after), after.era()),
+            ((1, ChangeStage::Prepare), 1)
+        );
+        assert_eq!(voter_list(&after).digest(), voter_list(&before).digest());
+    }
+
+    /// Applies the next override to `text`, and returns the result with the lost nodes.
+    fn overridden(text: &str, lost: &str) -> (Config, String) {
+        let before = parse(text).unwrap();
+        let mut document = document(text).unwrap();
+        let mut forced = QuorumOverride::next(before.forced.as_ref(), &words(lost), "fire");
+        assert!(end_joint_stage(&mut document, &before, &mut forced).is_some());
+        document
+            .nodes_mut()
+            .retain(|node| node.name().value() != "forced");
+        let names: Vec<String> = forced.lost.iter().map(|name| quoted(name)).collect();
+        let list = if names.is_empty() {
+            String::new()
+        } else {
+            format!("{{ lost {}; }}", names.join(" "))
+        };
+        let after = parse(&format!(
+            "{document}forced count={} reason=\"fire\" {list}\n",
+            forced.count
+        ))
+        .unwrap();
+        assert!(before.voters.len() == 2 || ends_joint_stage(&before, &after));
+        assert_eq!((&after.voter_change, after.voters_generation), (&None, 1));
+        (after, forced.lost.join(" "))
+    }
+
+    #[test]
+    fn an_override_ends_the_joint_stage_and_keeps_the_survivors() {
+        let joint = advance(PREPARE).unwrap();
+        for (named, survivors, lost, gone) in [
+            ("beta witness", "alpha cloud", "beta", "witness"),
+            ("beta cloud", "alpha witness", "beta", "cloud"),
+            ("cloud witness", "alpha beta", "cloud", "witness"),
+            ("witness", "alpha beta cloud", "", "witness"),
+        ] {
+            let (after, still_lost) = overridden(&joint, named);
+            assert_eq!(
+                (&after.voters, still_lost.as_str(), after.node(gone)),
+                (&words(survivors), lost, None)
+            );
+        }
+        let restored =
+            "forced count=1 reason=\"fire\" { lost \"beta\"; back \"beta\"; votes \"beta\"; }\n";
+        assert_eq!(
+            overridden(&format!("{joint}{restored}"), "").0.voters,
+            words("alpha beta cloud")
+        );
+
+        let witness = PREPARE
+            .lines()
+            .find(|line| line.starts_with("node \"witness\""))
+            .unwrap();
+        let pair = format!(
+            "{}{witness}\nvoters \"alpha\" \"beta\" \"witness\" generation=1\nprevious-voters \"alpha\" \"beta\" stage=\"joint\"\n",
+            include_str!("../../../kdl-examples/two-nodes.kdl")
+        );
+        assert_eq!(overridden(&pair, "beta").1, "beta");
+    }
+
+    #[test]
+    fn other_stages_and_changes_with_quorum_continue() {
+        let joint = advance(PREPARE).unwrap();
+        for (text, lost) in [(PREPARE, "beta witness"), (joint.as_str(), "")] {
+            let mut forced = QuorumOverride::next(None, &words(lost), "fire");
+            assert_eq!(
+                end_joint_stage(
+                    &mut document(text).unwrap(),
+                    &parse(text).unwrap(),
+                    &mut forced
+                ),
+                None
+            );
+        }
+    }
+
+    #[test]
+    fn a_manual_pair_stays_one_until_the_joint_stage() {
+        let witness = PREPARE
+            .lines()
+            .find(|line| line.starts_with("node \"witness\""))
+            .unwrap();
+        let pair = format!(
+            "{}{witness}\n",
+            include_str!("../../../kdl-examples/manual-pair.kdl")
+        );
+        let text = begin(
+            document(&pair).unwrap(),
+            &parse(&pair).unwrap(),
+            &words("alpha beta witness"),
+        );
+        let prepared = parse(&text).unwrap();
+        let cancelled = cancel(
+            document(&text).unwrap(),
+            &prepared,
+            prepared.voter_change.as_ref().unwrap(),
+        );
+        assert!(prepared.is_manual_pair() && parse(&cancelled).unwrap().is_manual_pair());
+        let joint = advance(&text).unwrap();
+        assert!(!parse(&joint).unwrap().is_manual_pair());
+        assert!(overridden(&joint, "beta").0.manual_failover);
+        assert!(!parse(&advance(&joint).unwrap()).unwrap().manual_failover);
+    }
+
+    #[test]
+    fn a_disk_joins_a_pair_or_replaces_the_third_voter() {
+        for text in [
+            include_str!("../../../kdl-examples/manual-pair.kdl"),
+            include_str!("../../../kdl-examples/three-node.kdl"),
+            include_str!("../../../kdl-examples/quorum-disk.kdl"),
+        ] {
+            let (before, target) = (parse(text).unwrap(), words("alpha beta disk-1"));
+            let mut document = document(text).unwrap();
+            insert_disk_line(&mut document, "disk-1", "/dev/sdx");
+            let prepared = begin(document, &before, &next_list(&before.voters, &target, &[]));
+            assert_eq!(parse(&prepared).unwrap().voters, before.voters);
+            let done = parse(&advance(&advance(&prepared).unwrap()).unwrap()).unwrap();
+            assert_eq!((&done.voters, done.possible_voters().count()), (&target, 3));
+        }
+    }
+
+    #[test]
+    fn a_larger_change_takes_several_steps() {
+        let next = |current, target, down| {
+            next_list(&words(current), &words(target), &words(down)).join(" ")
+        };
+        assert_eq!(next("a b w", "a b x y z", ""), "a b x");
+        assert_eq!(next("a b", "a x y", ""), "a b x");
+        assert_eq!(next("a", "a b w", ""), "a b w");
+        assert_eq!(next("a b x", "a b x y z", ""), "a b x y z");
+        assert_eq!(next("a b x y z", "a b z", ""), "a b z");
+        assert_eq!(next("a b w", "a x y", "w"), "a b x");
+        assert_eq!(next("a b c v w", "a b c x y", "v w"), "a b c");
+    }
+
+    #[test]
+    fn every_group_must_be_ready() {
+        let voting = |phase| {
+            VotingState::Voting(VoterRecord {
+                voter_change: Some(phase),
+                ..VoterRecord::default()
+            })
+        };
+        let group = |state| VoterGroup {
+            name: "a".into(),
+            state,
+            reports: vec![],
+            served_ms: None,
+            reachability: None,
+        };
+        let ready = |second| {
+            let status = ClusterStatus {
+                groups: vec![group(voting(Phase::New)), group(second)],
+                ..ClusterStatus::default()
+            };
+            [ChangeStage::Prepare, ChangeStage::Joint]
+                .map(|stage| obstacle(stage, Some(&status)).is_none())
+        };
+        assert_eq!(
+            ready(VotingState::Joining {
+                joining: JoinStage::Fresh,
+                waits_for: vec![]
+            }),
+            [false, false]
+        );
+        assert_eq!(
+            ready(VotingState::Refused {
+                refused: "other voters".into()
+            }),
+            [false, false]
+        );
+        assert_eq!(ready(voting(Phase::Old)), [true, false]);
+        assert_eq!(ready(voting(Phase::Sealed)), [true, false]);
+        assert_eq!(ready(voting(Phase::New)), [true, true]);
+        assert!(obstacle(ChangeStage::Prepare, None).is_some());
+    }
+}

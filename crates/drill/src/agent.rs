@@ -1,0 +1,254 @@
+//! Executes drill requests on a node. The primary injects the fault, and another node runs the test client.
+
+use super::{client, inject};
+use hotspare_cluster::switchover;
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure, cgroup};
+use hotspare_node::node;
+use hotspare_node::process::output;
+use hotspare_remote::{DrillAction, NodeReply};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// Time limit for the test client, in case the drill never stops it.
+const CLIENT_TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
+
+/// Information about the primary that is needed to plan a drill.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrimaryInfo {
+    /// How long the group's own units took to start.
+    pub start_ms: u64,
+    /// The TCP port that the group's services listen on.
+    pub port: Option<u16>,
+    /// Whether a disk needs a passphrase at boot.
+    pub locked: bool,
+    /// The reason why a link fault cannot be injected, if any.
+    #[serde(rename = "uncut")]
+    pub link_fault_error: Option<String>,
+}
+
+pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
+    let unknown = || {
+        Failure::new(
+            Exit::Config,
+            "this node or group is not in the active configuration",
+        )
+    };
+    let (config, me) = node::config_and_name().ok_or_else(unknown)?;
+    let text = |value: String| NodeReply::Text { text: value };
+    match act {
+        DrillAction::Inspect { group } => {
+            let host = inspect(&config, &me, config.group(&group).ok_or_else(unknown)?);
+            Ok(text(serde_json::to_string(&host).expect("plain data")))
+        }
+        DrillAction::Probe { client } => {
+            client::check_once(&client::parse(&client)?)
+                .map_err(|why| Failure::new(Exit::No, why))?;
+            Ok(NodeReply::Done)
+        }
+        DrillAction::Sample { client } => {
+            let client = client::parse(&client)?;
+            say!("{}", client::READY_TOKEN);
+            Ok(text(
+                serde_json::to_string(&client::sample(&client, stop_requested()))
+                    .expect("plain data"),
+            ))
+        }
+        DrillAction::Switchover { group } => {
+            switchover::switchover(group, None).map(|_| NodeReply::Done)
+        }
+        DrillAction::Power => inject::start(&["power"], 60).map(|()| NodeReply::Done),
+        DrillAction::Link { seconds } => {
+            let link_fault_arguments =
+                inject::link_fault_arguments(&config, config.node(&me).ok_or_else(unknown)?)?;
+            let time = seconds.to_string();
+            let arguments: Vec<&str> = ["link", &time]
+                .into_iter()
+                .chain(link_fault_arguments.iter().map(String::as_str))
+                .collect();
+            inject::start(&arguments, seconds).map(|()| NodeReply::Done)
+        }
+        DrillAction::Disk { group, seconds } => {
+            for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
+                let why = || {
+                    Failure::new(
+                        Exit::No,
+                        format!(
+                            "cannot stall the disk of {0}\nCheck: systemctl status hotspare-replicate@{0}",
+                            volume.name
+                        ),
+                    )
+                };
+                output(
+                    "hotspare-replicate",
+                    &["stall", &volume.name, &seconds.to_string()],
+                )
+                .ok_or_else(why)?;
+            }
+            Ok(NodeReply::Done)
+        }
+        DrillAction::Daemon => {
+            output(
+                "systemctl",
+                &["kill", "--signal=KILL", "hotspare-leased.service"],
+            )
+            .ok_or_else(|| {
+                Failure::new(
+                    Exit::No,
+                    "cannot kill hotspare-leased.service\nCheck: systemctl status hotspare-leased",
+                )
+            })?;
+            Ok(NodeReply::Done)
+        }
+    }
+}
+
+/// Returns a predicate that becomes true when standard input closes or the time limit expires.
+fn stop_requested() -> impl Fn() -> bool {
+    let (gone, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+    let seen = gone.clone();
+    std::thread::spawn(move || {
+        let _ = std::io::stdin().read_to_end(&mut Vec::new());
+        seen.store(true, Ordering::Relaxed);
+    });
+    move || gone.load(Ordering::Relaxed) || began.elapsed() > CLIENT_TIME_LIMIT
+}
+
+fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
+    let units: Vec<String> = group
+        .storage_units()
+        .into_iter()
+        .chain(group.units.iter().cloned())
+        .collect();
+    let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
+    PrimaryInfo {
+        start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
+        port: port(&group.units),
+        locked: needs_passphrase(&crypttab),
+        link_fault_error: config
+            .node(me)
+            .and_then(|me| inject::link_fault_arguments(config, me).err())
+            .map(|failure| failure.message),
+    }
+}
+
+/// Returns the duration of the unit's last start.
+fn start_ms(unit: &str) -> Option<u64> {
+    let times = [
+        "--property=InactiveExitTimestampMonotonic",
+        "--property=ActiveEnterTimestampMonotonic",
+    ];
+    let printed = output("systemctl", &["show", times[0], times[1], "--", unit])?;
+    let of = |name: &str| {
+        printed.lines().find_map(|line| {
+            line.strip_prefix(name)?
+                .strip_prefix('=')?
+                .parse::<u64>()
+                .ok()
+        })
+    };
+    let (began, up) = (
+        of("InactiveExitTimestampMonotonic")?,
+        of("ActiveEnterTimestampMonotonic")?,
+    );
+    Some(up.saturating_sub(began) / 1000)
+}
+
+/// Returns whether a crypttab(5) entry prompts for a passphrase at boot.
+fn needs_passphrase(crypttab: &str) -> bool {
+    let lines = crypttab
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines
+        .map(|line| line.split_whitespace().collect::<Vec<_>>())
+        .any(|arguments| {
+            let options = arguments.get(3).copied().unwrap_or_default();
+            let by_itself = ["tpm2-device=", "fido2-device=", "pkcs11-uri=", "noauto"]
+                .iter()
+                .any(|word| options.contains(word));
+            matches!(arguments.get(2), None | Some(&("none" | "-"))) && !by_itself
+        })
+}
+
+/// Returns the lowest non-loopback TCP port that a process of `units` listens on.
+fn port(units: &[String]) -> Option<u16> {
+    let groups = units.iter().filter_map(|unit| {
+        output(
+            "systemctl",
+            &["show", "--property=ControlGroup", "--value", "--", unit],
+        )
+    });
+    let directories = groups.filter_map(|group| cgroup::unit_directory(group.trim()));
+    let processes: BTreeSet<String> = directories
+        .flat_map(|directory| processes(&directory))
+        .collect();
+    lowest_public_port(&output("ss", &["-Htlnp"])?, &processes)
+}
+
+/// Returns the PIDs in a control group and its descendants.
+fn processes(directory: &Path) -> Vec<String> {
+    let own = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+    let below = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir());
+    own.lines()
+        .map(str::to_owned)
+        .chain(below.flat_map(|path| processes(&path)))
+        .collect()
+}
+
+fn lowest_public_port(printed: &str, processes: &BTreeSet<String>) -> Option<u16> {
+    let port = |line: &str| {
+        let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
+        let own = line
+            .split("pid=")
+            .skip(1)
+            .filter_map(|rest| rest.split(',').next())
+            .any(|pid| processes.contains(pid));
+        let for_others = !address.starts_with("127.") && !address.starts_with("[::1]");
+        port.parse::<u16>().ok().filter(|_| own && for_others)
+    };
+    printed.lines().filter_map(port).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn picks_the_lowest_public_port_of_the_service() {
+        let printed = "\
+LISTEN 0 511 0.0.0.0:443 0.0.0.0:* users:((\"nginx\",pid=12,fd=6),(\"nginx\",pid=11,fd=6))
+LISTEN 0 511 [::]:80 [::]:* users:((\"nginx\",pid=12,fd=7))
+LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:((\"sshd\",pid=7,fd=3))
+LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
+";
+        assert_eq!(
+            lowest_public_port(printed, &["12".to_owned()].into()),
+            Some(80)
+        );
+        assert_eq!(lowest_public_port(printed, &["1".to_owned()].into()), None);
+    }
+
+    #[test]
+    fn detects_disks_that_need_a_passphrase() {
+        assert!(
+            needs_passphrase("# name device key\nroot UUID=ab none luks,discard\n")
+                && needs_passphrase("data /dev/sdb\n")
+        );
+        assert!(
+            !needs_passphrase(
+                "root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n"
+            ) && !needs_passphrase("")
+        );
+    }
+}

@@ -1,0 +1,466 @@
+//! Plans a drill: the affected resources, the risks and the node that measures the outage.
+
+use super::history::seconds;
+use crate::{agent, client};
+use clap::ValueEnum;
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_remote::{DrillAction, NodeReply, NodeRequest};
+use hotspare_status::assessment::assess;
+use hotspare_status::forecast;
+use hotspare_status::group::GroupState;
+use hotspare_status::snapshot::Snapshot;
+use hotspare_status::verdict::Grade;
+use hotspare_ui::args::{Drill, Fault, WhatIf};
+use std::time::Duration;
+
+/// Time allowed for a reboot.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time after which hotspare-replicate treats an unresponsive disk as failed.
+const DISK_TIMEOUT: Duration = hotspare_backing::DISK_TIMEOUT;
+const STALL_DURATION: Duration = Duration::from_secs(20);
+/// Time allowed for recovery from any fault other than a power cut.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
+
+/// The fault that a drill injects, and how it measures the outage.
+pub struct Plan<'a> {
+    pub config: &'a Config,
+    pub group: &'a Group,
+    pub what: Fault,
+    pub primary: String,
+    /// The node that runs the test client. `client` is the target of its requests.
+    pub asked_by: String,
+    pub client: String,
+    pub allowed_ms: u64,
+    pub act: DrillAction,
+    /// A one-line description of the fault.
+    pub event: String,
+    /// The earliest time at which the group counts as recovered.
+    pub min_duration: Duration,
+    pub timeout: Duration,
+    /// Whether the group is switched back afterwards.
+    pub switch_back: bool,
+    /// The plan as shown before confirmation.
+    pub text: String,
+}
+
+/// Returns the command-line name of a fault.
+pub fn fault_name(what: Fault) -> String {
+    what.to_possible_value()
+        .map(|value| value.get_name().to_owned())
+        .unwrap_or_default()
+}
+
+fn refusal(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::No, format!("drill not started: {why}"))
+}
+
+impl<'a> Plan<'a> {
+    /// Checks the preconditions and builds the plan.
+    ///
+    /// # Errors
+    /// Fails if the drill cannot be run safely.
+    pub fn new(snapshot: &'a Snapshot, what: Fault, args: &Drill) -> Result<Plan<'a>, Failure> {
+        let (config, facts) = (&snapshot.config, snapshot.groups());
+        let Some(state) = facts.iter().find(|facts| facts.group.name == args.group) else {
+            let names: Vec<&str> = facts
+                .iter()
+                .map(|facts| facts.group.name.as_str())
+                .collect();
+            let why = format!(
+                "there is no group \"{}\" with a service (available: {})",
+                args.group,
+                names.join(", ")
+            );
+            return Err(Failure::new(Exit::Usage, why));
+        };
+        require_automatic_recovery(config, what)?;
+        require_ok(snapshot, state)?;
+        let primary = state
+            .primary()
+            .map(|primary| primary.name.clone())
+            .unwrap_or_default();
+        let has_this_primary = |facts: &&GroupState| {
+            facts
+                .primary()
+                .is_some_and(|candidate| candidate.name == primary)
+        };
+        let also: Vec<&GroupState> = match what {
+            Fault::Switchover => Vec::new(),
+            Fault::Disk => Vec::new(),
+            _ => facts
+                .iter()
+                .filter(has_this_primary)
+                .filter(|facts| facts.group.name != args.group)
+                .collect(),
+        };
+        also.iter()
+            .try_for_each(|facts| require_ok(snapshot, facts))?;
+        let goes = matches!(what, Fault::Power | Fault::Link) && primary == snapshot.me;
+        if goes {
+            let others: Vec<&str> = config
+                .active_nodes()
+                .map(|node| node.name.as_str())
+                .filter(|name| *name != primary)
+                .collect();
+            let command = format!("hotspare drill {} {}", fault_name(what), args.group);
+            return Err(refusal(format!(
+                "{primary} is the primary of {}, so the fault would interrupt this command\nOn {}, run: {command}",
+                args.group,
+                others.join(" or ")
+            )));
+        }
+        if what == Fault::Disk && state.group.volumes.is_empty() {
+            return Err(refusal(format!(
+                "{} has no volume whose disk could be stalled",
+                args.group
+            )));
+        }
+        let host = inspect_primary(&primary, &args.group)?;
+        if let (Fault::Link, Some(why)) = (what, &host.link_fault_error) {
+            return Err(refusal(format!("{primary}: {why}")));
+        }
+        let client = args
+            .client
+            .clone()
+            .or_else(|| client::default_target(state.group, host.port));
+        let client = client.ok_or_else(|| {
+            refusal(format!(
+                "{} has no address\nSpecify the target to test with --client.",
+                args.group
+            ))
+        })?;
+        client::parse(&client)?;
+        let budget_ms = u64::try_from(state.group.outage_budget.as_millis()).unwrap_or(u64::MAX);
+        let cut = state.group.outage_budget * 2 + Duration::from_secs(6);
+        let mut plan = Plan {
+            config,
+            group: state.group,
+            what,
+            asked_by: choose_client_node(config, state.group, &primary, &client)?,
+            client,
+            allowed_ms: budget_ms
+                + host.start_ms
+                + if what == Fault::Disk {
+                    DISK_TIMEOUT.as_millis() as u64
+                } else {
+                    0
+                },
+            act: match what {
+                Fault::Switchover => DrillAction::Switchover {
+                    group: args.group.clone(),
+                },
+                Fault::Power => DrillAction::Power,
+                Fault::Link => DrillAction::Link {
+                    seconds: cut.as_secs(),
+                },
+                Fault::Daemon => DrillAction::Daemon,
+                Fault::Disk => DrillAction::Disk {
+                    group: args.group.clone(),
+                    seconds: STALL_DURATION.as_secs(),
+                },
+            },
+            event: describe_fault(what, &primary, &args.group, cut),
+            min_duration: match what {
+                Fault::Switchover => Duration::ZERO,
+                Fault::Link => cut,
+                Fault::Power | Fault::Daemon | Fault::Disk => super::REPORT_LIFETIME,
+            },
+            timeout: if what == Fault::Power {
+                BOOT_TIMEOUT
+            } else {
+                RECOVERY_TIMEOUT + cut
+            },
+            switch_back: what == Fault::Switchover
+                && state.group.candidates.first() == Some(&primary),
+            primary,
+            text: String::new(),
+        };
+        plan.text = plan.render(state, &facts, &also, &host);
+        Ok(plan)
+    }
+
+    fn render(
+        &self,
+        state: &GroupState,
+        all: &[GroupState],
+        also: &[&GroupState],
+        host: &agent::PrimaryInfo,
+    ) -> String {
+        let Plan {
+            config,
+            group,
+            primary,
+            ..
+        } = self;
+        let mut lines = vec![("", self.event.clone())];
+        let addresses = group
+            .addresses
+            .iter()
+            .map(|address| address.net.to_string());
+        let units: Vec<String> = group.units.iter().cloned().chain(addresses).collect();
+        lines.push(("affects", format!("{} of {}", units.join(", "), group.name)));
+        lines.extend(also.iter().map(|facts| {
+            (
+                "",
+                format!("{}, which also runs on {primary}", facts.group.name),
+            )
+        }));
+        let nodes = vec![primary.clone()];
+        let then = match self.what {
+            Fault::Switchover => Some(WhatIf::Switchover {
+                group: group.name.clone(),
+            }),
+            Fault::Disk => Some(WhatIf::Stalled {
+                node: primary.clone(),
+            }),
+            Fault::Power => Some(WhatIf::Lost { nodes }),
+            Fault::Link => Some(WhatIf::CutOff { nodes }),
+            Fault::Daemon => None,
+        };
+        let then = then.map_or_else(
+            || "no failover".into(),
+            |event| forecast::predict(config, all, state, &event),
+        );
+        lines.push(("expected", then));
+        let budget = state.group.outage_budget.as_millis() as u64;
+        lines.push((
+            "outage",
+            format!(
+                "up to {}: the budget of {}{} plus the start time of the units",
+                seconds(self.allowed_ms),
+                seconds(budget),
+                if self.what == Fault::Disk {
+                    " plus the 5 s disk timeout"
+                } else {
+                    ""
+                }
+            ),
+        ));
+        let near = if group.candidates.contains(&self.asked_by) {
+            "; as a candidate, it may measure less than a remote client"
+        } else {
+            ""
+        };
+        lines.push((
+            "",
+            format!("{} polls {} throughout{near}", self.asked_by, self.client),
+        ));
+        lines.extend(
+            self.risks(host)
+                .into_iter()
+                .enumerate()
+                .map(|(n, risk)| (if n == 0 { "risk" } else { "" }, risk)),
+        );
+        lines.push(("recovery", self.describe_recovery()));
+        let line = |(n, (head, text)): (usize, (&str, String))| {
+            if n == 0 {
+                format!("{text}\n")
+            } else {
+                format!("  {head:<9}{text}\n")
+            }
+        };
+        lines.into_iter().enumerate().map(line).collect()
+    }
+
+    fn risks(&self, host: &agent::PrimaryInfo) -> Vec<String> {
+        let (primary, name) = (&self.primary, &self.group.name);
+        let mut risks = vec![match self.what {
+            Fault::Daemon => {
+                format!(
+                    "if the daemon does not restart immediately, {primary} stops {name} and another node takes over"
+                )
+            }
+            _ => {
+                format!(
+                    "if {name} fails to start on the other node, it stays down until you intervene (hotspare status)"
+                )
+            }
+        }];
+        if self.what == Fault::Power {
+            risks.push(format!(
+                "data that programs on {primary} have not synced to disk is lost"
+            ));
+            if host.locked {
+                risks.push(format!(
+                    "{primary} needs a disk passphrase to be entered at boot (/etc/crypttab)"
+                ));
+            }
+        }
+        if self.what == Fault::Disk {
+            risks.push(format!(
+                "processes blocked on the disk cannot be killed, so {primary} may reset itself"
+            ));
+        }
+        if self.what == Fault::Link {
+            risks.push(format!(
+                "{primary} is unreachable on these networks during the drill, including over SSH"
+            ));
+        }
+        let fenced = self
+            .config
+            .node(primary)
+            .is_some_and(|node| !node.fences.is_empty());
+        if fenced && matches!(self.what, Fault::Power | Fault::Link) {
+            risks.push(format!(
+                "{primary} may be fenced; if so, power it on with `hotspare-fence on {primary}`"
+            ));
+        }
+        risks
+    }
+
+    fn describe_recovery(&self) -> String {
+        let (primary, name) = (&self.primary, &self.group.name);
+        match self.what {
+            Fault::Switchover if self.switch_back => {
+                format!("{name} is switched back to {primary} once that node is eligible")
+            }
+            Fault::Switchover => format!("{name} stays on the new primary"),
+            Fault::Power => format!(
+                "{primary} reboots and becomes a standby; the drill waits up to 10 min for that"
+            ),
+            Fault::Link => {
+                format!(
+                    "{primary} restores its links and becomes a standby, even if this command is interrupted"
+                )
+            }
+            Fault::Daemon => "systemd restarts the daemon".into(),
+            Fault::Disk => format!(
+                "the disk resumes automatically, and {primary} becomes a standby after a resync"
+            ),
+        }
+    }
+}
+
+/// Refuses a fault after which only an operator could move the group.
+fn require_automatic_recovery(config: &Config, what: Fault) -> Result<(), Failure> {
+    if config.is_manual_pair() && matches!(what, Fault::Power | Fault::Link) {
+        return Err(refusal(
+            "failover is manual, so no node would take over\nRun: hotspare drill switchover",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses to drill a group that is not OK.
+fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result<(), Failure> {
+    let verdict = assess(snapshot);
+    let Some(assessment) = verdict
+        .group(&facts.group.name)
+        .filter(|group| group.grade() > Grade::Protected)
+    else {
+        return Ok(());
+    };
+    Err(refusal(format!(
+        "the status of {} is not OK\n{}",
+        facts.group.name,
+        assessment.text()
+    )))
+}
+
+fn inspect_primary(primary: &str, group: &str) -> Result<agent::PrimaryInfo, Failure> {
+    let inspect_request = NodeRequest::Drill {
+        act: DrillAction::Inspect {
+            group: group.into(),
+        },
+    };
+    match hotspare_remote::call(primary, &inspect_request)
+        .map_err(|error| error.into_failure(primary))?
+    {
+        NodeReply::Text { text } => serde_json::from_str(&text)
+            .map_err(Exit::Protocol.context(format!("{primary}: unexpected reply"))),
+        other => Err(Failure::new(
+            Exit::Protocol,
+            format!("{primary}: unexpected reply {other:?}"),
+        )),
+    }
+}
+
+fn describe_fault(what: Fault, primary: &str, group: &str, cut: Duration) -> String {
+    match what {
+        Fault::Switchover => format!("{group} is switched over from {primary} to a standby"),
+        Fault::Power => {
+            format!("{primary} loses power: it is reset immediately, without syncing its disks")
+        }
+        Fault::Link => format!(
+            "{primary} drops all packets on the cluster links for {} s",
+            cut.as_secs()
+        ),
+        Fault::Daemon => format!("hotspare-leased is killed on {primary}"),
+        Fault::Disk => format!(
+            "the disk of {group} on {primary} stalls for {} s",
+            STALL_DURATION.as_secs()
+        ),
+    }
+}
+
+/// Picks the first node that reaches the service: non-candidates first, then candidates from the least preferred.
+fn choose_client_node(
+    config: &Config,
+    group: &Group,
+    primary: &str,
+    client: &str,
+) -> Result<String, Failure> {
+    let eligible = |name: &&String| group.candidates.contains(name);
+    let others: Vec<&String> = config
+        .active_nodes()
+        .map(|node| &node.name)
+        .filter(|name| *name != primary)
+        .collect();
+    let apart = others.iter().copied().filter(|name| !eligible(name));
+    let mut wrong = Vec::new();
+    for name in apart.chain(
+        group
+            .candidates
+            .iter()
+            .rev()
+            .filter(|name| others.contains(name)),
+    ) {
+        match hotspare_remote::call(
+            name,
+            &NodeRequest::Drill {
+                act: DrillAction::Probe {
+                    client: client.into(),
+                },
+            },
+        ) {
+            Ok(_) => return Ok(name.clone()),
+            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
+        }
+    }
+    let help = "If clients use a different target, specify it with --client.";
+    Err(refusal(format!(
+        "no other node gets a response from {client}\n{}\n{help}",
+        wrong.join("\n")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manual_pair_refuses_the_drills_that_need_a_failover() {
+        let manual = Config::parse(
+            "cluster.kdl",
+            include_str!("../../../kdl-examples/manual-pair.kdl"),
+        )
+        .unwrap();
+        let automatic = Config {
+            manual_failover: false,
+            ..manual.clone()
+        };
+        for (what, is_refused) in [
+            (Fault::Power, true),
+            (Fault::Link, true),
+            (Fault::Switchover, false),
+        ] {
+            assert_eq!(
+                require_automatic_recovery(&manual, what).is_err(),
+                is_refused,
+                "{what:?}"
+            );
+            assert!(require_automatic_recovery(&automatic, what).is_ok());
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! A group's footprint: the configuration files that its services read, and the local data that they write.
+//!
+//! `monitor` learns it and reports to the lease client. `hotspare drift` reaches [`handle`] on each candidate.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+mod activity;
+mod copy;
+pub mod files;
+mod hints;
+pub mod learned;
+mod manifest;
+pub mod monitor;
+pub mod places;
+mod preview;
+mod watch;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity};
+use hotspare_node::edit::{parse, refusal};
+use hotspare_node::{node, units};
+use hotspare_remote::footprint::{Accepted, FootprintAction};
+use hotspare_storage::scope::LocalScope;
+use learned::Learned;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+const STATE_DIRECTORY: &str = "/var/lib/hotspare-footprint";
+pub const UNIT: &str = "hotspare-footprint.service";
+/// The consequence of having no observations.
+const UNITS_ONLY: &str = "so files are found through the units only";
+
+/// Runs one step for the group `name`, and returns its result as JSON.
+pub fn handle(name: &str, action: FootprintAction, draft: Option<&str>) -> Result<String, Failure> {
+    let config = draft.map_or_else(|| node::load(Path::new(hotspare_config::PATH)), parse)?;
+    let group = config
+        .group(name)
+        .ok_or_else(|| refusal(format!("there is no group \"{name}\"")))?;
+    let mut scope = LocalScope::read()?;
+    scope.excluded.extend(
+        group
+            .mounts()
+            .map(|mount| PathBuf::from(&mount.mount_point)),
+    );
+
+    let result = run(&config, group, action, &scope);
+    result
+        .map(|value| value.to_string())
+        .map_err(|error| Failure::new(Exit::IoErr, error))
+}
+
+fn run(
+    config: &Config,
+    group: &Group,
+    action: FootprintAction,
+    scope: &LocalScope,
+) -> io::Result<Value> {
+    Ok(match action {
+        FootprintAction::Describe => {
+            let mut learned: Learned = load(group, "learned")?;
+            if !units::is_running(UNIT) {
+                learned.limitation = Some(format!("{UNIT} is not running, {UNITS_ONLY}"));
+            }
+            json!(learned.describe(
+                group,
+                &watch::Accesses::default(),
+                scope,
+                &files::Survey::take(scope)
+            )?)
+        }
+        FootprintAction::Refresh => {
+            if units::is_running(UNIT) {
+                monitor::request_round(Path::new(STATE_DIRECTORY), monitor::ROUND_TIMEOUT)?;
+            }
+            Value::Null
+        }
+        FootprintAction::Scan { roots } => json!(files::scan(&roots, scope)?),
+        FootprintAction::Read { path } => {
+            json!(
+                BASE64_STANDARD
+                    .encode(copy::read(Path::new(&path), scope).map_err(context("read", &path))?)
+            )
+        }
+        FootprintAction::Write {
+            path,
+            old,
+            new,
+            content,
+        } => {
+            let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?;
+            let result = copy::replace(
+                Path::new(&path),
+                old.as_deref(),
+                new.as_deref(),
+                &content,
+                scope,
+            );
+            json!(result.map_err(context("replace", &path))?)
+        }
+        FootprintAction::Accept { accepted } => {
+            let mut all: Accepted = load(group, "accepted")?;
+            all.files.extend(accepted.files);
+            all.data.extend(accepted.data);
+            all.named_after_host = accepted.named_after_host.or(all.named_after_host);
+            save(group, "accepted", &all).map(|()| Value::Null)?
+        }
+        FootprintAction::Observe => json!(activity::observe(group)?),
+        FootprintAction::Preview => {
+            let me = identity::this_node(config, None)
+                .map_err(|failure| io::Error::other(failure.message))?;
+            json!(preview::gather(config, me, group, scope)?)
+        }
+        FootprintAction::Rehearsed { failure } => {
+            save(group, "rehearsal", &failure).map(|()| Value::Null)?
+        }
+    })
+}
+
+/// Checks whether `node` can receive a switchover, which an asynchronous replica cannot.
+pub fn can_rehearse_on(group: &Group, node: &str) -> bool {
+    !group
+        .volumes
+        .iter()
+        .any(|volume| volume.asynchronous.nodes.iter().any(|name| name == node))
+}
+
+/// Returns the name of `group`, then that of the group that it follows, and so on.
+fn followed(config: &Config, group: &Group) -> Vec<String> {
+    let next = |name: &String| config.group(name).and_then(|it| it.follows.clone());
+    std::iter::successors(Some(group.name.clone()), next)
+        .take(config.groups.len())
+        .collect()
+}
+
+/// Returns the groups with services that a switchover of `group` also moves.
+pub fn followers<'a>(config: &'a Config, group: &Group) -> Vec<&'a Group> {
+    let others = config
+        .groups
+        .iter()
+        .filter(|other| other.name != group.name && !other.is_lock());
+    others
+        .filter(|other| followed(config, other).contains(&group.name))
+        .collect()
+}
+
+/// Returns the mount points of the groups that fail over independently of `group`.
+pub fn independent_mounts(config: &Config, group: &Group) -> Vec<String> {
+    let leader = |start: &Group| followed(config, start).pop();
+    let others = config
+        .groups
+        .iter()
+        .filter(|other| leader(other) != leader(group));
+    others
+        .flat_map(|other| other.mounts())
+        .map(|mount| mount.mount_point.clone())
+        .collect()
+}
+
+/// Adds the operation and its object to an error.
+fn context(verb: &str, path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        io::Error::new(
+            error.kind(),
+            format!("cannot {verb} {}: {error}", path.as_ref().display()),
+        )
+    }
+}
+
+/// Checks whether a finding about `directory` concerns its name, which is the only kind on the group's own storage.
+pub fn is_replicated(group: &Group, directory: &str) -> bool {
+    group
+        .mounts()
+        .any(|mount| Path::new(directory).starts_with(&mount.mount_point))
+}
+
+pub fn state_files(group: &Group) -> [PathBuf; 3] {
+    ["learned", "accepted", "rehearsal"].map(|kind| state_file(group, kind))
+}
+
+fn state_file(group: &Group, kind: &str) -> PathBuf {
+    Path::new(STATE_DIRECTORY).join(format!("{}.{kind}", group.name))
+}
+
+fn create_private_directory(path: &Path) -> io::Result<()> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+}
+
+fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Result<T> {
+    let file = state_file(group, kind);
+    match std::fs::read(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result
+            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
+            .map_err(context("read", file)),
+    }
+}
+
+fn save(group: &Group, kind: &str, value: &impl Serialize) -> io::Result<()> {
+    let file = state_file(group, kind);
+    create_private_directory(Path::new(STATE_DIRECTORY))?;
+    atomic_file::write(&file, &serde_json::to_vec(value)?, 0o600).map_err(context("write", file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_volume_of_another_group_follows_only_with_colocation() {
+        let mut config =
+            hotspare_node::edit::parse(include_str!("../../../kdl-examples/volume.kdl")).unwrap();
+        let owner = config.groups[0].clone();
+        let mut web = owner.clone();
+        web.name = "web".into();
+        web.volumes.clear();
+        config.groups.push(web.clone());
+        assert_eq!(
+            independent_mounts(&config, &web),
+            [owner.mounts().next().unwrap().mount_point.clone()]
+        );
+        assert!(independent_mounts(&config, &owner).is_empty());
+        assert!(followers(&config, &owner).is_empty());
+        config.groups.last_mut().unwrap().follows = Some(owner.name.clone());
+        assert!(matches!(followers(&config, &owner)[..], [only] if only.name == "web"));
+        assert!(followers(&config, &web).is_empty());
+        assert!(independent_mounts(&config, &web).is_empty());
+    }
+}

@@ -1,0 +1,183 @@
+//! What this node can tell about a group before `setup` creates it.
+
+use super::files::{Survey, add_root};
+use super::hints::{self, Hints};
+use super::learned::{search_data, written_directories};
+use super::{activity, places};
+use hotspare_checks::properties::LoadedUnits;
+use hotspare_config::{Config, Group, Node, is_own_unit};
+use hotspare_node::{process, slice, units};
+use hotspare_remote::footprint::Preview;
+use hotspare_storage::scope::LocalScope;
+use hotspare_storage::service::declared_files;
+use hotspare_units::membership;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub fn gather(
+    config: &Config,
+    me: &Node,
+    group: &Group,
+    scope: &LocalScope,
+) -> io::Result<Preview> {
+    let mut preview = Preview {
+        warnings: hotspare_checks::preview(config, me, group),
+        ..Preview::default()
+    };
+    if !group.candidates.contains(&me.name) {
+        return Ok(preview);
+    }
+
+    let loaded = LoadedUnits::query(&group.units);
+    let mut members = [
+        group.units.clone(),
+        membership::expected(&loaded, &group.units),
+    ]
+    .concat();
+    members.retain(|unit| {
+        !unit.contains("@.") && group.replica.as_ref().is_none_or(|it| it.unit != *unit)
+    });
+    let mounts: Vec<&str> = group
+        .mounts()
+        .map(|mount| mount.mount_point.as_str())
+        .collect();
+    let survey = Survey::take(scope);
+
+    for unit in &members {
+        let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
+        let hints = Hints::gather(&loaded.get(unit), known, scope, &survey)?;
+        hints
+            .roots
+            .into_iter()
+            .for_each(|(path, depth)| add_root(&mut preview.roots, path, depth));
+
+        let stored = hints
+            .declared
+            .union(&hints.probable)
+            .flat_map(|it| search_data(it, Duration::MAX, scope));
+        let open = written_directories(unit, scope)
+            .into_iter()
+            .map(PathBuf::from);
+        let name = |path: PathBuf| {
+            Some((
+                places::data_directory(&path, &scope.excluded)?
+                    .display()
+                    .to_string(),
+                unit.clone(),
+            ))
+        };
+        preview.data.extend(
+            stored
+                .filter_map(|file| file.parent().map(PathBuf::from))
+                .chain(open)
+                .filter_map(name),
+        );
+        let unreplicated = hints
+            .declared
+            .into_iter()
+            .filter(|it| !mounts.iter().any(|at| Path::new(at).starts_with(it)));
+        preview.writable.extend(unreplicated.filter_map(name));
+
+        if !group.addresses.is_empty() {
+            preview.warnings.extend(wildcard_warning(unit)?);
+        }
+    }
+
+    let members: Vec<String> = members
+        .iter()
+        .map(|unit| loaded.get(unit).get("Id").to_owned())
+        .collect();
+    if !mounts.is_empty() {
+        preview.warnings.extend(other_users(&mounts, &members)?);
+    }
+    Ok(preview)
+}
+
+/// Warns of UDP sockets for which the kernel chooses the source address, unless the server does.
+fn wildcard_warning(unit: &str) -> io::Result<Option<String>> {
+    let listeners = activity::listeners(&slice::unit_descriptors(unit))?;
+    let wildcards = listeners
+        .iter()
+        .filter(|it| it.protocol == "UDP" && it.address.ip().is_unspecified());
+    Ok(wildcards.map(|it| it.address.port()).min().map(|port| {
+        format!(
+            "{unit} listens on UDP port {port} of the wildcard address, so it may reply from the node's own address, \
+             which clients reject. If it does, bind it to the floating address"
+        )
+    }))
+}
+
+/// Describes the units, cron jobs and local clients outside the group that use the directories `mounts`.
+fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<String>> {
+    let mut services =
+        units::loaded_services().ok_or_else(|| io::Error::other("cannot list the services"))?;
+    services.retain(|unit| !members.contains(unit) && !is_own_unit(unit));
+    let loaded = LoadedUnits::query(&services);
+
+    let mut users: Vec<(String, Vec<PathBuf>, &str)> = Vec::new();
+    for unit in services {
+        let properties = loaded.get(&unit);
+        let mut paths = hints::writable(&properties);
+        paths.extend(hints::arguments(&properties));
+        if properties.get("ActiveState") == "active" {
+            paths.extend(
+                slice::unit_descriptors(&unit)
+                    .into_iter()
+                    .map(|it| it.target),
+            );
+        }
+        users.push((
+            unit,
+            paths,
+            "Add it, or the unit that triggers it, with --unit",
+        ));
+    }
+    for file in cron_files() {
+        let paths = hints::paths_in(&hotspare_storage::writers::read(&file));
+        users.push((
+            file.display().to_string(),
+            paths,
+            "Make the job a timer of the group",
+        ));
+    }
+
+    let mut warnings = BTreeSet::new();
+    for mount in mounts {
+        for (user, _, fix) in users
+            .iter()
+            .filter(|(_, paths, _)| paths.iter().any(|path| path.starts_with(mount)))
+        {
+            warnings.insert(format!(
+                "{user} also uses {mount}, which only the primary will have. {fix}"
+            ));
+        }
+
+        // Sockets, pipes and sticky drop directories exist for other programs.
+        let tests = "-maxdepth 2 ( -type s,p -o -type d -perm -1020 ) -print -quit";
+        let arguments: Vec<&str> = [*mount].into_iter().chain(tests.split(' ')).collect();
+        if process::output("find", &arguments).is_some_and(|found| !found.trim().is_empty()) {
+            warnings.insert(format!(
+                "{mount} has sockets or drop directories. Local clients that use them will fail or hang on a standby"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+fn cron_files() -> impl Iterator<Item = PathBuf> {
+    let system =
+        ["d", "hourly", "daily", "weekly", "monthly"].map(|name| format!("/etc/cron.{name}"));
+    let directories = system
+        .into_iter()
+        .chain(["/var/spool/cron", "/var/spool/cron/crontabs"].map(String::from));
+    let files = directories
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    files
+        .chain(["/etc/crontab".into()])
+        .filter(|path| path.is_file())
+}

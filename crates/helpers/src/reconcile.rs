@@ -1,0 +1,241 @@
+//! `hotspare reconcile`: compare each group with what systemd has loaded, and close the gaps.
+//!
+//! hotspare-reconcile.service runs this after every daemon-reload. It gates the members that the generator could not
+//! see, reports anything that cannot be gated to the lease client, and write-protects the mount points of a standby.
+//! It also does what must follow a new configuration, however that has arrived.
+
+use hotspare_checks::properties::LoadedUnits;
+use hotspare_checks::{Grade, Report, containers};
+use hotspare_cluster::retire;
+use hotspare_config::{Config, Group, Node};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity};
+use hotspare_local::{gate_files, mount_point};
+use hotspare_node::process::systemctl;
+use hotspare_node::{active, node};
+use hotspare_units::membership::{self, DISCOVERED_FILE, Members, MembersByGroup};
+use std::path::Path;
+
+/// With `remove`, prepares this node for the removal of hotspare instead.
+pub fn run(remove: bool) -> Result<Exit, Failure> {
+    hotspare_local::strays::reconcile_request().clear();
+    let Some(config) = node::config() else {
+        return Ok(Exit::Done);
+    };
+    let me = identity::this_node(&config, None).ok();
+    // The generator blocks every group and its replica on a machine that the configuration does not accept.
+    let is_gated_here = |group: &&Group| {
+        !group.is_lock() && me.is_none_or(|me| group.candidates.contains(&me.name))
+    };
+    let mut groups = node::as_generated(config.groups.iter().filter(is_gated_here));
+    for group in groups.iter_mut().filter(|_| me.is_none()) {
+        group
+            .units
+            .extend(group.replica.take().map(|replica| replica.unit));
+    }
+    let groups: Vec<&Group> = groups.iter().collect();
+    if remove {
+        return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
+    }
+    let Some(me) = me else { return Ok(Exit::Done) };
+    let result = reconcile(&config, me, &groups);
+    hotspare_checks::start::check_pending(&config, me);
+    result
+}
+
+fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit, Failure> {
+    retire::block_former_units(config, me)?
+        .iter()
+        .for_each(|line| say!("hotspare: {line}"));
+    retire::disable_units(groups)?
+        .iter()
+        .for_each(|line| say!("hotspare: {line}"));
+    retire::release_mount_points(groups)?;
+    hotspare_remote::firewall::boot_file::repair();
+    Ok(Exit::Done)
+}
+
+fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit, Failure> {
+    if is_active(config) {
+        let loaded = gate_members(config, &me.name, groups)?;
+        protect_mount_points(&loaded, groups)?;
+        check_new_disks(&loaded, groups)?;
+        test_changed_fences(config)?;
+        if retire::record_units(groups, &loaded)? {
+            systemctl(&["daemon-reload"])?;
+        }
+        retire::stop_former_units(config, &me.name)?;
+    }
+    hotspare_remote::firewall::boot_file::repair();
+    Ok(Exit::Done)
+}
+
+/// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.
+fn is_active(config: &Config) -> bool {
+    active::digest().is_some_and(|digest| active::is_applied(config, &digest))
+}
+
+/// Starts the checks of a standby's shared disks. A primary that was given a disk loads its check only after it has
+/// become a standby, so the standby target has not started it.
+fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
+    for group in groups.iter().filter(|group| !group.shared.is_empty()) {
+        if loaded
+            .get(&group.unit_name("cluster-standby", "target"))
+            .get("ActiveState")
+            == "active"
+        {
+            (0..group.shared.len())
+                .try_for_each(|n| systemctl(&["start", "--no-block", &group.disk_free_unit(n)]))?;
+        }
+    }
+    Ok(())
+}
+
+/// Discards the test results of fence devices whose lines have changed, and tests them again. A device that controls
+/// another machine gives false proofs until a test has found that.
+fn test_changed_fences(config: &Config) -> Result<(), Failure> {
+    let digest = |node: &Node| hotspare_config::digest(format!("{:?}", node.fences).as_bytes());
+    let line = |node: &Node| format!("{} {:016x}\n", node.name, digest(node));
+    let path = Path::new(hotspare_local::GATES).join("fences");
+    // After a boot, the timer runs the first test.
+    let known = std::fs::read_to_string(&path).ok();
+    let has_changed = |node: &&Node| {
+        known
+            .as_ref()
+            .is_some_and(|known| !known.contains(&line(node)))
+    };
+    let changed: Vec<&Node> = config.fenceable().filter(has_changed).collect();
+    for node in &changed {
+        let _ = std::fs::remove_file(Path::new(hotspare_local::FENCE_TESTS).join(&node.name));
+    }
+    let lines: String = config.fenceable().map(line).collect();
+    std::fs::write(&path, lines)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    if changed.is_empty() {
+        Ok(())
+    } else {
+        systemctl(&["restart", "--no-block", "hotspare-fence-test.service"])
+    }
+}
+
+fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
+    let properties = loaded.get(unit);
+    properties.get("LoadState") == "loaded" && !properties.get("PartOf").contains("cluster-primary")
+}
+
+/// Gates newly discovered members, publishes the remaining problems, and returns the units as they are then loaded.
+fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUnits, Failure> {
+    let mut loaded = LoadedUnits::prefetch(groups);
+    let members = membership::resolve(&loaded, groups);
+    let saved = membership::read_discovered();
+    let mut discovered = members.clone();
+    discovered.retain(|group, units| {
+        units.retain(|unit, _| {
+            is_ungated(&loaded, unit)
+                || saved
+                    .get(group)
+                    .is_some_and(|saved| saved.contains_key(unit))
+        });
+        !units.is_empty()
+    });
+    // An unchanged list needs a reload if /var was not mounted when the generator ran. Each reload triggers another
+    // run, so none is tried for a group whose problem has already been reported.
+    let pending = discovered.iter().any(|(group, units)| {
+        !gate_files::file(group, "ungated").exists()
+            && units.keys().any(|unit| is_ungated(&loaded, unit))
+    });
+    let mut result = Ok(());
+    if discovered != saved || pending {
+        result = save_and_reload(&discovered);
+        loaded = LoadedUnits::prefetch(groups);
+    }
+    for group in groups {
+        let members = &members[&group.name];
+        let replica = group.replica.iter().map(|replica| &replica.unit);
+        let units: Vec<_> = group
+            .units
+            .iter()
+            .chain(members.keys())
+            .chain(&group.standby_units)
+            .chain(replica)
+            .collect();
+        let mut found = problems(&loaded, group, members);
+        found.extend(hotspare_checks::shared_members(
+            config,
+            me,
+            &group.name,
+            members,
+        ));
+        found.extend(retire::blocked_dependencies(config, me, &units));
+        publish(group, &found)?;
+    }
+    result.map(|()| loaded)
+}
+
+fn save_and_reload(discovered: &MembersByGroup) -> Result<(), Failure> {
+    for (group, units) in discovered {
+        units.keys().for_each(|unit| {
+            say!("{group}: gating {unit}, which systemd has loaded as part of the group")
+        });
+    }
+    let json = serde_json::to_vec(discovered)
+        .map_err(Exit::Software.context("cannot encode the group members"))?;
+    atomic_file::write(Path::new(DISCOVERED_FILE), &json, 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {DISCOVERED_FILE}")))?;
+    systemctl(&["daemon-reload"])
+}
+
+fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String> {
+    let mut report = Report::default();
+    for unit in group.units.iter().chain(members.keys()) {
+        if is_ungated(loaded, unit) {
+            report.bad(
+                "unit",
+                format!(
+                    "{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"
+                ),
+            );
+        }
+        containers::check_unit(unit, &loaded.get(unit), group, &mut report);
+    }
+    report.texts(Grade::Bad)
+}
+
+/// Writes the problems to the file from which the lease client reports them.
+fn publish(group: &Group, problems: &[String]) -> Result<(), Failure> {
+    let path = gate_files::file(&group.name, "ungated");
+    if problems.is_empty() {
+        let _ = std::fs::remove_file(path);
+        return Ok(());
+    }
+    problems
+        .iter()
+        .for_each(|problem| eprintln!("{}: {problem}", group.name));
+    atomic_file::write(&path, problems.join("\n").as_bytes(), 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
+}
+
+fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
+    let configured: Vec<&Path> = groups
+        .iter()
+        .flat_map(|group| outer_mount_points(group))
+        .collect();
+    mount_point::release_except(&configured)?;
+    for group in groups {
+        // Until the group has had a primary and its services have stopped here, they still use the local directory.
+        let stopped = group
+            .units
+            .iter()
+            .all(|unit| matches!(loaded.get(unit).get("ActiveState"), "inactive" | "failed"));
+        if stopped
+            && !mount_point::is_suspended()
+            && hotspare_local::strays::has_had_primary(&group.name)
+        {
+            outer_mount_points(group).for_each(mount_point::protect);
+        }
+    }
+    Ok(())
+}
+
+fn outer_mount_points(group: &Group) -> impl Iterator<Item = &Path> {
+    hotspare_units::mounts::outer(group).map(|mount| Path::new(&mount.mount_point))
+}

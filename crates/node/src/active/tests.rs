@@ -1,0 +1,109 @@
+//! Only code that checks, edits, applies or saves the configuration file, or reads a saved copy, may load it directly.
+//! Everything else uses `active_config`, so that an error in the file changes nothing.
+
+use std::path::{Path, PathBuf};
+
+const DIRECT_READERS: &[&str] = &[
+    // A standalone witness applies the file itself, and keeps no last good copy.
+    "bins/arbiter/src/witness/node.rs",
+    "bins/arbiter/src/witness/supervisor.rs",
+    "bins/arbiter/src/witness.rs",
+    "bins/hotspare/src/change/apply.rs",
+    "bins/hotspare/src/change/edit.rs",
+    "bins/hotspare/src/change/impact.rs",
+    "bins/hotspare/src/change/retire.rs",
+    "bins/hotspare/src/checks/local_data.rs",
+    "bins/hotspare/src/commands/check.rs",
+    "bins/hotspare/src/commands/keep.rs",
+    "bins/hotspare/src/commands/members.rs",
+    "bins/hotspare/src/commands/node/other_cluster.rs",
+    "bins/hotspare/src/commands/node.rs",
+    "bins/hotspare/src/commands/push.rs",
+    "bins/hotspare/src/commands/rotate_key.rs",
+    "bins/hotspare/src/local/active.rs",
+    "bins/hotspare/src/main.rs",
+    "bins/leased/src/group/strays.rs",
+    "bins/leased/src/unit_sources.rs",
+    "crates/daemon/src/active_config.rs",
+    "crates/daemon/src/clusters.rs",
+    "crates/daemon/src/reload.rs",
+];
+
+fn files(path: PathBuf) -> Vec<PathBuf> {
+    match std::fs::read_dir(&path) {
+        _ if path.file_stem().is_some_and(|name| name == "tests") => Vec::new(),
+        Ok(entries) => entries
+            .flat_map(|entry| files(entry.unwrap().path()))
+            .collect(),
+        Err(_) => vec![path],
+    }
+}
+
+/// Checks whether a statement calls or imports a function that ignores the last good copy.
+fn reads_directly(statement: &str) -> bool {
+    let has_fallback = ["active_config::find", "active_config::load"]
+        .iter()
+        .any(|name| statement.contains(name));
+    statement.split("hotspare_config::").skip(1).any(|rest| {
+        let count = if rest.starts_with('{') { usize::MAX } else { 1 };
+        let mut names = rest
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .take(count);
+        names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !has_fallback
+    })
+}
+
+#[test]
+fn only_the_listed_modules_load_the_file_directly() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let read = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
+    let mut found = [files(root.join("bins")), files(root.join("crates"))].concat();
+    found.retain(|file| {
+        read(file)
+            .replace("\n}", ";")
+            .split(';')
+            .any(reads_directly)
+    });
+    found.extend(
+        files(root.join("units"))
+            .into_iter()
+            .filter(|file| read(file).contains(hotspare_config::PATH)),
+    );
+    found.sort();
+    let found: Vec<_> = found
+        .iter()
+        .map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap())
+        .collect();
+    assert_eq!(found, DIRECT_READERS);
+}
+
+#[test]
+fn an_edit_counts_only_once_a_daemon_has_loaded_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, copy) = (
+        directory.path().join("cluster.kdl"),
+        directory.path().join("last-good"),
+    );
+    let previous = super::previous_path(&file).unwrap();
+    let text = include_str!("../../../../kdl-examples/three-node.kdl");
+    let [oldest, old, edited] = [(&previous, 1), (&copy, 2), (&file, 3)].map(|(path, room)| {
+        std::fs::write(
+            path,
+            text.replace("node \"beta\"", &format!("node \"beta\" room={room}")),
+        )
+        .unwrap();
+        hotspare_config::load(path).unwrap()
+    });
+    for (loaded, room) in [
+        (oldest.digest, Some(1)),
+        (old.digest, Some(2)),
+        (edited.digest, Some(3)),
+        (0, None),
+    ] {
+        let config = super::applied_config(&file, &edited, &format!("{loaded:016x}"));
+        assert_eq!(
+            config.and_then(|config| config.node("beta").unwrap().room),
+            room
+        );
+    }
+}

@@ -1,0 +1,22 @@
+//! Access to this host: its daemons, configuration, key and journal.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+pub mod active;
+pub mod control;
+pub mod edit;
+pub mod file;
+pub mod hook;
+pub mod journal;
+pub mod key;
+pub mod local_data;
+pub mod manual;
+pub mod node;
+pub mod process;
+pub mod revisions;
+#[cfg(test)]
+#[path = "../../../tests/words/mod.rs"]
+mod samples;
+pub mod slice;
+pub mod units;

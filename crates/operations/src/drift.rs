@@ -1,0 +1,532 @@
+//! `hotspare drift`: show, copy or accept the differences between the candidates' files.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_cluster::distribute::preflight_error;
+use hotspare_config::{Config, Group, PATH};
+use hotspare_daemon::exit::yes_or_no;
+use hotspare_daemon::{Exit, Failure, print, shell_quote};
+use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
+use hotspare_footprint::{independent_mounts, is_replicated, monitor, places};
+use hotspare_node::node;
+use hotspare_remote::footprint::{
+    Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
+};
+use hotspare_remote::login;
+use hotspare_storage::service::DEPTH_MAX;
+use hotspare_ui::args::Drift;
+use hotspare_ui::diff::difference;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+pub fn run(mut args: Drift) -> Result<Exit, Failure> {
+    if let Some(every) = args.every {
+        return monitor::run(every);
+    }
+    for path in &mut args.paths {
+        *path = std::path::absolute(&path).map_err(Exit::Usage.context("invalid path"))?;
+    }
+    let config = node::load(Path::new(PATH))?;
+    login::register(&config);
+    let is_chosen = |group: &&Group| {
+        !group.is_lock()
+            && args.group.as_ref().is_none_or(|name| *name == group.name)
+            && args
+                .copy_from
+                .as_ref()
+                .is_none_or(|node| group.candidates.contains(node))
+    };
+    let groups: Vec<&Group> = config.groups.iter().filter(is_chosen).collect();
+    if groups.is_empty() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "no group with a service has this name or candidate\nSee: hotspare status",
+        ));
+    }
+    let nodes: BTreeSet<BTreeSet<&String>> = groups
+        .iter()
+        .map(|group| group.candidates.iter().collect())
+        .collect();
+    if args.copy_from.is_some() && nodes.len() > 1 {
+        return Err(Failure::new(
+            Exit::Usage,
+            "the groups have different candidates\nChoose one with --group.",
+        ));
+    }
+    let comparisons = groups
+        .iter()
+        .map(|group| Comparison::read(group, &args))
+        .collect::<Result<Vec<_>, _>>()?;
+    if let Some(path) = args
+        .paths
+        .iter()
+        .find(|path| !comparisons.iter().any(|it| it.covers(path)))
+    {
+        let help = "Name a service's local file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists.";
+        return Err(Failure::new(
+            Exit::Usage,
+            format!(
+                "{} does not exist or is not compared\n{help}",
+                path.display()
+            ),
+        ));
+    }
+    let mut is_clean = true;
+    for (position, mut comparison) in comparisons.into_iter().enumerate() {
+        if position > 0 && args.copy_from.is_some() {
+            comparison = Comparison::read(comparison.group, &args)?; // Groups can share files.
+        }
+        match &args.copy_from {
+            Some(source) => comparison.copy_from(source)?,
+            None if args.accept => comparison.accept()?,
+            None => is_clean &= comparison.show(&config)?,
+        }
+    }
+
+    // Status should show the result at once.
+    if (args.accept || args.copy_from.is_some()) && !args.confirmation.dry_run {
+        for group in groups.iter().filter(|group| group.enforces_footprint) {
+            group
+                .candidates
+                .iter()
+                .try_for_each(|node| FootprintAction::Refresh.call::<()>(node, &group.name))?;
+        }
+    }
+    Ok(yes_or_no(is_clean))
+}
+
+/// The findings of one group.
+struct Comparison<'a> {
+    group: &'a Group,
+    args: &'a Drift,
+    entries: BTreeMap<&'a str, Entries>,
+    /// The paths that differ, each with its fingerprints.
+    differences: BTreeMap<String, BTreeSet<u64>>,
+    /// The unreplicated directories, each with an example of its data.
+    data: BTreeMap<String, String>,
+    /// The nodes on which the last rehearsal has failed, each with the cause.
+    failed_rehearsals: BTreeMap<&'a String, String>,
+}
+
+impl<'a> Comparison<'a> {
+    fn read(group: &'a Group, args: &'a Drift) -> Result<Comparison<'a>, Failure> {
+        let is_chosen = |path: &str| {
+            args.paths.is_empty() || args.paths.iter().any(|it| Path::new(path).starts_with(it))
+        };
+        let mut roots: Roots = args
+            .paths
+            .iter()
+            .map(|path| (path.display().to_string(), DEPTH_MAX))
+            .collect();
+        let mut accepted = Vec::new();
+        let mut data = BTreeMap::new();
+        let mut failed_rehearsals = BTreeMap::new();
+        for node in &group.candidates {
+            let footprint: Footprint = FootprintAction::Describe.call(node, &group.name)?;
+            if let Some(limitation) = footprint.limitation {
+                eprintln!("hotspare: {} on {node}: {limitation}", group.name);
+            }
+            footprint
+                .roots
+                .into_iter()
+                .filter(|_| args.paths.is_empty())
+                .for_each(|(path, depth)| add_root(&mut roots, path, depth));
+            data.extend(
+                footprint
+                    .data
+                    .into_iter()
+                    .map(|(directory, file)| (directory, format!("{file} on {node}"))),
+            );
+            failed_rehearsals.extend(
+                footprint
+                    .failed_rehearsal
+                    .filter(|_| args.paths.is_empty())
+                    .map(|it| (node, it)),
+            );
+            accepted.push(footprint.accepted);
+        }
+        data.retain(|directory, _| is_chosen(directory));
+        let entries = scan_nodes(group, None, roots)?;
+        let mut differences = BTreeMap::new();
+        for path in entries.values().flat_map(Entries::keys) {
+            let fingerprints: BTreeSet<u64> = entries
+                .values()
+                .map(|it| fingerprint(it.get(path)))
+                .collect();
+            let is_named = args.paths.iter().any(|it| it == Path::new(path));
+            if fingerprints.len() > 1
+                && (is_named || !accepted.iter().all(|it| it.allows(path, &fingerprints)))
+            {
+                differences.insert(path.clone(), fingerprints);
+            }
+        }
+        Ok(Comparison {
+            group,
+            args,
+            entries,
+            differences,
+            data,
+            failed_rehearsals,
+        })
+    }
+
+    fn covers(&self, path: &Path) -> bool {
+        let local = self
+            .entries
+            .values()
+            .flatten()
+            .filter(|(_, entry)| entry.content != Content::Mounted);
+        let mut files = local.map(|(name, _)| name).chain(self.differences.keys());
+        files.any(|it| Path::new(it) == path)
+            || self.data.keys().any(|it| Path::new(it).starts_with(path))
+    }
+
+    /// Returns the content of a regular file in base64, and nothing for any other entry.
+    fn content(&self, node: &str, path: &str) -> Result<String, Failure> {
+        match self.entries[node].get(path).map(|entry| &entry.content) {
+            Some(Content::File(_)) => {
+                FootprintAction::Read { path: path.into() }.call(node, &self.group.name)
+            }
+            _ => Ok(String::new()),
+        }
+    }
+
+    /// Prints the findings, and returns whether there are none.
+    fn show(&self, config: &Config) -> Result<bool, Failure> {
+        let name = &self.group.name;
+        for path in self.differences.keys() {
+            say!("{name}: {path} differs");
+            self.entries
+                .iter()
+                .for_each(|(node, entries)| say!("  {node}: {}", describe(entries.get(path))));
+            if !self.args.paths.is_empty() {
+                self.show_content(path)?;
+            }
+        }
+        for (path, entry) in self
+            .entries
+            .values()
+            .take(1)
+            .flatten()
+            .filter(|_| !self.args.paths.is_empty())
+        {
+            if let Content::Link(target) = &entry.content
+                && target.starts_with('/')
+                && !places::is_compared(Path::new(target))
+            {
+                say!("{name}: {path} is a link to {target}, which is not compared");
+            }
+        }
+        for (path, entry) in self.entries.values().take(1).flatten() {
+            if entry.content == Content::Mounted && !self.differences.contains_key(path) {
+                say!("{name}: {path} is on a volume or a network file system, and is not compared");
+            }
+        }
+        if self.differences.is_empty() {
+            let count = self
+                .entries
+                .values()
+                .flat_map(Entries::keys)
+                .collect::<BTreeSet<_>>()
+                .len();
+            say!("{name}: no unexpected differences in {count} files and directories");
+        } else {
+            say!(
+                "Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference."
+            );
+        }
+        let independent = independent_mounts(config, self.group);
+        let mut taken: BTreeSet<String> = config
+            .volumes()
+            .map(|(_, volume)| volume.name.clone())
+            .collect();
+        for (directory, example) in &self.data {
+            let quoted = shell_quote(directory);
+            if is_replicated(self.group, directory) {
+                say!(
+                    "{name}: {directory} is named after one host, so the service may not use it on the others"
+                );
+                say!(
+                    "  To keep that name on every node, set `hostname` in the group, and restart it."
+                );
+                say!(
+                    "  If the name does not matter, run: hotspare drift --group {name} --accept {quoted}"
+                );
+                continue;
+            }
+            say!("{name}: the data in {directory} is not replicated, for example {example}");
+            let has_mount = self
+                .group
+                .mounts()
+                .any(|mount| Path::new(&mount.mount_point).starts_with(directory));
+            if independent.contains(directory) {
+                say!(
+                    "  It belongs to a group that fails over separately. Colocate the groups with `follows`."
+                );
+            } else if places::can_replicate(Path::new(directory)) && !has_mount {
+                let volume = choose_volume_name(name, directory, &mut taken);
+                say!(
+                    "  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}"
+                );
+            } else {
+                say!("  To replicate it, configure the service to keep it on a volume.");
+            }
+            say!(
+                "  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}"
+            );
+        }
+        for (node, cause) in &self.failed_rehearsals {
+            say!("{name}: the last rehearsal on {node} failed: {cause}");
+            say!(
+                "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
+            );
+        }
+        Ok(
+            self.differences.is_empty()
+                && self.data.is_empty()
+                && self.failed_rehearsals.is_empty(),
+        )
+    }
+
+    fn show_content(&self, path: &str) -> Result<(), Failure> {
+        let text = |node: &str| {
+            let bytes = BASE64_STANDARD
+                .decode(self.content(node, path)?)
+                .map_err(Exit::Protocol.context("invalid reply"))?;
+            Ok::<_, Failure>(String::from_utf8(bytes).unwrap_or_else(|_| "(binary data)".into()))
+        };
+        let first = &self.group.candidates[0];
+        let reference = text(first)?;
+        for node in &self.group.candidates[1..] {
+            let lines = difference(&reference, &text(node)?);
+            if !lines.is_empty() {
+                print(format!("--- {first}\n+++ {node}\n{lines}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn accept(self) -> Result<(), Failure> {
+        let data = self
+            .data
+            .into_keys()
+            .filter(|_| !self.args.paths.is_empty())
+            .collect();
+        let accepted = Accepted {
+            files: self.differences,
+            data,
+            named_after_host: None,
+        };
+        let name = &self.group.name;
+        let files = accepted
+            .files
+            .keys()
+            .map(|path| format!("{name}: {path} may differ until it changes again.\n"));
+        let data = accepted
+            .data
+            .iter()
+            .map(|path| format!("{name}: the data in {path} will stay behind in a failover.\n"));
+        let rehearsals = self
+            .failed_rehearsals
+            .keys()
+            .map(|node| format!("{name}: the failed rehearsal on {node} will be forgotten.\n"));
+        let plan: String = files.chain(data).chain(rehearsals).collect();
+        if plan.is_empty() {
+            say!("{name}: there is nothing to accept");
+        } else if self.args.confirmation.approve(&plan)? {
+            for node in &self.group.candidates {
+                FootprintAction::Accept {
+                    accepted: accepted.clone(),
+                }
+                .call::<()>(node, name)?;
+                if self.failed_rehearsals.contains_key(node) {
+                    FootprintAction::Rehearsed { failure: None }.call::<()>(node, name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the other candidates match `source`.
+    fn copy_from(&self, source: &str) -> Result<(), Failure> {
+        if let Some(directory) = self.data.keys().next() {
+            return Err(preflight_error(&[format!(
+                "{directory} holds data, and only configuration is copied; run `hotspare drift` to see how to replicate it"
+            )]));
+        }
+        let wanted = &self.entries[source];
+        let (mut paths, skipped): (Vec<&String>, Vec<&String>) =
+            self.differences.keys().partition(|path| {
+                let mut entries = self
+                    .entries
+                    .values()
+                    .filter_map(|entries| entries.get(*path));
+                places::can_copy(Path::new(path))
+                    && !entries.any(|it| {
+                        it.has_acl || matches!(it.content, Content::Store(_) | Content::Mounted)
+                    })
+            });
+        if !skipped.is_empty() {
+            let describe = |path| {
+                format!(
+                    "{path} has an ACL, is on a mount or is managed by another tool; change it manually, or accept it"
+                )
+            };
+            return Err(preflight_error(
+                &skipped.iter().map(describe).collect::<Vec<_>>(),
+            ));
+        }
+        // The former target of a link may have other users.
+        paths.retain(|path| {
+            wanted.contains_key(*path)
+                || self
+                    .args
+                    .paths
+                    .iter()
+                    .any(|it| Path::new(path).starts_with(it))
+        });
+        let position = |path: &str| self.args.paths.iter().position(|it| it == Path::new(path));
+        let problem = |path: &&String| match wanted
+            .get(*path)
+            .filter(|it| it.content == Content::Directory)
+        {
+            Some(new) => (self
+                .entries
+                .values()
+                .any(|it| it.get(*path).is_some_and(|old| old != new)))
+            .then(|| {
+                format!(
+                    "the directory {path} differs; change its owner and mode manually, or accept it"
+                )
+            }),
+            None => position(path)
+                .is_none()
+                .then(|| format!("{path} differs too; name it to copy it, or accept it")),
+        };
+        let problems: Vec<String> = paths.iter().filter_map(problem).collect();
+        if !problems.is_empty() {
+            return Err(preflight_error(&problems));
+        }
+        // Files follow their directories, and links follow in the given order. Removals come last, from the inside out.
+        paths.sort_by_key(|path| match wanted.get(*path) {
+            Some(Entry {
+                content: Content::Link(_),
+                ..
+            }) => 1 + position(path).unwrap_or_default(),
+            Some(_) => 0,
+            None => usize::MAX - path.len(),
+        });
+        let mut plan = String::new();
+        let mut steps = Vec::new();
+        for path in paths {
+            let content = self.content(source, path)?;
+            let new = wanted.get(path);
+            for (node, old) in self
+                .entries
+                .iter()
+                .map(|(node, it)| (*node, it.get(path)))
+                .filter(|(_, old)| *old != new)
+            {
+                let verb = match [old, new]
+                    .map(|entry| entry.map(|it| it.content == Content::Directory))
+                {
+                    [None, _] => "created",
+                    [_, None] => "removed",
+                    [old, new] if old == new => "replaced",
+                    _ => {
+                        return Err(preflight_error(&[format!(
+                            "{path} is a directory on only one of {source} and {node}; move it away on {node}"
+                        )]));
+                    }
+                };
+                plan += &format!("{node}: {path} will be {verb}.\n");
+                let [old, new] = [old, new].map(|entry| entry.cloned().map(Box::new));
+                steps.push((
+                    node,
+                    FootprintAction::Write {
+                        path: path.clone(),
+                        old,
+                        new,
+                        content: content.clone(),
+                    },
+                ));
+            }
+        }
+        if steps.is_empty() {
+            say!("{}: there is nothing to copy", self.group.name);
+        } else if self.args.confirmation.approve(&plan)? {
+            for (node, step) in steps {
+                let help = "The copy is incomplete. Correct the cause and repeat it, with each link after its target.";
+                let result = step.call::<Option<String>>(node, &self.group.name);
+                if let Some(backup) =
+                    result.map_err(|it| Failure::new(it.exit, format!("{}\n{help}", it.message)))?
+                {
+                    say!("{node}: the previous file is kept as {backup}");
+                }
+            }
+            say!(
+                "No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Chooses a volume name for `directory` that is not `taken`, and adds it there.
+fn choose_volume_name(group: &str, directory: &str, taken: &mut BTreeSet<String>) -> String {
+    let last = directory
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .to_lowercase();
+    // A name has at most 32 characters, including the number.
+    let stem: String = format!("{group}_{last}")
+        .chars()
+        .filter(|it| it.is_ascii_alphanumeric() || *it == '_')
+        .take(28)
+        .collect();
+    let mut name = stem.clone();
+    let mut number = 1;
+    while !taken.insert(name.clone()) {
+        number += 1;
+        name = format!("{stem}_{number}");
+    }
+    name
+}
+
+fn describe(entry: Option<&Entry>) -> String {
+    let Some(Entry {
+        content,
+        user,
+        group,
+        mode,
+        has_acl,
+    }) = entry
+    else {
+        return "missing".into();
+    };
+    let acl = if *has_acl { " with an ACL" } else { "" };
+    match content {
+        Content::File(digest) => format!(
+            "{user}:{group} {mode:04o}{acl}, SHA-256 {:08x}...",
+            digest >> 32
+        ),
+        Content::Directory => format!("{user}:{group} {mode:04o}{acl}, directory"),
+        Content::Link(target) => format!("{user}:{group}, link to {target}"),
+        Content::Present => "present".into(),
+        Content::Store(path) => path.clone(),
+        Content::Mounted => "on a volume or a network file system, not read".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directories_with_the_same_name_get_different_volumes() {
+        let mut taken = BTreeSet::from(["mail_dovecot".to_owned()]);
+        let directories = ["/var/lib/postfix", "/var/spool/postfix", "/var/lib/dovecot"];
+        let names = directories.map(|directory| choose_volume_name("mail", directory, &mut taken));
+        assert_eq!(names, ["mail_postfix", "mail_postfix_2", "mail_dovecot_2"]);
+    }
+}

@@ -1,0 +1,593 @@
+//! `hotspare force`: override quorum by an operator's decision. The decision is recorded in the configuration and
+//! applied on this node; the other surviving nodes need the same file (docs/internals/protocol.md).
+
+mod checks;
+mod takeover;
+
+pub use takeover::take_over;
+
+use hotspare_cluster::apply;
+use hotspare_cluster::observation::Observation;
+use hotspare_cluster::voters::end_joint_stage;
+use hotspare_config::limits::TEXT;
+use hotspare_config::{Config, PATH, QuorumOverride, Replica};
+use hotspare_core::eligibility::Cause;
+use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
+use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
+use hotspare_local::status::voter::ClusterStatus;
+use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_node::control::volume_status;
+use hotspare_node::edit::{self, change, load, refusal};
+use hotspare_node::node::REGISTERS;
+use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
+use std::path::Path;
+
+/// The minimum length of a meaningful reason.
+const REASON_MIN: usize = 8;
+
+fn validate_reason(reason: &str, question: &str) -> Result<(), Failure> {
+    let message = match reason.trim().len() {
+        0..REASON_MIN => format!("--reason \"{reason}\" is too short: {question}"),
+        REASON_MIN..=TEXT => return Ok(()),
+        length => format!("--reason is {length} bytes long; the limit is {TEXT}"),
+    };
+    Err(Failure::new(Exit::Usage, message))
+}
+
+/// `--lost`: continues without the voters in `names`.
+pub fn declare_lost(
+    names: &[String],
+    reason: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let me = identity::this_node(&config, None)?;
+    validate_reason(
+        reason,
+        "state what happened and how you know that the nodes are powered off",
+    )?;
+    let votes = |name: &String| config.voters.contains(name);
+    // A node that is already lost may be listed together with a new one.
+    let may_be_named =
+        |name: &String| votes(name) || config.is_lost(name) && names.iter().any(votes);
+    for name in names {
+        if *name == me.name {
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("cannot declare \"{name}\" lost: it is this node"),
+            ));
+        }
+        if !may_be_named(name) {
+            let known = config.voters.join(", ");
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("\"{name}\" is not a voter (voters: {known})"),
+            ));
+        }
+    }
+    checks::check_lost(
+        &config,
+        &me.name,
+        names,
+        &Observation::listen(&config, &me.name)?,
+    )?;
+    let forced = write_override(&config, names, reason, |_| {})?;
+    // A link to the lost nodes may have no carrier, and therefore no address (M4).
+    for directory in [
+        Path::new("/var/lib/hotspare"),
+        &Path::new(REGISTERS).join(&config.cluster),
+    ] {
+        let _ = std::fs::remove_file(directory.join("machine"));
+    }
+    let undecided = checks::groups_with_choice(&config, names);
+    let names = names.join(", ");
+    log_decision(&forced, &format!("declared {names} lost: {reason}"));
+    say!("{names}: declared permanently lost. Data that existed only there is lost.");
+    say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
+    say!("Copy {PATH} to every surviving node and run `hotspare apply` there.");
+    for group in &undecided {
+        say!(
+            "Then find the newest replica of {0}, and run on its node: hotspare switchover {0}",
+            group.name
+        );
+    }
+    if !undecided.is_empty() {
+        say!(
+            "Run `hotspare resume` only after that. See \"Quorum is permanently lost\" in troubleshooting.md."
+        );
+    }
+    apply::apply(call)
+}
+
+/// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
+pub fn rejoin(
+    name: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{name}\" has not been declared lost"),
+        ));
+    };
+    forced.back.push(name.to_owned());
+    write_forced(&forced)?;
+    log_decision(
+        &forced,
+        &format!("allowed the reinstalled node {name} to rejoin"),
+    );
+    say!(
+        "{name} may rejoin. Copy {PATH} to every node, including {name}, and run `hotspare apply` there."
+    );
+    let place = if config.quorum_disk(name).is_some() {
+        "this node"
+    } else {
+        name
+    };
+    say!("Wait one minute after it starts, then run on {place}: hotspare force --vote");
+    apply::apply(call)
+}
+
+/// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
+pub fn restore_vote(
+    votes: &[ClusterStatus],
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let node = &identity::this_node(&config, None)?.name;
+    // A node that votes acts for a quorum disk that is rejoining.
+    let disk = config
+        .quorum_disks_of(node)
+        .find(|disk| config.voters.contains(node) && !config.voters.contains(&disk.name));
+    let disk = disk.filter(|disk| {
+        config
+            .forced
+            .iter()
+            .any(|forced| forced.back.contains(&disk.name))
+    });
+    let me = disk.map_or(node, |disk| &disk.name).clone();
+    let Some(mut forced) = config
+        .forced
+        .clone()
+        .filter(|forced| forced.back.contains(&me))
+    else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{me}\" is not rejoining the cluster"),
+        ));
+    };
+    if forced.votes.contains(&me) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("\"{me}\" is already a voter"),
+        ));
+    }
+    let of_disk: Vec<ClusterStatus> = votes
+        .iter()
+        .filter_map(|status| status.quorum_disk(&me))
+        .cloned()
+        .collect();
+    ensure_caught_up(&config, if disk.is_some() { &of_disk } else { votes })?;
+    forced.votes.push(me.clone());
+    write_forced(&forced)?;
+    log_decision(&forced, &format!("restored the vote of {me}"));
+    say!(
+        "{me} is a voter again. Copy {PATH} to every other node and run `hotspare apply` there before the \
+             next node rejoins."
+    );
+    apply::apply(call)
+}
+
+/// Refuses unless the arbiter has copied the state of the voters that `config` lists (V11).
+fn ensure_caught_up(config: &Config, votes: &[ClusterStatus]) -> Result<(), Failure> {
+    let digest = format!("{:016x}", config.digest);
+    let message = match votes.iter().find(|status| status.cluster == config.cluster) {
+        Some(status) if status.config.as_ref().is_some_and(|loaded| *loaded != digest) => {
+            format!("this node's arbiter has not loaded {PATH}\nRun `hotspare apply`, and try again in a minute.")
+        }
+        Some(status) if status.groups.iter().all(|group| group.record().is_some()) => return Ok(()),
+        _ => "this node's arbiter has not caught up with the other voters yet\nTry again in a minute.".to_owned(),
+    };
+    Err(Failure::new(Exit::TempFail, message))
+}
+
+/// `--volume`: promotes this node's replica of `name` when no in-sync replica is left.
+pub fn promote_replica(
+    name: &str,
+    reason: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let me = identity::this_node(&config, None)?.name.clone();
+    validate_reason(reason, "state what happened to the in-sync replicas")?;
+    let Some((group, _)) = config.volume(name) else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the configuration has no volume \"{name}\""),
+        ));
+    };
+    let observation = Observation::listen(&config, &me)?;
+    let seen = observation
+        .groups()
+        .iter()
+        .find(|seen| seen.name == group.name);
+    let seen = seen.ok_or_else(|| {
+        refusal(format!(
+            "{me} is not a candidate of {} and has no replica",
+            group.name
+        ))
+    })?;
+    let restored = volume_status(name).is_ok_and(|status| status.restored);
+    checks::check_promotion(&config, &me, seen, name, restored, &observation)?;
+    // A primary needs all of the group's volumes (D0), so they are forced together.
+    let names: Vec<&str> = group
+        .volumes
+        .iter()
+        .map(|volume| volume.name.as_str())
+        .collect();
+    let generations = names
+        .iter()
+        .map(|name| generation(name))
+        .collect::<Result<Vec<_>, _>>()?;
+    let generation = &generations[0];
+    if let Some((name, other)) = names
+        .iter()
+        .zip(&generations)
+        .find(|(_, other)| *other != generation)
+    {
+        let message = format!(
+            "the replicas on this node do not match: {name} has generation {other}, but {} has {generation}",
+            names[0]
+        );
+        return Err(refusal(message));
+    }
+    let forced = write_override(&config, &[], reason, |document| {
+        names
+            .iter()
+            .for_each(|name| abandon(document, name, generation, &me, reason.trim()));
+    })?;
+    let all = names.join(", ");
+    log_decision(
+        &forced,
+        &format!("promoted the replica of {all} on {me}: {reason}"),
+    );
+    say!("{all}: the replica on {me} is now authoritative. Writes that it missed are lost.");
+    explain_distribution();
+    say!(
+        "Then recreate the replicas on every other candidate:\n  {}",
+        recreate_commands(&names).join("\n  ")
+    );
+    apply::apply(call)
+}
+
+/// Lists the commands that recreate a node's replicas. A running engine would keep the backing in use.
+fn recreate_commands(volumes: &[&str]) -> Vec<String> {
+    let engines = volumes
+        .iter()
+        .map(|name| format!("hotspare-replicate@{name}"))
+        .collect::<Vec<_>>()
+        .join(" ");
+    let mut commands = vec![format!("systemctl stop {engines}")];
+    commands.extend(
+        volumes
+            .iter()
+            .map(|name| format!("hotspare volume create {name} --again")),
+    );
+    commands.push(format!("systemctl start {engines}"));
+    commands
+}
+
+/// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
+pub fn promote_replica_unit(
+    name: &str,
+    reason: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let me = identity::this_node(&config, None)?.name.clone();
+    validate_reason(reason, "state what happened to the in-sync replicas")?;
+    let Some(Replica { unit, .. }) = config.group(name).and_then(|group| group.replica.as_ref())
+    else {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the configuration has no group \"{name}\" with a `replica`"),
+        ));
+    };
+    let observation = Observation::listen(&config, &me)?;
+    let seen = observation.groups().iter().find(|seen| seen.name == name);
+    let seen = seen.ok_or_else(|| {
+        refusal(format!(
+            "{me} is not a candidate of {name} and has no replica"
+        ))
+    })?;
+    let reasons = seen
+        .candidates
+        .iter()
+        .filter(|candidate| candidate.name == me)
+        .flat_map(|own| &own.reasons);
+    let restored = reasons
+        .flatten()
+        .any(|reason| reason.cause == Cause::Replica);
+    checks::check_promotion(&config, &me, seen, unit, restored, &observation)?;
+    let read = ControlRequest::Replica {
+        group: name.into(),
+        action: ReplicaAction::Read,
+    };
+    let record = if let ControlReply::Replica(record) = call(&read)? {
+        *record
+    } else {
+        ReplicaRecord::default()
+    };
+    let ReplicaRecord {
+        generation: Some(generation),
+        running,
+        ..
+    } = record
+    else {
+        return Err(refusal(format!(
+            "the in-sync set of {name} is unknown; there is nothing to force"
+        )));
+    };
+    if !running {
+        return Err(refusal(format!(
+            "cannot promote {unit}: it is not running\nRun: systemctl restart {unit}"
+        )));
+    }
+    let forced = write_override(&config, &[], reason, |document| {
+        abandon_in(document, "replica", unit, &generation, &me, reason.trim());
+    })?;
+    log_decision(
+        &forced,
+        &format!("promoted the replica {unit} on {me}: {reason}"),
+    );
+    say!("{unit}: the replica on {me} is now authoritative. Writes that it missed are lost.");
+    explain_distribution();
+    apply::apply(call)
+}
+
+fn explain_distribution() {
+    say!("Copy {PATH} to every other node and run `hotspare apply` there to inform the voters.");
+    say!("Until then, this node is disconnected from them in all groups.");
+}
+
+/// Returns the data generation of this node's replica, which must be consistent.
+fn generation(name: &str) -> Result<String, Failure> {
+    let status = volume_status(name)?;
+    if !status.whole && !status.restored {
+        return Err(refusal(format!(
+            "cannot promote the replica of {name}: it is inconsistent because its resync did not finish\nIf no \
+             other replica exists, recover what you can from its backing device."
+        )));
+    }
+    Some(status.generation)
+        .filter(|generation| generation != "0")
+        .ok_or_else(|| {
+            refusal(format!(
+                "cannot promote the replica of {name}: it has never held data"
+            ))
+        })
+}
+
+/// Records that `generation` of volume `name` is abandoned in favour of the replica on node `to`.
+pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &str, reason: &str) {
+    abandon_in(document, "volume", name, generation, to, reason);
+}
+
+/// Adds the `abandon` line to the block `keyword "name"` of a group.
+fn abandon_in(
+    document: &mut KdlDocument,
+    keyword: &str,
+    name: &str,
+    generation: &str,
+    to: &str,
+    reason: &str,
+) {
+    let groups = document
+        .nodes_mut()
+        .iter_mut()
+        .filter(|node| node.name().value() == "group");
+    let children = groups.filter_map(|group| group.children_mut().as_mut());
+    for volume in children.flat_map(|children| children.nodes_mut().iter_mut()) {
+        if volume.name().value() == keyword
+            && volume.get(0).and_then(|value| value.as_string()) == Some(name)
+        {
+            let mut node = KdlNode::new("abandon");
+            node.push(KdlEntry::new(generation));
+            node.push(KdlEntry::new_prop("for", to));
+            node.push(edit::reason(reason));
+            node.autoformat();
+            // Start a new line, because the previous node may have no terminator.
+            let format = KdlNodeFormat {
+                leading: "\n        ".into(),
+                terminator: "\n".into(),
+                ..KdlNodeFormat::default()
+            };
+            node.set_format(format);
+            let children = volume.ensure_children().nodes_mut();
+            children.retain(|child| child.name().value() != "abandon");
+            children.push(node);
+        }
+    }
+}
+
+/// Writes the next override, which declares the nodes in `lost` lost, to the configuration file together with `edit`.
+fn write_override(
+    config: &Config,
+    lost: &[String],
+    reason: &str,
+    edit: impl FnOnce(&mut KdlDocument),
+) -> Result<QuorumOverride, Failure> {
+    let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
+    // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
+    let groups = hotspare_node::active::voter_status()
+        .into_iter()
+        .flat_map(|status| status.groups);
+    let counts = groups.filter_map(|group| u32::try_from((group.record()?.epoch >> 32) + 1).ok());
+    forced.count = counts.fold(forced.count, u32::max);
+    let mut voters = None;
+    change(|document| {
+        let mut written = forced.clone();
+        voters = end_joint_stage(document, config, &mut written);
+        set_forced(document, &written);
+        edit(document);
+    })?;
+    if let Some(voters) = voters {
+        say!(
+            "The interrupted change of the voters has ended. The `voters` line now lists {}.",
+            voters.join(", ")
+        );
+    }
+    Ok(forced)
+}
+
+/// Writes the `forced` node to the configuration file.
+fn write_forced(forced: &QuorumOverride) -> Result<(), Failure> {
+    change(|document| set_forced(document, forced))
+}
+
+fn set_forced(document: &mut KdlDocument, forced: &QuorumOverride) {
+    document
+        .nodes_mut()
+        .retain(|node| node.name().value() != "forced");
+    document.nodes_mut().push(forced_node(forced));
+}
+
+pub fn forced_node(forced: &QuorumOverride) -> KdlNode {
+    let mut node = KdlNode::new("forced");
+    node.push(KdlEntry::new_prop("count", i128::from(forced.count)));
+    node.push(edit::reason(&forced.reason));
+    let mut children = KdlDocument::new();
+    for (name, list) in [
+        ("lost", &forced.lost),
+        ("back", &forced.back),
+        ("votes", &forced.votes),
+    ] {
+        if !list.is_empty() {
+            let mut child = KdlNode::new(name);
+            list.iter()
+                .for_each(|item| child.push(KdlEntry::new(item.as_str())));
+            children.nodes_mut().push(child);
+        }
+    }
+    node.set_children(children);
+    node.autoformat();
+    node
+}
+
+/// Logs who forced the change and why.
+fn log_decision(forced: &QuorumOverride, what: &str) {
+    log(what, &forced.reason, &forced.lost.join(" "));
+}
+
+fn log(what: &str, reason: &str, lost: &str) {
+    let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
+    let fields = [
+        ("UID", uid),
+        ("REASON", reason.to_owned()),
+        ("LOST", lost.to_owned()),
+    ];
+    if let Err(error) = journal::record_operator_action(
+        message_id::FORCED,
+        Priority::Warning,
+        format!("an operator {what}"),
+        &fields,
+    ) {
+        eprintln!("hotspare: cannot write to the journal: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_are_recreated_while_their_engines_are_stopped() {
+        let expected = [
+            "systemctl stop hotspare-replicate@data hotspare-replicate@log",
+            "hotspare volume create data --again",
+            "hotspare volume create log --again",
+            "systemctl start hotspare-replicate@data hotspare-replicate@log",
+        ];
+        assert_eq!(recreate_commands(&["data", "log"]), expected);
+    }
+
+    #[test]
+    fn a_vote_is_restored_only_under_the_applied_configuration() {
+        let config = Config::parse(
+            "forced.kdl",
+            include_str!("../../../kdl-examples/forced.kdl"),
+        )
+        .unwrap();
+        let check = |digest: u64| {
+            let loaded = Some(format!("{digest:016x}"));
+            let status = ClusterStatus {
+                cluster: config.cluster.clone(),
+                config: loaded,
+                ..ClusterStatus::default()
+            };
+            ensure_caught_up(&config, &[status]).map_err(|failure| failure.message)
+        };
+        assert_eq!(check(config.digest), Ok(()));
+        assert!(
+            check(!config.digest)
+                .unwrap_err()
+                .contains("hotspare apply")
+        );
+        assert!(ensure_caught_up(&config, &[]).is_err());
+    }
+
+    #[test]
+    fn abandon_changes_only_the_named_volume() {
+        for text in [
+            "volume \"data\" { backing \"/dev/a\" }",
+            "volume \"data\" { backing \"/dev/a\"; }",
+        ] {
+            let mut document =
+                KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
+            abandon(&mut document, "data", "ab", "alpha", "why");
+            let volume = document.nodes()[0].children().unwrap().nodes()[0].clone();
+            let again = KdlDocument::parse_v2(&document.to_string()).unwrap();
+            assert_eq!(
+                again.nodes()[0].children().unwrap().nodes()[0]
+                    .children()
+                    .unwrap()
+                    .nodes()
+                    .len(),
+                2,
+                "{volume}"
+            );
+        }
+        let text = include_str!("../../../kdl-examples/volume.kdl");
+        let mut document = KdlDocument::parse_v2(text).unwrap();
+        for generation in ["ab", "cd"] {
+            abandon(
+                &mut document,
+                "data",
+                generation,
+                "alpha",
+                "the other site has burned down",
+            );
+            abandon(
+                &mut document,
+                "other",
+                generation,
+                "alpha",
+                "no such volume",
+            );
+        }
+        let after = Config::parse("volume.kdl", &document.to_string()).unwrap();
+        let abandoned = after.volume("data").unwrap().1.abandon.clone().unwrap();
+        assert_eq!(
+            (abandoned.generation, abandoned.to.as_str()),
+            (0xcd, "alpha")
+        );
+        let mut before = Config::parse("volume.kdl", text).unwrap().groups;
+        before[0].volumes[0].abandon = Some(abandoned);
+        assert_eq!(after.groups, before);
+        assert!(
+            document.to_string().contains("// the default for all"),
+            "comments are preserved"
+        );
+    }
+}

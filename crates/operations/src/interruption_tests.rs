@@ -1,0 +1,285 @@
+//! Interrupts each command that moves data at each of its steps, and then repeats or abandons it.
+//!
+//! The plans, their executor and the recoveries are the real ones. The hosts are a model, which checks after every
+//! request that at most one node is active and that it has all acknowledged writes.
+
+mod faults;
+mod model;
+
+use crate::setup::plan_migration;
+use crate::setup::rollout::Rollout;
+use crate::{replace_peer, volume};
+use clap::Parser;
+use faults::{Fault, Simulation};
+use hotspare_cluster::volume_config;
+use hotspare_config::Group;
+use hotspare_daemon::{Exit, Failure};
+use hotspare_remote::Facts;
+use hotspare_ui::args::{Args, Command};
+use model::{BACKUP, BYSTANDER, NODES, World};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const SETUP: &str = "setup alpha beta witness --unit app.service";
+const SETUP_DATA: &str =
+    "setup alpha beta witness --unit app.service --data /srv/data --disk /dev/a";
+
+struct Case {
+    /// The commands that lead to the initial state.
+    before: &'static [&'static str],
+    /// The node on which the command is typed.
+    node: &'static str,
+    command: &'static str,
+    /// Recognises the configuration and the data that the command produces.
+    is_result: fn(&Group, &BTreeSet<u64>) -> bool,
+    restarts_service: bool,
+}
+
+const CHANGE: Case = Case {
+    before: &[SETUP_DATA],
+    node: "witness",
+    command: "",
+    is_result: |_, _| true,
+    restarts_service: true,
+};
+const ONLINE: Case = Case {
+    restarts_service: false,
+    ..CHANGE
+};
+const CASES: [Case; 11] = [
+    Case {
+        before: &[],
+        command: SETUP,
+        ..CHANGE
+    },
+    Case {
+        before: &[],
+        command: SETUP_DATA,
+        is_result: |group, _| group.has_data(),
+        ..CHANGE
+    },
+    Case {
+        before: &[],
+        command: "setup alpha beta witness --database db.service",
+        ..CHANGE
+    },
+    Case {
+        before: &[SETUP],
+        command: "volume add data --data /srv/data --disk /dev/a --align-ids",
+        is_result: |group, _| group.has_data(),
+        ..CHANGE
+    },
+    Case {
+        command: "volume grow data --size 2G",
+        ..ONLINE
+    },
+    Case {
+        node: "alpha",
+        command: "volume restore data --from /backup",
+        is_result: |_, data| data.contains(&BACKUP),
+        ..CHANGE
+    },
+    Case {
+        node: "beta",
+        command: "volume restore data --from /backup",
+        is_result: |_, data| data.contains(&BACKUP),
+        ..CHANGE
+    },
+    Case {
+        command: "volume remove data",
+        is_result: |group, _| !group.has_data(),
+        ..CHANGE
+    },
+    Case {
+        command: "volume replace-disk data alpha --disk /dev/b",
+        is_result: |group, _| group.volumes[0].backings["alpha"].path.ends_with("b"),
+        ..ONLINE
+    },
+    Case {
+        command: "volume replace-disk data beta --overwrite",
+        ..ONLINE
+    },
+    Case {
+        node: "alpha",
+        command: "replace-peer data beta witness",
+        is_result: |group, _| group.candidates.len() == 3,
+        ..ONLINE
+    },
+];
+
+fn parse_command(line: &str) -> Command {
+    Args::parse_from(["hotspare"].into_iter().chain(line.split(' '))).command
+}
+
+fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure> {
+    let hosts = cluster.world.borrow().hosts.clone();
+    let active = &hosts[me].config.active;
+    let plan = match command {
+        Command::Volume {
+            command: Some(command),
+            ..
+        } => volume::plan(cluster, active, me, command)?,
+        Command::ReplacePeer {
+            volume, old, new, ..
+        } => replace_peer::plan(cluster, active, me, volume, old, new)?,
+        Command::Setup { data, database, .. } => {
+            let nodes = include_str!("../../../kdl-examples/volume.kdl")
+                .split("group ")
+                .next()
+                .unwrap();
+            let service = database.as_ref().map_or(
+                "unit app.service",
+                |_| "replica db.service adapter=postgresql first=alpha",
+            );
+            let mut text =
+                format!("{nodes}group default {{\ncandidates alpha beta\n{service}\n}}\n");
+            let facts = hosts.iter().map(|(name, host)| {
+                let mut facts = Facts::default();
+                facts.installed = vec!["app.service".into(), "db.service".into()];
+                facts.runs = host.has_daemons;
+                facts.knows_no_primary = cluster.world.borrow().epoch == 0;
+                facts.text = Some(host.config.active.clone()).filter(|text| !text.is_empty());
+                facts
+                    .running
+                    .extend(host.is_standalone.then(|| "app.service".into()));
+                (name.clone(), facts)
+            });
+            let facts = facts.collect();
+            let mut migration = None;
+            if !data.data.is_empty() {
+                text = volume_config::add(&text, "default", "data", data)?;
+                migration = Some(plan_migration(cluster, data, &text, "alpha", &facts)?);
+            }
+            let candidates = vec!["alpha".into(), "beta".into()];
+            Rollout {
+                text,
+                facts,
+                candidates,
+                closed: Vec::new(),
+                database: database.clone(),
+                migration,
+            }
+            .plan()
+        }
+        other => panic!("{other:?}"),
+    };
+    plan.carry_out(cluster)
+}
+
+impl Case {
+    fn initial_state(&self) -> Simulation {
+        let mut cluster = Simulation::new();
+        for line in self.before {
+            run(&cluster, "alpha", &parse_command(line)).unwrap();
+            cluster.end_command(Duration::ZERO);
+        }
+        cluster
+    }
+
+    /// Checks that the service runs and the bystanders are unchanged. Returns whether the command has taken effect.
+    fn check(&self, cluster: &Simulation) -> bool {
+        let mut world = cluster.world.borrow_mut();
+        world.tick();
+        let server = world.server().expect("the service is down");
+        for (name, host) in World::new().hosts {
+            assert_eq!(
+                world.hosts[&name].disks[BYSTANDER], host.disks[BYSTANDER],
+                "{name}"
+            );
+            assert!(
+                world.hosts[&name].is_standby || !world.hosts[&name].has_daemons,
+                "{name} was left stopped"
+            );
+        }
+        world
+            .group(&server)
+            .is_some_and(|group| (self.is_result)(&group, &world.acknowledged))
+    }
+
+    fn check_finished(&self, cluster: &Simulation) {
+        assert!(self.check(cluster), "the command has not taken effect");
+        let world = cluster.world.borrow();
+        assert!(
+            world.group("alpha").unwrap().volumes.is_empty() || world.in_sync.len() == 2,
+            "a replica is not in sync"
+        );
+        let texts: BTreeSet<_> = world
+            .hosts
+            .values()
+            .map(|host| &host.config.active)
+            .collect();
+        assert!(
+            texts.len() == 1 || self.command.starts_with("replace-peer"),
+            "the configurations differ"
+        );
+    }
+}
+
+#[test]
+fn every_command_survives_every_interruption() {
+    let cuts = NODES
+        .into_iter()
+        .flat_map(|node| [false, true].map(|after| Fault::Cut(node, after)));
+    let faults: Vec<Fault> = cuts
+        .chain([Fault::Kill, Fault::Fail, Fault::SwapDisk])
+        .collect();
+    for case in CASES {
+        let command = &parse_command(case.command);
+        let initial = case.initial_state();
+        let undisturbed = initial.clone();
+        run(&undisturbed, case.node, command).unwrap();
+        case.check_finished(&undisturbed);
+        for fault in (0..undisturbed.steps.get())
+            .flat_map(|step| faults.iter().map(move |fault| (step, *fault)))
+        {
+            eprintln!("--- {}: {}: {fault:?}", case.node, case.command);
+            let mut cluster = initial.clone();
+            cluster.fault = Some(fault);
+            let result = run(&cluster, case.node, command);
+            let mut abandoned = cluster.clone();
+            abandoned.end_command(Duration::MAX);
+            let has_taken_effect = case.check(&abandoned);
+            cluster.end_command(Duration::ZERO);
+            if let Err(failure) = result {
+                assert!(
+                    !(failure.message.contains("was rolled back") && has_taken_effect),
+                    "{}",
+                    failure.message
+                );
+                // These say that nothing was left to do, which is checked below.
+                if let Err(failure) = run(&cluster, case.node, command) {
+                    let expected = [
+                        (Exit::No, "already have restored"),
+                        (Exit::Usage, "there is no volume"),
+                        (Exit::TempFail, "is not in sync yet"),
+                    ];
+                    assert!(
+                        expected
+                            .iter()
+                            .any(|it| it.0 == failure.exit && failure.message.contains(it.1)),
+                        "{failure:?}"
+                    );
+                }
+            }
+            cluster.end_command(Duration::ZERO);
+            case.check_finished(&cluster);
+        }
+    }
+}
+
+#[test]
+fn a_change_is_reversed_if_the_service_does_not_start() {
+    for case in CASES.iter().filter(|case| case.restarts_service) {
+        let mut cluster = case.initial_state();
+        cluster.world.get_mut().is_broken = Some(case.is_result);
+        let failure = run(&cluster, case.node, &parse_command(case.command)).unwrap_err();
+        assert!(
+            failure.message.contains("was rolled back"),
+            "{}: {}",
+            case.command,
+            failure.message
+        );
+        cluster.end_command(Duration::ZERO);
+        assert!(!case.check(&cluster), "{}", case.command);
+    }
+}

@@ -1,0 +1,21 @@
+//! Operations on a whole cluster: setup, membership, volumes and emergency overrides.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+pub mod drift;
+#[cfg(test)]
+mod escaping_tests;
+pub mod force;
+#[cfg(test)]
+mod interruption_tests;
+pub mod maintenance;
+pub mod members;
+pub mod pause;
+pub mod rehearse;
+pub mod replace_peer;
+pub mod rotate_key;
+pub mod setup;
+pub mod storage_maintenance;
+pub mod volume;
+pub mod voters;

@@ -1,0 +1,157 @@
+//! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
+
+use hotspare_cluster::switchover::wait_for_start;
+use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
+use hotspare_node::control::{call, into_result};
+use hotspare_status::assessment::assess;
+use hotspare_status::shutdown::shutdown_warning;
+use hotspare_status::snapshot::Snapshot;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// How long a refused switchover is retried. Standbys need a moment to learn that this node is leaving.
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
+pub fn enter() -> Result<Exit, Failure> {
+    let status = node_status()?;
+    // hotspare-leased reads this file at startup.
+    let failed = || format!("cannot write {OUT_FILE}");
+    atomic_file::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
+        ErrorKind::PermissionDenied => Failure::new(Exit::NoPerm, "only root can run this command"),
+        _ => Exit::CantCreate.context(failed())(error),
+    })?;
+    let noted = call(&ControlRequest::Out { on: true }).and_then(into_result);
+    if let Err(failure) = noted.and_then(|_| evacuate(&status)) {
+        clear_maintenance()?;
+        return Err(Failure::new(
+            failure.exit,
+            format!(
+                "cannot put {} into maintenance: {}",
+                status.node, failure.message
+            ),
+        ));
+    }
+    say!(
+        "{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`",
+        status.node
+    );
+    if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(shutdown_warning) {
+        eprintln!("{warning}");
+    }
+    Ok(Exit::Done)
+}
+
+/// Leaves maintenance mode.
+pub fn leave() -> Result<Exit, Failure> {
+    say!("{}", clear_maintenance()?);
+    Ok(Exit::Done)
+}
+
+fn clear_maintenance() -> Result<String, Failure> {
+    match std::fs::remove_file(OUT_FILE) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
+        }
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            return Err(Exit::CantCreate
+                .context(format!("cannot remove {OUT_FILE}"))(
+                error
+            ));
+        }
+        _ => {}
+    }
+    into_result(call(&ControlRequest::Out { on: false })?)
+}
+
+fn node_status() -> Result<Box<NodeStatus>, Failure> {
+    match call(&ControlRequest::Status)? {
+        ControlReply::Status(status) => Ok(status),
+        _ => Err(Failure::new(Exit::Protocol, "unexpected reply")),
+    }
+}
+
+/// Moves all groups away. Followers go last, so that they can join the group that they follow.
+fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
+    let config = Snapshot::collect()?.config;
+    let follows = |name: &str| {
+        config
+            .groups
+            .iter()
+            .find(|group| group.name == name)?
+            .follows
+            .as_deref()
+    };
+    let mut groups: Vec<_> = status
+        .groups
+        .iter()
+        .filter(|group| matches!(group.role, Role::Primary | Role::Starting))
+        .collect();
+    groups.sort_by_key(|group| follows(&group.name).is_some());
+    groups
+        .into_iter()
+        .try_for_each(|group| move_away(&group.name, follows(&group.name)))
+}
+
+/// Moves one group away. Placement rules may move it at the same time, so its state is checked before each attempt.
+fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
+    let mut deadline = Instant::now() + RETRY_PERIOD;
+    loop {
+        let status = node_status()?;
+        let find = |name: &str| status.groups.iter().find(|group| group.name == name);
+        let Some(group) = find(name) else {
+            return Ok(());
+        };
+        match &group.holder {
+            _ if group.stopping.is_some() => deadline = Instant::now() + RETRY_PERIOD,
+            Some(holder) if *holder != status.node => {
+                return wait_for_start(
+                    name.into(),
+                    Some(holder.clone()),
+                    format!("{name} has moved to {holder}"),
+                )
+                .map(drop);
+            }
+            Some(_) => {
+                let is_ready = |node: &String| {
+                    group
+                        .candidates
+                        .iter()
+                        .any(|peer| peer.name == *node && peer.ready)
+                };
+                let to = follows
+                    .and_then(find)
+                    .and_then(|followed| followed.holder.clone())
+                    .filter(is_ready);
+                match into_result(call(&ControlRequest::Switchover {
+                    group: name.into(),
+                    to: to.clone(),
+                })?) {
+                    Ok(moved) => return wait_for_start(name.into(), to, moved).map(drop),
+                    Err(failure) if Instant::now() > deadline => return Err(failure),
+                    Err(_) => {}
+                }
+            }
+            None if Instant::now() > deadline => {
+                return Err(Failure::new(Exit::No, format!("no node took over {name}")));
+            }
+            None => {}
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Implements `hotspare out --check`, which also runs at shutdown.
+pub fn check_quorum() -> Result<Exit, Failure> {
+    let snapshot = Snapshot::collect()?;
+    let Some(warning) = shutdown_warning(&snapshot) else {
+        return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| {
+            Err(Failure::new(Exit::Unavailable, &it.text))
+        });
+    };
+    say!("{warning}");
+    Ok(Exit::No)
+}

@@ -1,0 +1,187 @@
+//! `hotspare pause` and `hotspare resume`.
+
+use hotspare_config::Config;
+use hotspare_daemon::{Exit, Failure};
+use hotspare_local::{ControlRequest, GroupStatus, NodeStatus};
+use hotspare_node::control::{self, call, into_result};
+use hotspare_node::edit::refusal;
+use hotspare_status::snapshot::Snapshot;
+use std::time::{Duration, Instant};
+
+/// The time for the candidates' synced writes, in addition to the rounds of messages.
+const PIN_MARGIN: Duration = Duration::from_secs(10);
+
+pub fn set_paused(on: bool) -> Result<Exit, Failure> {
+    say!("{}", into_result(call(&ControlRequest::Pause { on })?)?);
+    Ok(Exit::Done)
+}
+
+/// `--pin`: pauses, and waits until the primaries of this node's groups need no quorum.
+pub fn pin() -> Result<Exit, Failure> {
+    let Snapshot { config, leased, .. } = Snapshot::collect()?;
+    let before = leased?;
+    if let Some(problem) = obstacle(&config, &before) {
+        return Err(refusal(format!("cannot pin the primary: {problem}")));
+    }
+    into_result(call(&ControlRequest::Pin)?)?;
+    let lease = services(&config, &before)
+        .map(|group| Duration::from_millis(group.lease_ms))
+        .max();
+    let deadline = Instant::now() + lease.unwrap_or_default() * 2 + PIN_MARGIN;
+    let is_pending = |group: &&GroupStatus| !group.pin.as_ref().is_some_and(|pin| pin.effective);
+    loop {
+        let status = control::status(call);
+        let status = status
+            .ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased does not answer"))?;
+        let Some(pending) = services(&config, &status).find(is_pending) else {
+            for group in services(&config, &status) {
+                let node = group
+                    .pin
+                    .as_ref()
+                    .and_then(|pin| pin.node.as_deref())
+                    .unwrap_or("its primary");
+                say!("{} is pinned to {node} until `hotspare resume`", group.name);
+            }
+            for group in config
+                .groups
+                .iter()
+                .filter(|it| it.is_lock() || !it.candidates.contains(&status.node))
+            {
+                let why = if group.is_lock() {
+                    "it is a lock"
+                } else {
+                    "this node is not one of its candidates"
+                };
+                say!("{} is not pinned, because {why}", group.name);
+            }
+            return Ok(Exit::Done);
+        };
+        if Instant::now() > deadline {
+            let message = format!(
+                "{} is paused, but not pinned: {}\nFix the cause and repeat this command, or run `hotspare resume`.",
+                pending.name,
+                delay(pending)
+            );
+            return Err(Failure::new(Exit::TempFail, message));
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn services<'a>(
+    config: &'a Config,
+    status: &'a NodeStatus,
+) -> impl Iterator<Item = &'a GroupStatus> {
+    status.groups.iter().filter(move |group| {
+        config
+            .group(&group.name)
+            .is_some_and(|group| !group.is_lock())
+    })
+}
+
+/// Returns why a pin cannot become effective.
+fn obstacle(config: &Config, status: &NodeStatus) -> Option<String> {
+    if config.is_manual_pair() {
+        return Some(
+            "the primary of a manual pair needs no quorum\nRun `hotspare pause` without --pin."
+                .into(),
+        );
+    }
+    if config.unfinished_voter_change().is_some() {
+        return Some(
+            "the voters are changing\nFinish the change first (see `hotspare voters`).".into(),
+        );
+    }
+    if config.voters.len() < 3 {
+        return Some("that requires at least three voters".into());
+    }
+    let mut pending = services(config, status)
+        .filter(|group| !group.pin.as_ref().is_some_and(|pin| pin.effective));
+    pending.find_map(|group| {
+        let name = &group.name;
+        let Some(holder) = &group.holder else {
+            return Some(format!("{name} has no primary"));
+        };
+        if !config.voters.contains(holder) {
+            return Some(format!(
+                "{holder} is not a voter\nSwitch {name} over to a voter first."
+            ));
+        }
+        group
+            .candidates
+            .iter()
+            .filter(|node| node.name != status.node)
+            .find_map(|node| {
+                if node.silent_ms.is_none_or(|ms| ms > group.lease_ms) {
+                    return Some(format!(
+                        "{} is unreachable, so it cannot promise not to take over",
+                        node.name
+                    ));
+                }
+                let is_old = status.versions.get(&node.name).is_some_and(Option::is_none);
+                is_old.then(|| {
+                    format!(
+                        "{} runs release 0.3.0 or earlier\nUpgrade it first.",
+                        node.name
+                    )
+                })
+            })
+    })
+}
+
+/// Explains why the pin of `group` is not effective yet.
+fn delay(group: &GroupStatus) -> String {
+    match &group.pin {
+        None => "the pause was changed meanwhile".into(),
+        Some(pin) if pin.node.is_none() => {
+            "no running primary has asked the candidates for their promise".into()
+        }
+        Some(pin) if pin.waiting_for.is_empty() => {
+            "a majority with the primary's voter has not recorded it".into()
+        }
+        Some(pin) => format!(
+            "no promise from {} (see `hotspare events` there)",
+            pin.waiting_for.join(", ")
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_local::CandidateSummary;
+
+    #[test]
+    fn a_pin_needs_a_voting_primary_and_every_candidate() {
+        let config = Config::parse(
+            "cluster.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
+        let check = |holder: &str, silent_ms, version: Option<&str>| {
+            let group = GroupStatus {
+                name: "default".into(),
+                holder: Some(holder.into()),
+                lease_ms: 1000,
+                candidates: vec![CandidateSummary {
+                    name: "beta".into(),
+                    silent_ms,
+                    ..CandidateSummary::default()
+                }],
+                ..GroupStatus::default()
+            };
+            let versions = [("beta".to_owned(), version.map(str::to_owned))].into();
+            let status = NodeStatus {
+                node: "alpha".into(),
+                groups: vec![group],
+                versions,
+                ..NodeStatus::default()
+            };
+            obstacle(&config, &status).unwrap_or_default()
+        };
+        assert_eq!(check("alpha", Some(10), Some("0.4.0")), "");
+        assert!(check("gamma", Some(10), Some("0.4.0")).contains("not a voter"));
+        assert!(check("alpha", Some(5000), Some("0.4.0")).contains("unreachable"));
+        assert!(check("alpha", Some(10), None).contains("Upgrade"));
+    }
+}

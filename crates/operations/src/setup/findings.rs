@@ -1,0 +1,286 @@
+//! The warnings in the plan of `setup`. Confirming the plan accepts the data and the differences that they name.
+
+use super::FactsByNode;
+use hotspare_cluster::migration::Migration;
+use hotspare_config::Group;
+use hotspare_daemon::{Failure, shell_quote, strip_controls};
+use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
+use hotspare_footprint::places;
+use hotspare_remote::footprint::{Accepted, Entries, FootprintAction, Preview, Roots};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+pub(super) struct Findings<'a> {
+    /// The planned configuration.
+    draft: &'a str,
+    group: &'a Group,
+    warnings: Vec<String>,
+    accepted: Accepted,
+}
+
+impl<'a> Findings<'a> {
+    /// Inspects every node. The data of a standby counts too, because it may be receiving the service's own replication.
+    pub fn gather(
+        draft: &'a str,
+        group: &'a Group,
+        all: &FactsByNode,
+        migration: Option<&Migration>,
+    ) -> Findings<'a> {
+        let mut findings = Findings {
+            draft,
+            group,
+            warnings: Vec::new(),
+            accepted: Accepted::default(),
+        };
+        findings.accepted.named_after_host = migration.and_then(|it| it.named_after_host.clone());
+
+        let mut previews = BTreeMap::new();
+        for (node, _) in all
+            .iter()
+            .filter(|(_, facts)| !facts.standalone && facts.knows("footprint"))
+        {
+            let preview =
+                FootprintAction::Preview.call_with::<Preview>(Some(draft), node, &group.name);
+            previews.extend(
+                findings
+                    .or_warn(preview)
+                    .map(|preview| (node.as_str(), preview)),
+            );
+        }
+
+        let mut data: BTreeMap<String, String> =
+            previews.values().flat_map(|it| it.data.clone()).collect();
+        let older: Vec<&String> = group
+            .candidates
+            .iter()
+            .filter(|it| !previews.contains_key(it.as_str()))
+            .collect();
+        data.extend(
+            older
+                .iter()
+                .flat_map(|node| findings.open_data(&all[*node].written)),
+        );
+        findings.add_data(
+            &data,
+            &previews
+                .values()
+                .flat_map(|it| it.writable.clone())
+                .collect(),
+        );
+
+        if older.is_empty() {
+            let mut roots = Roots::new();
+            previews
+                .values()
+                .flat_map(|it| it.roots.clone())
+                .for_each(|(path, depth)| add_root(&mut roots, path, depth));
+            if let Some(entries) = findings.or_warn(scan_nodes(group, Some(draft), roots)) {
+                findings.add_differences(&entries);
+            }
+            findings
+                .warnings
+                .retain(|text| !migration.is_some_and(|it| it.summary.contains(text)));
+        }
+
+        let mut nodes_by_text: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+        for (node, preview) in &previews {
+            preview
+                .warnings
+                .iter()
+                .for_each(|text| nodes_by_text.entry(text).or_default().push(node));
+        }
+        findings.warnings.extend(
+            nodes_by_text
+                .iter()
+                .map(|(text, nodes)| format!("{}: {text}", nodes.join(", "))),
+        );
+        findings
+    }
+
+    pub fn summary(&self) -> String {
+        let mut text: String = self
+            .warnings
+            .iter()
+            .map(|it| format!("warning: {}.\n", strip_controls(it)))
+            .collect();
+        if self.group.enforces_footprint && self.accepted != Accepted::default() {
+            text += "In a new group, the data and files named above count as accepted, so status will not report them.\n";
+        }
+        text
+    }
+
+    pub fn accept(&self) -> Result<(), Failure> {
+        for node in self
+            .group
+            .candidates
+            .iter()
+            .filter(|_| self.group.enforces_footprint)
+        {
+            let action = FootprintAction::Accept {
+                accepted: self.accepted.clone(),
+            };
+            action.call_with::<()>(Some(self.draft), node, &self.group.name)?;
+        }
+        Ok(())
+    }
+
+    /// An inspection that fails is no reason to refuse the service.
+    fn or_warn<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+        result
+            .map_err(|failure| {
+                self.warnings
+                    .push(format!("the checks are incomplete: {}", failure.message))
+            })
+            .ok()
+    }
+
+    fn mounts(&self) -> Vec<PathBuf> {
+        self.group
+            .mounts()
+            .map(|mount| PathBuf::from(&mount.mount_point))
+            .collect()
+    }
+
+    /// Returns the data of a node with release 0.4.0, which knows only where each unit has `written` files open.
+    fn open_data(&self, written: &BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, String> {
+        let mounts = self.mounts();
+        let mut data = BTreeMap::new();
+        for (unit, paths) in written
+            .iter()
+            .filter(|(unit, _)| self.group.replica.iter().all(|it| it.unit != **unit))
+        {
+            let local = paths
+                .iter()
+                .map(Path::new)
+                .filter(|path| !mounts.iter().any(|it| path.starts_with(it)));
+            let directories = local.filter_map(|path| places::data_directory(path, &mounts));
+            data.extend(
+                directories.map(|directory| (directory.display().to_string(), unit.clone())),
+            );
+        }
+        data
+    }
+
+    /// Names the directories with `data`, and the empty `writable` ones. Later data in those is not accepted.
+    fn add_data(&mut self, data: &BTreeMap<String, String>, writable: &BTreeMap<String, String>) {
+        let mounts = self.mounts();
+        for (path, unit) in data.iter().chain(
+            writable
+                .iter()
+                .filter(|(path, _)| !data.contains_key(*path)),
+        ) {
+            let fix = if places::can_replicate(Path::new(path))
+                && !mounts.iter().any(|it| it.starts_with(path))
+            {
+                format!(
+                    "add --data {}, or use --database for a database's own replication",
+                    shell_quote(path)
+                )
+            } else {
+                "configure the service to keep it on a volume".into()
+            };
+            let verb = if data.contains_key(path) {
+                "has"
+            } else {
+                "may later store"
+            };
+            self.warnings.push(format!(
+                "{unit} {verb} data in {path}, which will stay behind in a failover. To replicate it, {fix}"
+            ));
+        }
+        self.accepted.data.extend(data.keys().cloned());
+    }
+
+    fn add_differences(&mut self, entries: &BTreeMap<&str, Entries>) {
+        let first = self.group.candidates[0].as_str();
+        for path in entries
+            .values()
+            .flat_map(Entries::keys)
+            .collect::<BTreeSet<_>>()
+        {
+            let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+            for (node, theirs) in entries
+                .iter()
+                .filter(|(_, it)| it.get(path) != entries[first].get(path))
+            {
+                self.accepted.files.insert(
+                    path.clone(),
+                    entries
+                        .values()
+                        .map(|it| fingerprint(it.get(path)))
+                        .collect(),
+                );
+
+                if theirs.contains_key(path) {
+                    self.warnings
+                        .push(format!("{path} differs between {first} and {node}"));
+                } else if theirs.contains_key(parent) || !entries[first].contains_key(parent) {
+                    self.warnings.push(format!(
+                        "{node} lacks {path}. If the service needs it, copy it from {first}"
+                    ));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_remote::footprint::{Content, Entry};
+
+    fn with_findings(test: impl FnOnce(Findings)) {
+        let draft = include_str!("../../../../kdl-examples/volume.kdl");
+        let config = hotspare_node::edit::parse(draft).unwrap();
+        test(Findings {
+            draft,
+            group: &config.groups[0],
+            warnings: Vec::new(),
+            accepted: Accepted::default(),
+        });
+    }
+
+    #[test]
+    fn only_existing_data_outside_the_volumes_is_accepted() {
+        with_findings(|mut findings| {
+            let replicated = findings.mounts()[0].join("base").display().to_string();
+            let written = [
+                "/var/lib/db/17/wal",
+                "/var/log/db",
+                "/home/anna/mail",
+                &replicated,
+            ]
+            .map(String::from);
+            let data = findings.open_data(&[("db.service".into(), written.into())].into());
+            findings.add_data(
+                &data,
+                &[("/var/lib/empty".into(), "db.service".into())].into(),
+            );
+
+            assert_eq!(
+                Vec::from_iter(&findings.accepted.data),
+                ["/home/anna", "/var/lib/db"]
+            );
+            let offers = |path| findings.summary().contains(&format!("add --data {path},"));
+            assert_eq!(
+                ["/var/lib/db", "/var/lib/empty", "/home/anna"].map(offers),
+                [true, true, false]
+            );
+        });
+    }
+
+    #[test]
+    fn a_missing_directory_is_named_once_and_accepted_with_its_files() {
+        with_findings(|mut findings| {
+            let files = ["/etc/a", "/etc/a/b"]
+                .map(|path| (path.to_owned(), Entry::unread(Content::Present)));
+            findings.add_differences(&[("alpha", files.into()), ("beta", Entries::new())].into());
+
+            assert_eq!(
+                findings.warnings,
+                ["beta lacks /etc/a. If the service needs it, copy it from alpha"]
+            );
+            assert_eq!(findings.accepted.files.len(), 2);
+        });
+    }
+}

@@ -1,0 +1,259 @@
+//! `hotspare setup --group`: adds a service to a running cluster.
+//!
+//! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
+//! source as its only candidate, and gains the others together with its volume.
+
+use super::{
+    FactsByNode, Findings, Plan, SetupOptions, preflight_error, render_group, render_plan,
+};
+use hotspare_cluster::migration::Migration;
+use hotspare_cluster::procedure::cluster::Cluster;
+use hotspare_cluster::procedure::wait::service_failure;
+use hotspare_cluster::volume::{ClusterVolume, Configurations};
+use hotspare_cluster::{volume_add, volume_config};
+use hotspare_config::{Group, PATH};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_node::edit::{edited, parse};
+use hotspare_remote::volume::VolumeAction;
+use hotspare_ui::args::Confirmation;
+
+/// Returns the configuration of a running cluster, if `--group` names another group than it was created with.
+pub(super) fn cluster_to_extend<'a>(
+    options: &SetupOptions,
+    all: &'a FactsByNode,
+) -> Option<&'a str> {
+    let name = options
+        .group
+        .group
+        .as_ref()
+        .filter(|_| options.database.is_none())?;
+    let mut texts = all
+        .values()
+        .filter(|facts| facts.runs)
+        .filter_map(|facts| facts.text.as_deref());
+    texts.find(|text| parse(text).is_ok_and(|config| config.groups[0].name != *name))
+}
+
+/// Adds the group, or resumes an interrupted run.
+pub(super) fn add(
+    cluster: &dyn Cluster,
+    options: &SetupOptions,
+    mut plan: Plan,
+    all: &FactsByNode,
+    text: &str,
+    confirmation: Confirmation,
+) -> Result<Exit, Failure> {
+    let name = options.group_name();
+    let configs = Configurations::read(cluster, text, confirmation.dry_run)?;
+    let base = &configs.newest;
+    let before = parse(base)?;
+    let existing = before.group(name);
+    if existing.is_some() {
+        options.check_budget(&before)?;
+        options.check_members(&before)?;
+    } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
+        return Err(preflight_error(&[format!(
+            "{ip} is already in use; release it or choose another address"
+        )]));
+    }
+    let has_data = !options.data.data.is_empty();
+    if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
+        volume_add::plan(cluster, &configs, base, name, name, &options.data)?
+            .execute(cluster, confirmation)?;
+        return Ok(Exit::Done);
+    }
+    // An interrupted run has already chosen the source.
+    plan.candidates
+        .sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
+    let plan = &plan;
+    let complete = with_group(base, name, &render_group(options, plan, all))?;
+    let source = &plan.candidates[0];
+    let mut summary = render_plan(options, plan, all, false);
+    let mut draft = complete.clone();
+    let mut migration = None;
+    let mut first = complete.clone();
+    let mut preview = complete.clone();
+    let mut stops = Vec::new();
+    if has_data {
+        super::ensure_source_runs_all(source, all)?;
+        draft = volume_config::add(&complete, name, name, &options.data)?;
+        first = restrict_to_source(&complete, name, source, existing)?;
+        // With `removed-data`, the other candidates are accepted only together with the volume.
+        if existing.is_some_and(|group| group.removed_data.is_some()) {
+            preview.clone_from(&draft);
+        }
+        let volume = ClusterVolume::read(cluster, &draft, name)?;
+        stops.extend(
+            plan.candidates[1..]
+                .iter()
+                .map(|node| (node, volume.request(node, VolumeAction::StopUnits))),
+        );
+        summary += &migration
+            .insert(Migration::check(cluster, volume, source, &options.data)?)
+            .summary;
+        summary += "The service restarts a second time when its data moves to the volume.\n";
+    } else if existing.is_some() {
+        first.clone_from(base);
+        preview.clone_from(base);
+        summary = format!("Group {name} already exists and will be kept.\n");
+    }
+    cluster.preview(&preview)?;
+
+    let planned = parse(&draft)?;
+    let group = planned.group(name).expect("it was added");
+    let is_new = has_data || existing.is_none();
+    let findings = is_new.then(|| Findings::gather(&draft, group, all, migration.as_ref()));
+    summary.extend(findings.iter().map(Findings::summary));
+    if !confirmation.approve(&summary)? {
+        return Ok(Exit::Done);
+    }
+    findings.iter().try_for_each(Findings::accept)?;
+
+    let roll_out = || -> Result<(), Failure> {
+        // No gate stops the service on the nodes that are not candidates yet.
+        stops
+            .iter()
+            .try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
+        cluster.distribute(base, &first)?;
+        let candidates = parse(&first)?
+            .group(name)
+            .expect("it was added")
+            .candidates
+            .clone();
+        if let Some(mut failure) = service_failure(cluster, &candidates, Some(name))? {
+            failure.message += &format!(
+                "\nCorrect the cause and run the command again, or remove group {name} from {PATH} and run: hotspare push"
+            );
+            return Err(failure);
+        }
+        if has_data {
+            let configs = Configurations::read(cluster, &first, false)?;
+            if configs.newest != first {
+                return Err(Failure::new(
+                    Exit::TempFail,
+                    "the configuration has changed meanwhile\nRun the command again.",
+                ));
+            }
+            volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?
+                .carry_out(cluster)?;
+        }
+        Ok(())
+    };
+    let stopped: Vec<&str> = stops.iter().map(|(node, _)| node.as_str()).collect();
+    roll_out().map_err(|failure| mention_ungated(failure, name, &stopped))?;
+    say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
+    super::offer_checks(group);
+    Ok(Exit::Done)
+}
+
+/// Adds to `failure` that nothing keeps the service stopped on `nodes`, which may not have become candidates.
+fn mention_ungated(mut failure: Failure, name: &str, nodes: &[&str]) -> Failure {
+    if !nodes.is_empty() {
+        failure.message += &format!(
+            "\nThe service has no gate on {} until group {name} has its volume there. If it is enabled, it starts at the \
+             next boot, with that node's own data.",
+            nodes.join(" and ")
+        );
+    }
+    failure
+}
+
+/// Returns the configuration of the first step, in which `source` is the only candidate. It keeps the `removed-data`
+/// line of a reversed run, which stops other commands from adding a candidate without the data.
+fn restrict_to_source(
+    complete: &str,
+    name: &str,
+    source: &str,
+    existing: Option<&Group>,
+) -> Result<String, Failure> {
+    let mut text = volume_config::remove(complete, name, name, Some(source))?;
+    if let Some(generation) = existing.and_then(|group| group.removed_data) {
+        text = volume_config::confirm_removal(&text, name, &format!("{generation:x}"))?;
+    }
+    if existing.is_some() && existing != parse(&text)?.group(name) {
+        return Err(preflight_error(&[format!(
+            "group {name} already exists with other candidates or settings; list all its candidates in {PATH} without \
+             applying the edit, and use `hotspare volume add --group {name}`"
+        )]));
+    }
+    Ok(text)
+}
+
+/// Appends the `block` of group `name`, in place of an earlier one.
+fn with_group(text: &str, name: &str, block: &str) -> Result<String, Failure> {
+    let is_earlier = |node: &kdl::KdlNode| {
+        node.name().value() == "group" && node.get(0).and_then(|it| it.as_string()) == Some(name)
+    };
+    let others = edited(text, |document| {
+        document.nodes_mut().retain(|node| !is_earlier(node))
+    })?;
+    let text = format!("{}\n{block}", others.trim_end());
+    parse(&text).map(|_| text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_added_once_and_takes_no_unit_of_another() {
+        let base = include_str!("../../../../kdl-examples/three-node.kdl");
+        let block = |unit: &str| {
+            format!("group \"mail\" {{\n    candidates \"beta\"\n    unit \"{unit}\"\n}}\n")
+        };
+        let added = with_group(base, "mail", &block("mail.service")).unwrap();
+        assert!(added.starts_with(base));
+        assert_eq!(
+            with_group(&added, "mail", &block("mail.service")).unwrap(),
+            added
+        );
+        let taken = &parse(base).unwrap().groups[0].units[0];
+        assert!(
+            with_group(base, "mail", &block(taken))
+                .unwrap_err()
+                .message
+                .contains("already belongs")
+        );
+    }
+
+    #[test]
+    fn a_failure_names_the_nodes_on_which_the_service_has_no_gate() {
+        let message = |nodes: &[&str]| {
+            mention_ungated(Failure::new(Exit::No, "failed"), "mail", nodes).message
+        };
+        assert_eq!(message(&[]), "failed");
+        assert!(
+            message(&["beta"])
+                .starts_with("failed\nThe service has no gate on beta until group mail")
+        );
+    }
+
+    #[test]
+    fn a_run_after_a_reversal_keeps_the_data_local_until_the_volume_is_added() {
+        let base = include_str!("../../../../kdl-examples/three-node.kdl");
+        let block =
+            "group \"mail\" {\n    candidates \"alpha\" \"beta\"\n    unit \"mail.service\"\n}\n";
+        let complete = with_group(base, "mail", block).unwrap();
+        let first = restrict_to_source(&complete, "mail", "alpha", None).unwrap();
+        let reversed = volume_config::confirm_removal(&first, "mail", "1f").unwrap();
+        let before = parse(&reversed).unwrap();
+        let existing = before.group("mail");
+        assert_eq!(
+            restrict_to_source(&complete, "mail", "alpha", existing).unwrap(),
+            reversed
+        );
+        assert!(restrict_to_source(&complete, "mail", "beta", existing).is_err());
+
+        let options = hotspare_ui::args::DataOptions {
+            data: vec!["/srv/mail".into()],
+            format: "ext4".into(),
+            ..Default::default()
+        };
+        let draft = volume_config::add(&complete, "mail", "mail", &options).unwrap();
+        let refusal = |text: &str| {
+            hotspare_node::local_data::check(&before, existing.unwrap(), &parse(text).unwrap())
+        };
+        assert!(refusal(&complete).is_some());
+        assert_eq!(refusal(&draft), None);
+    }
+}

@@ -1,0 +1,251 @@
+//! `hotspare setup` with two machines: the choice of what decides a failover.
+
+use super::{FactsByNode, SetupOptions, gather_facts, has_same_nodes, preflight_error};
+use hotspare_cluster::quorum_disk::{DiskPlan, line};
+use hotspare_config::{Config, PATH, quoted};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_node::edit::parse;
+use hotspare_ui::args::PairOptions;
+use hotspare_ui::prompt::{ask, is_interactive};
+use std::path::Path;
+
+const CHOICES: &str = "cannot tell a failure from a partition. Choose one of these (see guides/two-machines.md):
+  1. Witness: Add a third machine to the command. A small rented server, a router or a NAS will do.
+  2. Quorum disk: An empty shared SCSI disk or iSCSI LUN has the third vote (--quorum-disk DEVICE).
+  3. Power fencing: Each node can power off the other, for example by IPMI (see fencing.md and --by-hand).
+  4. Manual failover: When the primary fails, you take over with one command (--manual-failover).";
+
+const FENCING: &str = "no changes were made: fence devices are configured manually\nRepeat the command with --by-hand, \
+                       and add a `fence` line to each node (see \"Run two nodes without a witness\" in fencing.md).";
+
+#[derive(Debug, PartialEq, Eq)]
+enum Choice {
+    Witness(String),
+    QuorumDisk(String),
+    ManualFailover,
+}
+
+fn is_chosen(pair: &PairOptions) -> bool {
+    pair.quorum_disk.is_some() || pair.manual_failover
+}
+
+/// Refuses the options for a pair with any other number of nodes.
+pub fn check_count(pair: &PairOptions, nodes: &[String]) -> Result<(), Failure> {
+    if is_chosen(pair) && nodes.len() != 2 {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--quorum-disk and --manual-failover need exactly two nodes",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks whether there are two machines, and neither an option nor an existing configuration says how they fail over.
+pub(super) fn needs_choice(options: &SetupOptions, all: &FactsByNode) -> bool {
+    let mut texts = all.values().filter_map(|facts| facts.text.as_deref());
+    options.nodes.len() == 2
+        && !is_chosen(&options.pair)
+        && !texts.any(|text| has_same_nodes(text, &options.nodes))
+}
+
+/// Asks for the choice and adds it to the options. If nobody can be asked, the error lists the choices.
+pub(super) fn choose(
+    options: &mut SetupOptions,
+    all: &mut FactsByNode,
+    yes: bool,
+) -> Result<(), Failure> {
+    if yes || !is_interactive() {
+        return Err(Failure::new(
+            Exit::Config,
+            format!("no changes were made: two machines {CHOICES}"),
+        ));
+    }
+    match read_choice(ask)? {
+        Choice::Witness(destination) => add_witness(options, all, destination)?,
+        Choice::QuorumDisk(device) => options.pair.quorum_disk = Some(device),
+        Choice::ManualFailover => options.pair.manual_failover = true,
+    }
+    Ok(())
+}
+
+fn read_choice(mut ask: impl FnMut(&str) -> Result<String, Failure>) -> Result<Choice, Failure> {
+    let cancelled = || Failure::new(Exit::Config, "no changes were made: nothing was chosen");
+    let mut answer = |question: &str| -> Result<String, Failure> {
+        Some(ask(question)?)
+            .filter(|text| !text.is_empty())
+            .ok_or_else(cancelled)
+    };
+    match answer(&format!("Two machines {CHOICES}\nChoice [1-4]:"))?.as_str() {
+        "1" => answer("SSH destination of the witness:").map(Choice::Witness),
+        "2" => answer("Device, such as /dev/disk/by-id/wwn-0x6001405a1b2c3d4e:")
+            .map(Choice::QuorumDisk),
+        "3" => Err(Failure::new(Exit::Config, FENCING)),
+        "4" => Ok(Choice::ManualFailover),
+        _ => Err(cancelled()),
+    }
+}
+
+fn add_witness(
+    options: &mut SetupOptions,
+    all: &mut FactsByNode,
+    destination: String,
+) -> Result<(), Failure> {
+    options.witnesses.push(destination.clone());
+    let mut nodes = std::mem::replace(&mut options.nodes, vec![destination]);
+    for (name, facts) in gather_facts(options)? {
+        if all.insert(name.clone(), facts).is_some() {
+            return Err(preflight_error(&[format!(
+                "the witness must be a third machine, but its host name is {name}"
+            )]));
+        }
+        nodes.push(name);
+    }
+    options.nodes = nodes;
+    Ok(())
+}
+
+/// Refuses a choice that an existing configuration would silently override.
+pub(super) fn check_existing(pair: &PairOptions, config: &Config) -> Result<(), Failure> {
+    let has_device = |device: &&String| {
+        config
+            .quorum_disks
+            .iter()
+            .any(|disk| disk.device == Path::new(device))
+    };
+    let why = match pair
+        .quorum_disk
+        .as_ref()
+        .filter(|device| !has_device(device))
+    {
+        Some(device) => return Err(other_disk(device)),
+        None if pair.manual_failover && !config.is_manual_pair() => {
+            "has no manual failover; omit --manual-failover"
+        }
+        None => return Ok(()),
+    };
+    Err(preflight_error(&[format!("the existing {PATH} {why}")]))
+}
+
+fn other_disk(device: &str) -> Failure {
+    preflight_error(&[format!(
+        "{device} is not the quorum disk of the existing {PATH}; omit --quorum-disk, then run `hotspare voters` with \
+         both nodes and the device"
+    )])
+}
+
+/// Inspects the device of `--quorum-disk`. If `draft` is an existing configuration, it must name that disk.
+pub(super) fn plan_disk(
+    options: &SetupOptions,
+    draft: &str,
+    is_existing: bool,
+) -> Result<Option<DiskPlan>, Failure> {
+    let (Some(device), [first, second]) = (&options.pair.quorum_disk, options.nodes.as_slice())
+    else {
+        return Ok(None);
+    };
+    let disk = DiskPlan::inspect(draft, [first.clone(), second.clone()], device)?;
+    let config = parse(draft)?;
+    if is_existing
+        && disk
+            .name
+            .as_ref()
+            .is_none_or(|name| config.quorum_disk(name).is_none())
+    {
+        return Err(other_disk(device));
+    }
+    Ok(Some(disk))
+}
+
+/// Returns the lines that go between the nodes and the first group. A quorum disk votes by default.
+pub(super) fn render(pair: &PairOptions, nodes: &[String], disk: &str) -> String {
+    let names: Vec<String> = nodes.iter().map(|name| quoted(name)).collect();
+    match &pair.quorum_disk {
+        Some(device) => line(disk, device),
+        None if pair.manual_failover => format!("voters {} failover=\"manual\"\n", names.join(" ")),
+        None => String::new(),
+    }
+}
+
+/// Describes the choice for the confirmation prompt.
+pub(super) fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
+    if pair.manual_failover {
+        return "Failover is manual: a failed primary is replaced only by `hotspare force --takeover-from`.\n".into();
+    }
+    disk.map(DiskPlan::summary).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANUAL: PairOptions = PairOptions {
+        quorum_disk: None,
+        manual_failover: true,
+    };
+
+    fn with_disk(device: &str) -> PairOptions {
+        PairOptions {
+            quorum_disk: Some(device.into()),
+            manual_failover: false,
+        }
+    }
+
+    fn configure(pair: &PairOptions) -> Config {
+        let example = include_str!("../../../../kdl-examples/manual-pair.kdl");
+        let voters = example
+            .lines()
+            .find(|line| line.starts_with("voters"))
+            .unwrap();
+        parse(&example.replace(
+            voters,
+            &render(pair, &["alpha".into(), "beta".into()], "disk-1"),
+        ))
+        .unwrap()
+    }
+
+    #[test]
+    fn each_choice_gives_a_valid_configuration_that_only_it_matches() {
+        let (manual, disk) = (configure(&MANUAL), configure(&with_disk("/dev/sdx")));
+        assert!(manual.is_manual_pair());
+        assert_eq!(disk.voters, ["alpha", "beta", "disk-1"]);
+        let accepts = |pair: &PairOptions| {
+            [&manual, &disk].map(|config| check_existing(pair, config).is_ok())
+        };
+        assert_eq!(accepts(&PairOptions::default()), [true, true]);
+        assert_eq!(accepts(&MANUAL), [true, false]);
+        assert_eq!(accepts(&with_disk("/dev/sdx")), [false, true]);
+        assert_eq!(accepts(&with_disk("/dev/sdy")), [false, false]);
+    }
+
+    #[test]
+    fn the_options_need_two_nodes() {
+        let nodes = ["a", "b", "c"].map(String::from);
+        assert_eq!(
+            [1, 2, 3].map(|count| check_count(&MANUAL, &nodes[..count]).is_ok()),
+            [false, true, false]
+        );
+        assert!(check_count(&PairOptions::default(), &nodes).is_ok());
+    }
+
+    #[test]
+    fn no_choice_is_the_default() {
+        let choice = |input: &str| {
+            let mut answers = input.split(' ');
+            read_choice(|_| Ok(answers.next().unwrap_or_default().to_owned())).ok()
+        };
+        assert_eq!(
+            choice("1 admin@cloud"),
+            Some(Choice::Witness("admin@cloud".into()))
+        );
+        assert_eq!(
+            choice("2 /dev/sdx"),
+            Some(Choice::QuorumDisk("/dev/sdx".into()))
+        );
+        assert_eq!(choice("4"), Some(Choice::ManualFailover));
+        assert!(
+            ["", "1", "2", "3", "y"]
+                .into_iter()
+                .all(|input| choice(input).is_none())
+        );
+    }
+}

@@ -1,0 +1,256 @@
+//! `hotspare volume repair`: expose a group's devices on this node without its mounts, services or addresses.
+//!
+//! The node stays primary, so writes are replicated and the lease still excludes other writers. A flag file makes
+//! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
+
+use hotspare_config::Group;
+use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_local::{ControlReply, ControlRequest, GATES, NodeStatus, gate_files};
+use hotspare_node::control::{call, into_result};
+use hotspare_node::node;
+use hotspare_node::process::{output, systemctl};
+use hotspare_ui::args::Confirmation;
+use hotspare_units::text::split_list;
+use std::path::{Path, PathBuf};
+
+/// The content of a flag file if maintenance mode paused failover and has to resume it.
+const RESUME: &str = "resume";
+
+/// `hotspare maintenance on|off`, which never asks.
+pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
+    if on {
+        let group = name.map(|name| format!(" {name}")).unwrap_or_default();
+        eprintln!(
+            "hotspare: `maintenance on` stops the services, and is now called `volume repair`\n\
+             To keep them running without failover, use `hotspare pause` instead.\n\
+             To start them again, run: hotspare maintenance off{group}"
+        );
+    }
+    run(
+        on,
+        name,
+        Confirmation {
+            dry_run: false,
+            yes: true,
+        },
+    )
+}
+
+pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit, Failure> {
+    if !nix::unistd::geteuid().is_root() {
+        return Err(Failure::new(
+            Exit::NoPerm,
+            "changing maintenance mode requires root",
+        ));
+    }
+    let ControlReply::Status(status) = call(&ControlRequest::Status)? else {
+        return Err(Failure::new(
+            Exit::Protocol,
+            "unexpected reply from hotspare-leased",
+        ));
+    };
+    let config = node::config().ok_or_else(|| {
+        Failure::new(
+            Exit::Config,
+            "cannot load the configuration\nRun: hotspare check",
+        )
+    })?;
+    let groups: Vec<&Group> = config
+        .groups_of(&status.node)
+        .filter(|group| !group.storage_units().is_empty())
+        .collect();
+    let group = select(&groups, name)?;
+    let flags: Vec<String> = groups
+        .iter()
+        .filter_map(|group| std::fs::read_to_string(flag(group)).ok())
+        .collect();
+    let owns_pause = flags.iter().any(|content| content == RESUME);
+    if on {
+        let plan = format!(
+            "The services, addresses and mounts of group {} will stop until the repair is done.\n\
+             {} will be its primary, and failover will be paused for all groups.\n",
+            group.name, status.node
+        );
+        if (confirmation.yes && !confirmation.dry_run) || confirmation.approve(&plan)? {
+            enter(group, status.paused, owns_pause)?;
+        }
+    } else if flag(group).exists() {
+        leave(group, owns_pause)?;
+        if is_pinned(&status) {
+            say!(
+                "Failover stays paused, because the primary is pinned. To end the pin, run: hotspare resume"
+            );
+        } else if owns_pause && flags.len() == 1 {
+            set_paused(false)?;
+        }
+        say!("{} has left storage maintenance mode", group.name);
+    } else {
+        say!(
+            "{} is not in storage maintenance mode on this node",
+            group.name
+        );
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns whether an operator has asked for a pin. It shares the pause, so resuming would end it.
+fn is_pinned(status: &NodeStatus) -> bool {
+    status
+        .groups
+        .iter()
+        .any(|group| group.paused && group.pin.is_some())
+}
+
+fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group, Failure> {
+    let found = groups
+        .iter()
+        .find(|group| name.map_or(groups.len() == 1, |name| group.name == name));
+    let of_volume = || {
+        groups.iter().find(|group| {
+            group
+                .volumes
+                .iter()
+                .any(|it| Some(it.name.as_str()) == name)
+        })
+    };
+    found.or_else(of_volume).copied().ok_or_else(|| {
+        let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
+        let hint = if names.is_empty() {
+            "This node has none.".to_owned()
+        } else {
+            format!("Name one of: {}", names.join(", "))
+        };
+        Failure::new(
+            Exit::Usage,
+            format!("maintenance mode applies to one group with a volume or shared disk\n{hint}"),
+        )
+    })
+}
+
+fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failure> {
+    set_paused(true)?;
+    let acquired = write_flag(group, owns_pause || !was_paused)
+        .and_then(|()| systemctl(&["start", &primary_target(group)]));
+    if let Err(failure) = acquired {
+        let _ = std::fs::remove_file(flag(group));
+        set_paused(was_paused)?;
+        let message = format!(
+            "cannot make this node the primary of {}: {}\nRun: hotspare status",
+            group.name, failure.message
+        );
+        return Err(Failure::new(failure.exit, message));
+    }
+    let mut devices = group.storage_units();
+    devices.retain(|unit| !unit.ends_with(".mount"));
+    let role = [
+        group.unit_name("cluster-lease", "service"),
+        group.unit_name("cluster-up", "service"),
+    ];
+    let mut units = dependencies(group, "ConsistsOf");
+    units.retain(|unit| !devices.contains(unit) && !role.contains(unit));
+    control_units("stop", &units)?;
+    control_units("start", &devices)?;
+    say!(
+        "{} is in storage maintenance mode: its services are stopped and failover is paused",
+        group.name
+    );
+    let volumes = group
+        .volumes
+        .iter()
+        .map(|volume| Path::new("/dev/hotspare").join(&volume.name));
+    for device in volumes
+        .chain(group.shared.iter().map(|disk| disk.device.clone()))
+        .filter(|device| device.exists())
+    {
+        say!("  {} is available", device.display());
+    }
+    say!(
+        "When you are done, run: hotspare volume repair --done {}",
+        group.name
+    );
+    Ok(())
+}
+
+fn leave(group: &Group, owns_pause: bool) -> Result<(), Failure> {
+    std::fs::remove_file(flag(group))
+        .map_err(Exit::OsErr.context(format!("cannot remove {}", flag(group).display())))?;
+    if !gate_files::open_file(&group.name).exists() {
+        return Ok(());
+    }
+    // Storage comes first, so that no address is announced if a file system is still damaged.
+    let started = control_units("start", &group.storage_units())
+        .and_then(|()| control_units("start", &dependencies(group, "Wants")));
+    started.or_else(|failure| {
+        enter(group, true, owns_pause)?;
+        Err(Failure::new(
+            failure.exit,
+            format!(
+                "cannot start {}: {}\nRun: journalctl -e",
+                group.name, failure.message
+            ),
+        ))
+    })
+}
+
+fn flag(group: &Group) -> PathBuf {
+    gate_files::file(&group.name, "maintenance")
+}
+
+fn write_flag(group: &Group, owns_pause: bool) -> Result<(), Failure> {
+    let content = if owns_pause { RESUME } else { "" };
+    let written = atomic_file::create_directory(Path::new(GATES))
+        .and_then(|()| atomic_file::write(&flag(group), content.as_bytes(), 0o644));
+    written.map_err(Exit::CantCreate.context(format!("cannot write {}", flag(group).display())))
+}
+
+fn set_paused(on: bool) -> Result<(), Failure> {
+    into_result(call(&ControlRequest::Pause { on })?).map(drop)
+}
+
+fn primary_target(group: &Group) -> String {
+    group.unit_name("cluster-primary", "target")
+}
+
+fn dependencies(group: &Group, property: &str) -> Vec<String> {
+    split_list(
+        &output(
+            "systemctl",
+            &["show", "-P", property, &primary_target(group)],
+        )
+        .unwrap_or_default(),
+    )
+    .collect()
+}
+
+fn control_units(verb: &str, units: &[String]) -> Result<(), Failure> {
+    systemctl(
+        &[verb, "--"]
+            .into_iter()
+            .chain(units.iter().map(String::as_str))
+            .collect::<Vec<_>>(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_local::{GroupStatus, PinSummary};
+
+    #[test]
+    fn a_pin_on_any_group_keeps_the_pause() {
+        let group = |pin| GroupStatus {
+            paused: true,
+            pin,
+            ..GroupStatus::default()
+        };
+        let status = |groups| NodeStatus {
+            groups,
+            ..NodeStatus::default()
+        };
+        assert!(!is_pinned(&status(vec![group(None)])));
+        assert!(is_pinned(&status(vec![
+            group(None),
+            group(Some(PinSummary::default()))
+        ])));
+    }
+}

@@ -1,0 +1,70 @@
+//! `hotspare volume grow`: enlarge the backings, the volume and its file system while the service runs.
+
+use hotspare_cluster::procedure::Plan;
+use hotspare_cluster::procedure::cluster::Cluster;
+use hotspare_cluster::volume::ClusterVolume;
+use hotspare_daemon::Failure;
+use hotspare_node::edit::refusal;
+use hotspare_remote::volume::VolumeAction;
+use hotspare_ui::format::bytes;
+
+/// The service runs after each step, and a larger backing does no harm, so this plan has no commit.
+pub fn plan(
+    cluster: &dyn Cluster,
+    mut volume: ClusterVolume,
+    size: Option<u64>,
+) -> Result<Plan, Failure> {
+    volume.ensure_not_repairing()?;
+    let name = volume.volume.name.clone();
+    let primary = &volume.primary()?;
+    let before = volume.states[primary]
+        .replica
+        .as_ref()
+        .map_or(0, |replica| replica.bytes);
+    if size.is_some_and(|size| size < before) {
+        return Err(refusal(format!(
+            "volume {name} has {} and cannot shrink",
+            bytes(before)
+        )));
+    }
+    for node in &volume.nodes.clone() {
+        volume.survey(cluster, node)?;
+        volume.query::<()>(
+            cluster,
+            node,
+            VolumeAction::Extend {
+                size,
+                dry_run: true,
+            },
+        )?;
+    }
+    let smallest = volume
+        .states
+        .values()
+        .filter_map(|state| state.capacity)
+        .min();
+    let mut plan = Plan::default();
+    plan.summary = format!(
+        "Volume {name} ({}) will grow to fill {}. The service keeps running. A volume cannot shrink again.\n",
+        bytes(before),
+        bytes(size.max(smallest).unwrap_or_default())
+    );
+    for node in volume.others(primary).chain([primary]) {
+        volume.run(
+            &mut plan,
+            node,
+            VolumeAction::Extend {
+                size,
+                dry_run: false,
+            },
+        );
+        volume.wait_for_standbys(&mut plan, primary);
+    }
+    volume.run(&mut plan, primary, VolumeAction::Resize);
+    if volume.volume.mount.is_none() || volume.volume.stack.has_devices() {
+        plan.result =
+            "The volume is not a plain file system. Grow the layers on it with their own tools.\n"
+                .into();
+    }
+    Ok(plan)
+}

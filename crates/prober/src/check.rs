@@ -1,0 +1,105 @@
+//! The kinds of check, and how each is run.
+
+use crate::ping;
+use clap::Subcommand;
+use hotspare_daemon::child::{is_still_blocked, spawn_within, wait_or_abandon};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The type and target of a check.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Kind {
+    /// Send an ICMP echo request and expect a reply (requires CAP_NET_RAW).
+    Ping {
+        #[arg(value_name = "ADDRESS")]
+        address: std::net::IpAddr,
+    },
+    /// Send an HTTP or HTTPS GET request and expect a status from 200 to 399.
+    ///
+    /// Redirects are not followed, and certificates are not verified.
+    Http {
+        #[arg(value_name = "URL")]
+        url: String,
+    },
+    /// Open a TCP connection.
+    Tcp {
+        #[arg(value_name = "ADDRESS:PORT", value_parser = parse_socket_address)]
+        address: SocketAddr,
+    },
+    /// Run a program and expect exit status 0. On timeout, it is killed along with its children.
+    Exec {
+        #[arg(value_name = "PROGRAM")]
+        program: PathBuf,
+        #[arg(
+            value_name = "ARGUMENT",
+            trailing_var_arg = true,
+            allow_hyphen_values = true
+        )]
+        arguments: Vec<String>,
+    },
+}
+
+pub fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| {
+        "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into()
+    })
+}
+
+/// Runs one check.
+///
+/// # Errors
+/// Returns the reason why the check failed.
+pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
+    match kind {
+        Kind::Ping { address } => ping::ping(*address, timeout),
+        Kind::Http { url } => {
+            // The certificate is not verified. It rarely names the local address, and if it has expired,
+            // it has done so on every node, so that a failover would only take the service down.
+            let tls = ureq::tls::TlsConfig::builder()
+                .disable_verification(true)
+                .build();
+            #[allow(deprecated)]
+            // The ring provider lacks post-quantum key exchange, which a probe does not need.
+            let _ = rustls::crypto::ring::default_provider().install_default(); // Fails if already installed.
+            let config = ureq::Agent::config_builder()
+                .tls_config(tls)
+                .timeout_global(Some(timeout))
+                .max_redirects(0)
+                .build();
+            let agent = ureq::Agent::new_with_config(config);
+            agent
+                .get(url)
+                .call()
+                .map(|_| ())
+                .map_err(|error| error.to_string())
+        }
+        Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
+            .map(|_| ())
+            .map_err(|error| error.to_string()),
+        Kind::Exec { program, arguments } => {
+            let mut command = Command::new(program);
+            command
+                .args(arguments)
+                .stdin(Stdio::null())
+                .process_group(0);
+            exec(program, command, timeout)
+        }
+    }
+}
+
+pub fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
+    if is_still_blocked(program, timeout) {
+        return Err("an earlier run timed out and cannot be killed".into());
+    }
+    let child = spawn_within(command, timeout)
+        .map_err(|error| format!("cannot run the program: {error}"))?;
+    match wait_or_abandon(program, child, timeout) {
+        Ok(Some(status)) if status.success() => Ok(()),
+        Ok(Some(status)) => Err(status.to_string()),
+        Ok(None) => Err(format!("timed out after {} ms", timeout.as_millis())),
+        Err(error) => Err(format!("cannot wait for the program: {error}")),
+    }
+}

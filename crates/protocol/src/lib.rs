@@ -1,0 +1,3 @@
+//! The requests and replies that nodes exchange over SSH.
+
+pub mod revisions;

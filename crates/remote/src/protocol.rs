@@ -1,0 +1,320 @@
+//! The requests that `hotspare node` accepts, and its replies.
+
+use super::facts::Facts;
+use super::ports::Probe;
+use super::recipient::Recipient;
+use super::session::{HostAction, SessionAction};
+use super::volume::{DiskIdentity, VolumeAction};
+use hotspare_node::revisions::ConfigState;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The line with which a long-running request signals that it is active.
+pub const READY: &str = "ready";
+
+/// A request as it is sent. Earlier releases omit the recipient and ignore it.
+#[derive(Serialize, Deserialize)]
+pub struct Envelope {
+    #[serde(flatten)]
+    pub request: NodeRequest,
+    pub recipient: Option<Recipient>,
+}
+
+/// An operation that a cluster-wide command runs on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "op", rename_all = "kebab-case")]
+pub enum NodeRequest {
+    /// Gathers facts about the host. Read-only.
+    #[serde(rename = "look")]
+    Facts {
+        units: Vec<String>,
+        addresses: Vec<String>,
+        port: u16,
+    },
+    /// Lists the problems that this configuration would have on the node. Read-only.
+    Check {
+        text: String,
+    },
+    /// Fails if applying this configuration would disrupt a group. Read-only.
+    #[serde(rename = "foresee")]
+    Predict {
+        text: String,
+    },
+    /// Returns the public key, after generating a key pair if there is none.
+    Key,
+    /// Returns the active configuration, or an empty string.
+    Read,
+    /// Lists the groups for which the node is primary, one per line.
+    #[serde(rename = "leads")]
+    PrimaryGroups,
+    /// Writes the configuration file and, with `open`, opens its ports in the firewall.
+    Install {
+        text: String,
+        open: bool,
+    },
+    Apply,
+    /// Excludes other configuration changes until standard input is closed.
+    Lock,
+    /// Returns the active configuration and the list of revisions.
+    ConfigState,
+    /// Returns the text of a revision. Read-only.
+    Revision {
+        number: u64,
+    },
+    /// Records that `text` has been applied as this revision.
+    Record {
+        number: u64,
+        text: String,
+    },
+    /// Generates a spare key pair and returns its public key. It becomes active with a configuration that names it.
+    SpareKey,
+    /// Collects the port probes marked with `token` until standard input is closed.
+    Listen {
+        token: u64,
+        tcp_ports: Vec<u16>,
+    },
+    /// Sends port probes to other nodes, and returns the TCP probes that connected.
+    SendProbes {
+        token: u64,
+        probes: Vec<Probe>,
+    },
+    /// Opens the ports of this configuration in the firewall.
+    OpenPorts {
+        text: String,
+    },
+    /// Runs `hotspare switchover`.
+    Switchover {
+        group: String,
+        to: Option<String>,
+    },
+    /// Enables and starts hotspare.target.
+    Start,
+    Status,
+    /// Returns the arbiter's status for this cluster as JSON, or null. Only releases that can change voters know it.
+    VoterStatus,
+    /// Returns the journal records of hotspare and of these units. Read-only.
+    Journal {
+        units: Vec<String>,
+    },
+    /// Returns the times at which the node became primary for this group. Read-only.
+    Moves {
+        group: String,
+    },
+    Drill {
+        act: DrillAction,
+    },
+    /// Runs one step of a volume command for the volume `name` of the configuration `text`.
+    Volume {
+        text: String,
+        name: String,
+        action: VolumeAction,
+        /// The disk that the plan found at the backing's path. Steps refuse to write to any other.
+        disk: Option<DiskIdentity>,
+    },
+    Footprint {
+        group: String,
+        act: super::footprint::FootprintAction,
+        /// A planned configuration, to use instead of the installed one.
+        draft: Option<String>,
+    },
+    /// Returns how often systemd has restarted these units. Read-only.
+    Restarts {
+        units: Vec<String>,
+    },
+    Host {
+        act: HostAction,
+    },
+    Session {
+        id: u64,
+        act: SessionAction,
+    },
+    /// Returns the output of `hotspare-database inspect` for this unit. Read-only.
+    Database {
+        unit: String,
+    },
+    /// Returns the output of `hotspare-fence status` for the node `name` of the configuration `text`. Read-only.
+    FenceStatus {
+        text: String,
+        name: String,
+    },
+    /// Inspects, formats or tests `device` as a quorum disk for the configuration `text`.
+    QuorumDisk {
+        text: String,
+        device: String,
+        act: super::quorum_disk::DiskAction,
+    },
+    /// Removes the node from its cluster. The services of the groups in `keep` continue as ordinary services, and all
+    /// others are disabled.
+    Leave {
+        keep: Vec<String>,
+    },
+}
+
+impl NodeRequest {
+    /// Checks whether the node prints lines while it works, up to [`super::volume::PROGRESS_END`].
+    pub fn reports_progress(&self) -> bool {
+        use SessionAction::{Resume, Step};
+        matches!(
+            self,
+            Self::Volume { .. }
+                | Self::Session {
+                    act: Step { .. } | Resume { .. },
+                    ..
+                }
+        )
+    }
+
+    /// Returns how long the caller waits for a node that is alive. Holding a request open is not waiting.
+    pub fn timeout(&self) -> Duration {
+        match self {
+            // These copy or flush data, or wait for services.
+            Self::Volume { .. }
+            | Self::Switchover { .. }
+            | Self::Drill { .. }
+            | Self::Leave { .. } => Duration::MAX,
+            Self::Session {
+                act: SessionAction::Step { request, .. },
+                ..
+            } => request.timeout(),
+            Self::Host { .. } | Self::Session { .. } => Duration::MAX,
+            Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => {
+                Duration::from_secs(60)
+            }
+            _ => Duration::from_secs(600),
+        }
+    }
+}
+
+/// The result of a [`NodeRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "is", rename_all = "kebab-case")]
+pub enum NodeReply {
+    Facts(Box<Facts>),
+    Text {
+        text: String,
+    },
+    Moves {
+        moves: Vec<hotspare_local::moves::FailoverRecord>,
+    },
+    #[serde(rename = "wrong")]
+    Problems {
+        lines: Vec<String>,
+    },
+    ConfigState(ConfigState),
+    /// The ids of the port probes that arrived, and the node's firewall.
+    Probes {
+        arrived: Vec<u32>,
+        firewall: Option<String>,
+    },
+    Refused {
+        reason: String,
+    },
+    Done,
+}
+
+/// One step of a drill on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "act", rename_all = "kebab-case")]
+pub enum DrillAction {
+    /// Gathers the facts about the primary that a drill needs. Read-only.
+    #[serde(rename = "look")]
+    Inspect { group: String },
+    /// Checks once that the service is reachable from the node.
+    #[serde(rename = "try")]
+    Probe { client: String },
+    /// Prints "asks", then polls the service until standard input is closed.
+    Sample { client: String },
+    /// Runs `hotspare switchover`.
+    #[serde(rename = "move")]
+    Switchover { group: String },
+    /// Resets the machine.
+    Power,
+    /// Blocks all traffic on the cluster's links for this long.
+    Link { seconds: u64 },
+    /// Kills hotspare-leased.
+    Daemon,
+    /// Stalls the disks of the group's volumes for this long.
+    Disk { group: String, seconds: u64 },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standalone_witness_understands_the_requests_for_a_voter() {
+        use hotspare_arbiter::witness::node::{Request, facts};
+        let text = String::new;
+        for request in [
+            NodeRequest::Facts {
+                units: Vec::new(),
+                addresses: Vec::new(),
+                port: 1,
+            },
+            NodeRequest::Check { text: text() },
+            NodeRequest::Predict { text: text() },
+            NodeRequest::Key,
+            NodeRequest::SpareKey,
+            NodeRequest::PrimaryGroups,
+            NodeRequest::Lock,
+            NodeRequest::ConfigState,
+            NodeRequest::Install {
+                text: text(),
+                open: true,
+            },
+            NodeRequest::Apply,
+            NodeRequest::Start,
+            NodeRequest::Record {
+                number: 1,
+                text: text(),
+            },
+            NodeRequest::VoterStatus,
+            NodeRequest::Leave { keep: Vec::new() },
+            NodeRequest::Session {
+                id: 1,
+                act: SessionAction::Hold,
+            },
+            HostAction::Withdraw {
+                database: None,
+                units: Vec::new(),
+                text: None,
+            }
+            .into(),
+        ] {
+            let understood: Request = serde_json::from_value(serde_json::json!(request)).unwrap();
+            assert!(
+                !format!("{understood:?}").contains("Unsupported"),
+                "{request:?}"
+            );
+        }
+        let reply = serde_json::from_value(
+            facts(hotspare_config::PATH.as_ref())
+                .unwrap_or_else(|failure| panic!("{}", failure.message)),
+        )
+        .unwrap();
+        assert!(
+            matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
+        );
+    }
+
+    #[test]
+    fn releases_with_and_without_a_recipient_understand_each_other() {
+        for request in [
+            NodeRequest::Apply,
+            NodeRequest::Listen {
+                token: u64::MAX,
+                tcp_ports: vec![1],
+            },
+        ] {
+            let old: Envelope =
+                serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
+            assert!(old.request == request && old.recipient.is_none());
+            let new = serde_json::to_string(&Envelope {
+                recipient: Some(Recipient::default()),
+                ..old
+            })
+            .unwrap();
+            assert_eq!(serde_json::from_str::<NodeRequest>(&new).unwrap(), request);
+        }
+    }
+}

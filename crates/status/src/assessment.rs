@@ -1,0 +1,389 @@
+//! Turns a snapshot into a verdict, without I/O. A group is OK only if there is evidence that a standby would take over.
+
+mod advice;
+mod manual;
+mod outage;
+mod reachability;
+mod running;
+pub mod takeover;
+mod versions;
+
+use super::group::{self, GroupState};
+use super::snapshot::Snapshot;
+use super::verdict::{Assessment, Finding, Grade, Problem, Verdict};
+use hotspare_config::PATH;
+use hotspare_core::NodeId;
+use hotspare_core::eligibility::Cause;
+use hotspare_core::takeover::{Loss, Outlook};
+use hotspare_daemon::Exit;
+use hotspare_local::{ControlError, health};
+use hotspare_node::local_data::RECORD;
+use std::collections::BTreeMap;
+
+pub fn assess(snapshot: &Snapshot) -> Verdict<'_> {
+    let faults = local_faults(snapshot);
+    let states = snapshot.groups();
+    let facts = group::facts(&snapshot.config, &states);
+    let mut forecasts = BTreeMap::new();
+    let groups = states.into_iter().map(|state| {
+        let outlook = state.primary().map(|primary| {
+            let node = NodeId::from_name(&primary.name);
+            &forecasts
+                .entry(node)
+                .or_insert_with(|| facts.forecast(&Loss::of(node)))[&state.group.id]
+        });
+        assess_group(snapshot, state, outlook, &faults)
+    });
+    let groups: Vec<Assessment> = groups.collect();
+    let Snapshot { config, me, .. } = snapshot;
+    // No service reports to a node that neither votes nor runs one.
+    let runs_only_locks = !config.runs_voter(me)
+        && config.groups_of(me).next().is_some()
+        && config.groups_of(me).all(|it| it.is_lock());
+    let unknown = (groups.is_empty()
+        && !runs_only_locks
+        && config.groups.iter().any(|group| !group.is_lock()))
+    .then(|| unknown_state(snapshot));
+    Verdict {
+        groups,
+        general: unknown
+            .into_iter()
+            .chain(faults)
+            .chain(notes(snapshot))
+            .collect(),
+    }
+}
+
+/// Returns the verdict of a caller that cannot load the configuration, for example because only the daemons may read it.
+pub fn without_configuration(error: &str) -> Verdict<'static> {
+    let action = "run `hotspare status` as root, or on another node";
+    let text = format!("cannot assess the cluster without its configuration ({error}); {action}");
+    Verdict {
+        groups: Vec::new(),
+        general: vec![Finding::new(Problem::StateUnknown, text).advise([action.into()])],
+    }
+}
+
+/// Explains why this node knows none of the groups with a service.
+fn unknown_state(snapshot: &Snapshot) -> Finding {
+    let me = &snapshot.me;
+    let cause = if snapshot.is_between_lists() {
+        "the voters are changing, and "
+    } else {
+        ""
+    };
+    let action = "run `hotspare status` on a candidate";
+    Finding::new(
+        Problem::StateUnknown,
+        format!("{cause}no service reports its state to {me}; {action}"),
+    )
+    .on(me)
+    .advise([action.into()])
+}
+
+/// `outlook` is what would happen to the group if its primary died.
+fn assess_group<'a>(
+    snapshot: &Snapshot,
+    state: GroupState<'a>,
+    outlook: Option<&Outlook>,
+    local_faults: &[Finding],
+) -> Assessment<'a> {
+    let config = &snapshot.config;
+    let (successors, mut findings) = match (&state.cut_off, state.primary().zip(outlook)) {
+        (Some(loss), _) => (
+            Vec::new(),
+            vec![manual::advise_takeover(
+                snapshot,
+                &state,
+                outage::cut_off(snapshot, &state, loss),
+            )],
+        ),
+        (None, None) => (
+            Vec::new(),
+            vec![manual::advise_takeover(
+                snapshot,
+                &state,
+                outage::no_primary(snapshot, &state),
+            )],
+        ),
+        (None, Some((primary, outlook))) => {
+            let (successors, mut findings) = takeover::assess(config, &state, primary, outlook);
+            if primary.failed.is_some() {
+                // The finding for the failure already lists every node on which it has occurred.
+                let listed: Vec<_> = state
+                    .candidates
+                    .iter()
+                    .filter(|it| it.failed.is_some())
+                    .map(|it| it.problem())
+                    .collect();
+                findings.retain(|finding| {
+                    finding
+                        .reasons
+                        .iter()
+                        .any(|reason| !listed.contains(reason))
+                });
+            }
+            (
+                successors,
+                [
+                    findings,
+                    running::assess(snapshot, &state, primary),
+                    reachability::assess(&state),
+                ]
+                .concat(),
+            )
+        }
+    };
+    if let Some(paused) = findings
+        .iter_mut()
+        .find(|finding| finding.cause == Problem::Paused)
+        && let Some(choice) = outage::replica_choice(snapshot)
+    {
+        paused.actions = vec![choice];
+    }
+    let mismatched = snapshot.mismatched_voters(&state);
+    for finding in &mut findings {
+        let lacks_votes = matches!(
+            finding.cause,
+            Problem::CutOff | Problem::QuorumAtRisk | Problem::NoMajority
+        );
+        if lacks_votes && !mismatched.is_empty() {
+            finding.reasons.push(format!(
+                "{} running with another configuration",
+                are(&mismatched)
+            ));
+            finding.actions.insert(0, advice::SYNC_CONFIG.into());
+        }
+    }
+    findings.extend(local_faults.iter().map(|fault| {
+        let text = format!("{}, but {} has a problem", state.runs_on(), snapshot.me);
+        Finding {
+            text,
+            reasons: vec![fault.text.clone()],
+            ..fault.clone()
+        }
+    }));
+    for node in &state.candidates {
+        findings.extend(
+            node.reasons()
+                .iter()
+                .filter(|reason| reason.is_advisory())
+                .map(|reason| {
+                    if reason.cause == Cause::Footprint {
+                        return footprint_fault(&state, &node.name, &reason.text);
+                    }
+                    let text = format!("{} on {}: {}", state.group.name, node.name, reason.text);
+                    Finding {
+                        reported: Some(reason.cause),
+                        ..Finding::new(Problem::Warning, text).on(&node.name)
+                    }
+                }),
+        );
+    }
+    for (name, reason) in snapshot
+        .voter_problems()
+        .filter(|(_, reason)| reason.cause == Cause::Unhealthy)
+    {
+        let finding = Finding::new(
+            Problem::WitnessUnhealthy,
+            format!("{}, but {name} is unhealthy", state.runs_on()),
+        );
+        let action = format!("on {name}, run `hotspare health`");
+        findings.push(
+            finding
+                .on(name)
+                .because([format!("{name}: {}", reason.text)])
+                .advise([action]),
+        );
+    }
+    findings.sort_by_key(|finding| finding.cause as u8);
+    let assessment = Assessment {
+        state,
+        successors,
+        findings,
+        is_manual: config.is_manual_pair(),
+    };
+    assert!(
+        assessment.grade() > Grade::Protected || !assessment.successors.is_empty(),
+        "OK needs a successor"
+    );
+    assessment
+}
+
+/// Reports a finding of the footprint monitor, which leaves every standby able to take over.
+fn footprint_fault(state: &GroupState, node: &str, reason: &str) -> Finding {
+    let text = format!(
+        "{}, but may not work the same on every node",
+        state.runs_on()
+    );
+    let finding = Finding {
+        reported: Some(Cause::Footprint),
+        ..Finding::new(Problem::Footprint, text)
+    };
+    finding
+        .on(node)
+        .because([format!("{node}: {reason}")])
+        .advise(["run `hotspare drift` to fix or accept it".into()])
+}
+
+/// Explains the effect of a stopped hotspare-leased, if this node needs it.
+pub fn missing_lease_client(snapshot: &Snapshot) -> Option<String> {
+    let me = &snapshot.me;
+    let fix = snapshot
+        .startup_problem
+        .as_deref()
+        .unwrap_or("systemctl enable --now hotspare.target");
+    (snapshot.leased.is_err() && snapshot.config.groups_of(me).next().is_some())
+        .then(|| format!("hotspare-leased is not running, so {me} cannot become primary: {fix}"))
+}
+
+/// Explains why this node has no vote, if it is a voter.
+pub fn missing_arbiter(snapshot: &Snapshot) -> Option<String> {
+    let Snapshot { config, me, .. } = snapshot;
+    (snapshot.voter().is_none() && config.voters.contains(me)).then(|| match &snapshot.arbiter {
+        Ok(_) => format!("hotspare-arbiter has not loaded this cluster, so {me} has no vote: hotspare events"),
+        Err(failure) if failure.exit == Exit::Unavailable => {
+            format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter")
+        }
+        Err(failure) => format!("cannot read the status of hotspare-arbiter: {}", failure.message),
+    })
+}
+
+/// Reports that the snapshot lacks the configuration on which a failover would depend.
+pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
+    let me = &snapshot.me;
+    snapshot.is_config_unknown.then(|| {
+        let action = format!("on {me}, run `hotspare apply`, or undo the edit");
+        let text = format!("{PATH} has changed, and there is no copy of the active configuration to assess; {action}");
+        Finding::new(Problem::ConfigUnknown, text).on(me).advise([action])
+    })
+}
+
+/// Reports a configuration that `push` would have refused, because it lets another node run without this node's data.
+fn data_left_behind(snapshot: &Snapshot) -> Option<Finding> {
+    let me = &snapshot.me;
+    let refusal = snapshot.data_left_behind.as_ref()?;
+    let text = format!(
+        "a failover may leave data behind, because the active configuration fails a check: {refusal}"
+    );
+    Some(Finding::new(Problem::LocalData, text).on(me).advise([
+        format!(
+            "on all nodes, restore the group as it is in {RECORD} on {me}; if another node has run it since, first \
+             save what that node wrote"
+        ),
+        format!("if the data on {me} is no longer needed, delete {RECORD} there"),
+    ]))
+}
+
+/// Returns the faults whose details only this node knows. The other nodes see their effects.
+fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
+    let Snapshot { config, me, .. } = snapshot;
+    let fences = snapshot
+        .leased
+        .iter()
+        .filter(|_| config.fence_votes())
+        .flat_map(|status| &status.fences);
+    let fences = fences.filter(|fence| !fence.wrong.is_empty()).map(|fence| {
+        let errors = fence.wrong.join("; ");
+        let text = format!(
+            "the fence devices of {} failed their test: {errors} (hotspare-fence test)",
+            fence.node
+        );
+        Finding::new(Problem::FenceDevice, text)
+    });
+    let daemons = missing_lease_client(snapshot)
+        .into_iter()
+        .chain(missing_arbiter(snapshot));
+    let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
+    let duplicates = snapshot
+        .voter()
+        .into_iter()
+        .flat_map(|status| &status.duplicates);
+    let duplicates = duplicates.map(|it| {
+        Finding::new(Problem::DuplicateNode, it.to_string())
+            .on(&it.node)
+            .advise([format!("power off the machine at {}", it.refused)])
+    });
+    faults
+        .map(|fault| fault.on(me).advise([advice::run_doctor(me)]))
+        .chain(duplicates)
+        .chain(unknown_config(snapshot))
+        .chain(data_left_behind(snapshot))
+        .collect()
+}
+
+/// Returns the general findings that leave the grade alone.
+fn notes(snapshot: &Snapshot) -> Vec<Finding> {
+    let Snapshot {
+        config, details, ..
+    } = snapshot;
+    let mut notes: Vec<Finding> = details
+        .pending
+        .iter()
+        .map(|text| Finding::new(Problem::Pending, text))
+        .collect();
+    notes.extend(details.unfinished.iter().map(|name| {
+        let action = "if `hotspare setup` or `hotspare volume add` was interrupted, repeat it with the same options";
+        Finding::new(Problem::Warning, format!("the move of data to volume {name} has not finished; {action}"))
+    }));
+    for disk in config.quorum_disks_of(&snapshot.me) {
+        let cause = snapshot
+            .voter()
+            .and_then(|status| status.quorum_disk_problem(&disk.name));
+        let text =
+            cause.map(|cause| format!("{} does not vote for {}: {cause}", disk.name, snapshot.me));
+        notes.extend(text.map(|text| Finding::new(Problem::Warning, text).on(&snapshot.me)));
+    }
+    // The wait is brief: it ends when the replica answers or leaves the in-sync set, which is a fault of its own.
+    notes.extend(
+        snapshot
+            .blocked_writes()
+            .into_iter()
+            .map(|(_, text)| Finding::new(Problem::WritesWaiting, text)),
+    );
+    if let Some((forced, action)) = config
+        .forced
+        .as_ref()
+        .zip(advice::restore_lost_node(config))
+    {
+        let lost = are(&advice::excluded_voters(config));
+        let text = format!(
+            "{lost} excluded from voting by an operator ({}); {action}",
+            forced.reason
+        );
+        notes.push(Finding::new(Problem::Override, text));
+    }
+    notes.extend(versions::assess(snapshot));
+    // Critical findings are reported for each group instead.
+    let has_reported = snapshot.leased.is_ok()
+        || snapshot
+            .voter_problems()
+            .any(|(name, it)| *name == snapshot.me && it.cause == Cause::Unhealthy);
+    let health = details
+        .health
+        .iter()
+        .flatten()
+        .filter(|found| !has_reported || found.grade < health::Grade::Bad);
+    notes.extend(health.map(|found| {
+        Finding::new(
+            Problem::Warning,
+            format!("{} ({})", found.describe(), found.next),
+        )
+    }));
+    let links = details.links_error.as_ref().map(|error| match error {
+        ControlError::Absent { .. } => {
+            "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat".into()
+        }
+        error => format!("cannot query hotspare-heartbeat, so links are not shown: {error}"),
+    });
+    notes.extend(links.map(|text| Finding::new(Problem::LinksUnknown, text)));
+    notes
+}
+
+pub fn are(names: &[String]) -> String {
+    format!(
+        "{} {}",
+        names.join(" and "),
+        if names.len() == 1 { "is" } else { "are" }
+    )
+}

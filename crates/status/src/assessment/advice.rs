@@ -1,0 +1,199 @@
+//! The actions that several findings share. Commands are in backticks and can be run as printed.
+
+use super::are;
+use crate::group::{CandidateState, GroupState};
+use crate::legacy;
+use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::Cause;
+
+pub const SYNC_CONFIG: &str = "run `hotspare config sync --yes` (without SSH or on NixOS: apply the newest configuration on every node)";
+
+pub fn run_doctor(node: &str) -> String {
+    format!("on {node}, run `hotspare doctor`")
+}
+
+fn check_power(nodes: &[String]) -> String {
+    format!("check the power and network of {}", nodes.join(" and "))
+}
+
+/// Like [`check_power`], for voters that may include a quorum disk.
+fn check_voters(config: &Config, voters: &[String]) -> String {
+    let (disks, nodes): (Vec<String>, Vec<String>) = voters
+        .iter()
+        .cloned()
+        .partition(|name| config.quorum_disk(name).is_some());
+    let for_disks = disks.iter().map(|disk| check_quorum_disk(disk));
+    (!nodes.is_empty())
+        .then(|| check_power(&nodes))
+        .into_iter()
+        .chain(for_disks)
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Returns the reasons and actions for voters that do not answer, starting with those that may be off.
+pub fn missing_voters(
+    config: &Config,
+    state: &GroupState,
+    voters: &[String],
+) -> Vec<(String, String)> {
+    // A candidate that does not report either gets one explanation for both.
+    let absence = |name: &String| match state.candidate(name).filter(|it| it.condition.is_none()) {
+        Some(candidate) => candidate.absence.as_ref(),
+        None => state.absent_voters.get(name),
+    };
+    let silent: Vec<String> = voters
+        .iter()
+        .filter(|name| absence(name).is_none())
+        .cloned()
+        .collect();
+    let unreachable = (!silent.is_empty()).then(|| {
+        (
+            format!("{} unreachable", are(&silent)),
+            check_voters(config, &silent),
+        )
+    });
+    unreachable
+        .into_iter()
+        .chain(
+            voters
+                .iter()
+                .filter_map(absence)
+                .map(|it| (it.reason.clone(), it.action.clone())),
+        )
+        .collect()
+}
+
+/// Returns the action for candidates that do not report.
+pub fn find_candidates(state: &GroupState, names: &[String]) -> String {
+    let known = names
+        .iter()
+        .find_map(|name| state.candidate(name)?.absence.as_ref());
+    known.map_or_else(|| check_power(names), |absence| absence.action.clone())
+}
+
+/// Returns the command that shows why `what` has failed.
+pub fn log_command(what: &str) -> String {
+    legacy::failed_unit(what).map_or("hotspare events".into(), |unit| {
+        format!("journalctl -u {}", hotspare_daemon::shell_quote(unit))
+    })
+}
+
+/// Returns the command that a node has put in parentheses at the end of a reason.
+fn suggested_command(reason: &str) -> Option<&str> {
+    let (_, command) = reason.strip_suffix(')')?.rsplit_once(" (")?;
+    (command.starts_with("systemctl ") && !command.contains(';')).then_some(command)
+}
+
+pub fn check_quorum_disk(disk: &str) -> String {
+    format!(
+        "check the storage of {disk}, and `journalctl -u hotspare-quorum-disk@{disk}` on both nodes"
+    )
+}
+
+/// Returns the nodes that were declared lost and do not vote again yet.
+pub fn excluded_voters(config: &Config) -> Vec<String> {
+    config
+        .forced
+        .iter()
+        .flat_map(|forced| &forced.lost)
+        .filter(|node| !config.voters.contains(node))
+        .cloned()
+        .collect()
+}
+
+/// Returns the next step in undoing a quorum override. Nodes return one at a time.
+pub fn restore_lost_node(config: &Config) -> Option<String> {
+    let node = excluded_voters(config)
+        .into_iter()
+        .min_by_key(|node| config.is_lost(node))?;
+    if config.quorum_disk(&node).is_some() {
+        let flag = if config.is_lost(&node) {
+            format!("--back {node}")
+        } else {
+            "--vote".to_owned()
+        };
+        return Some(format!(
+            "to restore the vote of {node}, run `hotspare force {flag}`"
+        ));
+    }
+    Some(match config.is_lost(&node) {
+        true => format!(
+            "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH: hotspare force --back {node})"
+        ),
+        false => format!(
+            "to restore the vote of {node}, run `hotspare replace-node {node} --yes` (without SSH: hotspare force --vote)"
+        ),
+    })
+}
+
+/// Returns the actions that are most likely to make a node healthy.
+pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<String> {
+    let name = &node.name;
+    if node.condition.is_none() {
+        let mut actions = vec![node.absence.as_ref().map_or_else(
+            || check_power(std::slice::from_ref(name)),
+            |it| it.action.clone(),
+        )];
+        if config.forced.is_some() {
+            actions.push(format!(
+                "if {name} is running, it may have missed an override: run `hotspare config sync --yes`"
+            ));
+            actions.push(format!(
+                "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`"
+            ));
+        }
+        return actions;
+    }
+    if node.reasons().iter().any(legacy::is_address_conflict) {
+        let lost: Vec<String> = excluded_voters(config)
+            .into_iter()
+            .filter(|node| config.is_lost(node))
+            .collect();
+        return vec![match lost.is_empty() {
+            true => "remove the address from the other host; if that host has declared this node lost, power this node off now".into(),
+            false => format!("power off {} now: a lost node must not run with its old disks", lost.join(" and ")),
+        }];
+    }
+    let specific = node.faults().into_iter().find_map(|reason| {
+        Some(match reason.cause {
+            Cause::Out => format!("on {name}, run `hotspare back`"),
+            Cause::Full => {
+                format!("raise `room` on {name}, or move one of its groups to another node")
+            }
+            Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
+            Cause::Unreachable => format!("reconnect {name} to the service network"),
+            Cause::ConfigDiffers => "on any node, run `hotspare config sync`".into(),
+            Cause::Unhealthy => format!("on {name}, run `hotspare health`"),
+            Cause::LinkQuality => {
+                "check the cable, switch port and interface errors (ip -s link)".into()
+            }
+            Cause::SlowDisk => {
+                "check the disk, or replace it (see `hotspare volume replace-disk --help`)".into()
+            }
+            Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
+            Cause::StartBlocked if suggested_command(&reason.text).is_none() => {
+                format!("on {name}, run `hotspare doctor`, and check `systemctl list-jobs`")
+            }
+            Cause::ClonedMachine => "power off the cloned machine".into(),
+            _ => format!("on {name}, run `{}`", suggested_command(&reason.text)?),
+        })
+    });
+    let volumes = group
+        .volumes
+        .iter()
+        .filter(|_| node.has(Cause::Replica) && config.forced.is_some());
+    let rebuild = volumes.map(|volume| {
+        format!("if the replica on {name} is missing or refused, erase and rebuild it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; writes that only this replica has are lost", volume.name)
+    });
+    let log = node.failed.as_ref().map(|failed| {
+        format!(
+            "on {name}, check `{}` and fix the cause",
+            log_command(&failed.what)
+        )
+    });
+    [log.or(specific).unwrap_or_else(|| run_doctor(name))]
+        .into_iter()
+        .chain(rebuild)
+        .collect()
+}

@@ -1,0 +1,110 @@
+//! Explains the groups that fail over only when an operator takes over: those of a manual pair, and pinned ones.
+
+use super::advice;
+use crate::group::{CandidateState, GroupState};
+use crate::snapshot::Snapshot;
+use crate::verdict::{Finding, Problem, is_intended};
+use hotspare_config::Config;
+use hotspare_core::eligibility::Cause;
+use hotspare_core::joining::JoinStage;
+use hotspare_local::status::voter::VotingState;
+
+/// Reports a pause, and whether it pins the primary.
+pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
+    let text = match primary.has(Cause::Pinned) {
+        true => format!(
+            "{}, pinned: it needs no quorum, and automatic failover is paused",
+            state.runs_on()
+        ),
+        false => format!("{}, but automatic failover is paused", state.runs_on()),
+    };
+
+    // A pinned primary needs its voters again after a resume.
+    let mut missing = config.voters.clone();
+    missing.retain(|voter| primary.has(Cause::Pinned) && state.lacks_vote(voter));
+    let (reasons, actions): (Vec<_>, Vec<_>) = advice::missing_voters(config, state, &missing)
+        .into_iter()
+        .unzip();
+    Finding::new(Problem::Paused, text)
+        .because(reasons)
+        .advise(actions)
+        .advise(["hotspare resume".into()])
+}
+
+/// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.
+pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Finding) -> Finding {
+    let Some(here) = snapshot.local_group(&state.group.name) else {
+        return finding;
+    };
+    let is_silent = |name: &&String| {
+        !here
+            .voters
+            .iter()
+            .any(|voter| voter.name == **name && (voter.answering || voter.refuses))
+            && state
+                .candidate(name)
+                .is_none_or(|node| node.condition.is_none())
+    };
+    let is_manual = snapshot.config.is_manual_pair();
+    let peer = snapshot
+        .config
+        .voters
+        .iter()
+        .find(|name| is_manual && **name != snapshot.me && finding.cause == Problem::CutOff);
+    let Some(name) = here.depends_on.as_ref().or(peer).filter(is_silent) else {
+        return finding;
+    };
+    let mode = if is_manual {
+        "manual failover"
+    } else {
+        "pinned"
+    };
+    if finding.cause == Problem::NoPrimary {
+        finding.text = format!("{} has no reachable primary", here.name);
+        // A standby that waits as it has promised is not at fault.
+        let waits = |node: &&CandidateState| {
+            node.condition.is_some() && node.faults().iter().all(|it| is_intended(it.cause))
+        };
+        finding.details.extend(
+            state
+                .candidates
+                .iter()
+                .filter(waits)
+                .map(CandidateState::problem),
+        );
+    }
+    finding.reasons.push(format!(
+        "{mode}: {name} needs no quorum, so it may still be running {}",
+        here.name
+    ));
+
+    let voter = snapshot.voter().and_then(|voter| voter.group(&here.name));
+    let has_rebooted = voter.is_some_and(|it| {
+        matches!(
+            it.state,
+            VotingState::Joining {
+                joining: JoinStage::Returning,
+                ..
+            }
+        )
+    });
+    if here.quorum
+        || (is_manual && (has_rebooted || here.voters.iter().any(|voter| voter.answering)))
+    {
+        let loss = if state.group.has_data() {
+            "; writes that only it has are lost"
+        } else {
+            ""
+        };
+        let check = advice::find_candidates(state, std::slice::from_ref(name));
+        // Neither a resume nor a switchover helps while it is missing.
+        finding.actions.retain(|action| {
+            !action.starts_with("run `hotspare resume`") && !action.starts_with(&check)
+        });
+        let action = format!(
+            "{check}; if it has failed, power it off and run `hotspare force --takeover-from {name}`{loss}"
+        );
+        finding.actions.insert(0, action);
+    }
+    finding
+}

@@ -1,0 +1,457 @@
+//! Explains why a group has no primary, and how to recover both with and without the missing machines.
+
+use super::{advice, are};
+use crate::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
+use crate::legacy;
+use crate::snapshot::Snapshot;
+use crate::verdict::{Finding, Problem};
+use hotspare_config::{FenceProofKind, Group};
+use hotspare_core::eligibility::{CandidateCondition, Cause};
+use hotspare_core::joining::JoinStage;
+use hotspare_local::status::voter::VotingState;
+use hotspare_ui::format::span;
+
+const REBUILD: &str = "set the cluster up again (see `hotspare setup --help`)";
+
+pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Finding {
+    let Snapshot { config, me, .. } = snapshot;
+    let reachable = &loss.reachable_voters;
+    let text = format!(
+        "{me} reaches {} of {} voters, so the state of {} is unknown",
+        reachable.len(),
+        config.voters.len(),
+        state.group.name
+    );
+    let finding = Finding::new(Problem::CutOff, text).on(me);
+    if loss.rejected {
+        let action = "copy the configuration from a working node, then run `hotspare apply`";
+        return finding
+            .because([hotspare_local::OTHER_VOTERS.into()])
+            .advise([action.into()]);
+    }
+    let mut silent: Vec<String> = config
+        .voters
+        .iter()
+        .filter(|voter| !reachable.contains(voter))
+        .cloned()
+        .collect();
+    let waiting = local_voter_waits(snapshot, state.group);
+    let mismatched = snapshot.mismatched_voters(state);
+    silent.retain(|voter| (voter != me || waiting.is_none()) && !mismatched.contains(voter));
+    let (reasons, mut actions): (Vec<_>, Vec<_>) = advice::missing_voters(config, state, &silent)
+        .into_iter()
+        .unzip();
+    let failed = state
+        .candidate(me)
+        .filter(|node| node.failed.is_some())
+        .map(CandidateState::problem);
+    let finding = finding.because(failed).because(reasons).because(waiting);
+    silent.retain(|voter| voter != me);
+    if silent.is_empty() {
+        return finding.advise([advice::run_doctor(me)]);
+    }
+    let names = silent.join(" and ");
+    if silent
+        .iter()
+        .all(|name| config.quorum_disk(name).is_none() && !state.absent_voters.contains_key(name))
+    {
+        actions[0] += ", and run `hotspare status` there";
+    }
+    if config.forced.is_some() {
+        actions.push(
+            "if a running node has missed an override, run `hotspare config sync --yes`".into(),
+        );
+    }
+    if config.fence_votes()
+        && reachable.contains(me)
+        && state.group.proofs.contains(&FenceProofKind::Human)
+    {
+        actions.push(format!("if you have verified that {names} is powered off, run `hotspare-fence confirm {names} --reason 'verified to be off'`"));
+    }
+    let gone = format!("if {} gone for good", are(&silent));
+    actions.push(if config.voters.len() == 1 {
+        format!("{gone}, no voter is left: follow \"The only voter is lost\" in troubleshooting.md; data that exists only there and the record of which replica is in sync are lost")
+    } else if silent.len() == config.voters.len() {
+        format!("{gone}, no voter is left: {REBUILD}; the epochs and the record of which replica is in sync are lost")
+    } else {
+        let lost: String = silent.iter().map(|voter| format!(" --lost {voter}")).collect();
+        format!("{gone} and powered off, run `hotspare force{lost} --reason 'permanently lost'`; data that exists only there is lost, and a lost node that still runs could be a second primary")
+    });
+    finding.advise(actions)
+}
+
+/// Explains why the local voter does not answer, although it runs.
+fn local_voter_waits(snapshot: &Snapshot, group: &Group) -> Option<String> {
+    let VotingState::Joining { joining, waits_for } = &snapshot.voter()?.group(&group.name)?.state
+    else {
+        return None;
+    };
+    let me = &snapshot.me;
+    let peers = if waits_for.is_empty() {
+        "the other voters".into()
+    } else {
+        waits_for.join(" and ")
+    };
+    Some(match joining {
+        JoinStage::Returning => {
+            format!(
+                "{me} does not vote until it has heard from {peers}, which may have continued without it"
+            )
+        }
+        _ => format!("{me} does not vote until it has learned the state of {peers}"),
+    })
+}
+
+/// Assesses a group for which no node reports that it is primary.
+pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
+    let missing = missing_candidates(state);
+    if let Some(finding) = unreachable_primary(snapshot, state, &missing) {
+        return finding;
+    }
+    let finding = explain_outage(snapshot, state);
+    // The other outages have their own advice on missing nodes, because those hold data that is needed.
+    if finding.cause == Problem::Starting
+        || missing.len() == state.candidates.len()
+        || !recover_data(snapshot, state).is_empty()
+    {
+        return finding;
+    }
+    let replace = |name: &String| {
+        format!(
+            "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`; data that exists only there is lost"
+        )
+    };
+    finding
+        .because(
+            missing
+                .iter()
+                .filter_map(|name| state.candidate(name))
+                .map(CandidateState::problem),
+        )
+        .advise((!missing.is_empty()).then(|| advice::find_candidates(state, &missing)))
+        .advise(missing.iter().map(replace))
+}
+
+/// Reports a `missing` node that keeps renewing its lease with other voters.
+fn unreachable_primary(
+    snapshot: &Snapshot,
+    state: &GroupState,
+    missing: &[String],
+) -> Option<Finding> {
+    let me = &snapshot.me;
+    let here = snapshot.local_group(&state.group.name)?;
+    let name = &here
+        .candidates
+        .iter()
+        .find(|node| node.name != *me && is_unheard_holder(node, here))?
+        .name;
+    missing.contains(name).then(|| {
+        Finding::new(
+            Problem::PrimaryUnreachable,
+            format!(
+                "{name} holds the lease of {}, but does not report to {me}",
+                here.name
+            ),
+        )
+        .on(name)
+        .because([format!(
+            "{name} is unreachable, so the state of the service is unknown"
+        )])
+        .advise([format!(
+            "check the network between {name} and {me}, and run `hotspare status` on {name}"
+        )])
+    })
+}
+
+fn switchover_command(group: &str) -> String {
+    if group == "default" {
+        "hotspare switchover".into()
+    } else {
+        format!("hotspare switchover {group}")
+    }
+}
+
+/// Returns the action that must precede `hotspare resume`, if a paused group has had no primary since `force --lost`.
+/// The pause ends for all groups at once, and any of that group's replicas could then overwrite the others.
+pub fn replica_choice(snapshot: &Snapshot) -> Option<String> {
+    let config = &snapshot.config;
+    if config
+        .forced
+        .as_ref()
+        .is_none_or(|forced| forced.lost.is_empty())
+    {
+        return None;
+    }
+    let is_undecided = |state: &GroupState| {
+        let name = &state.group.name;
+        let recorded = snapshot
+            .voter()
+            .and_then(|voter| Some(voter.group(name)?.record()?.epoch));
+        let epoch = recorded.max(snapshot.local_group(name).map(|here| here.epoch));
+        state.group.has_data()
+            && state.candidates.len() > 1
+            && state.primary().is_none()
+            && state.candidates.iter().any(|node| node.paused)
+            && epoch.is_none_or(|epoch| epoch <= config.epoch_floor().0)
+    };
+    let group = snapshot.groups().into_iter().find(is_undecided)?.group;
+    Some(format!(
+        "before you resume, find which of {} has the newest data of {} ({}), and only there run `{}`; this overwrites the other replicas, so back them up first",
+        group.candidates.join(" and "),
+        group.name,
+        compare_replicas(group, &group.candidates),
+        switchover_command(&group.name)
+    ))
+}
+
+fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
+    let name = &state.group.name;
+    let switchover = switchover_command(name);
+    if let Some(node) = state.with(CandidateCondition::Starting).next() {
+        let away = state
+            .with(CandidateCondition::Ready)
+            .next()
+            .map(|other| format!(", or run `{switchover} --to {}`", other.name));
+        let action = format!(
+            "if this takes too long, check `systemctl list-jobs` on {}{}",
+            node.name,
+            away.unwrap_or_default()
+        );
+        let finding = Finding::new(
+            Problem::Starting,
+            format!("{name} is starting on {}", node.name),
+        );
+        return finding
+            .on(&node.name)
+            .because([node.state.clone()])
+            .advise([action]);
+    }
+    let since = state
+        .served_ms
+        .map(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms)))
+        .unwrap_or_default();
+    let problems = state.candidates.iter().map(CandidateState::problem);
+    // If no candidate reports at all, this node may be the one that is partitioned.
+    let Some(reachable) = state
+        .candidates
+        .iter()
+        .find(|node| node.condition.is_some())
+    else {
+        return Finding::new(Problem::NoPrimary, format!("{name} has no reachable candidate{since}"))
+            .because(problems)
+            .advise([
+                advice::find_candidates(state, &state.group.candidates),
+                format!("if every candidate is gone for good, {REBUILD} and restore a backup; later writes are lost"),
+            ]);
+    };
+    let text = format!("{name} is not running{since}");
+    let data_recovery = recover_data(snapshot, state);
+    if let Some(finding) = service_failure(snapshot, state, &text) {
+        return finding.advise(data_recovery);
+    }
+    if !data_recovery.is_empty() {
+        let reason = match has_recorded_set(snapshot, state) {
+            true => format!(
+                "the latest writes are only on {}",
+                state.copies.join(" and ")
+            ),
+            false => "no reachable node has a usable replica with the latest writes".into(),
+        };
+        return Finding::new(Problem::NoCurrentData, text)
+            .because(problems.chain([reason]))
+            .advise(data_recovery);
+    }
+    let action = match state.candidates.iter().any(|node| node.paused) {
+        true => replica_choice(snapshot)
+            .or_else(|| Some(format!("run `hotspare resume` or `{switchover}`"))),
+        false => {
+            let in_sync = state
+                .candidates
+                .iter()
+                .find(|node| node.condition.is_some() && state.copies.contains(&node.name));
+            advice::repair(&snapshot.config, state.group, in_sync.unwrap_or(reachable))
+                .into_iter()
+                .next()
+        }
+    };
+    let reporting = state
+        .candidates
+        .iter()
+        .filter(|node| node.condition.is_some());
+    Finding::new(Problem::NoPrimary, text)
+        .because(reporting.map(CandidateState::problem))
+        .advise(action)
+}
+
+/// Lists the nodes on which the service has failed, and points to the latest failure.
+pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> Option<Finding> {
+    let mut failed: Vec<_> = state
+        .candidates
+        .iter()
+        .filter_map(|node| Some((&node.name, node.failed.as_ref()?)))
+        .collect();
+    failed.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.ms));
+    let (node, failure) = failed.last()?;
+    let reasons = failed.iter().map(|(node, failure)| {
+        format!(
+            "{} failed on {node} ({})",
+            legacy::failed_subject(&failure.what),
+            snapshot.clock_time(failure.ms)
+        )
+    });
+
+    let is_stopping = state.with(CandidateCondition::Stopping).next().is_some();
+    let then = match state.primary() {
+        Some(_) => "; it is restarted automatically".into(),
+        None if is_stopping => "; a failover waits until the group has stopped".into(),
+        None => format!(
+            ", then run `{} --to {node}`",
+            switchover_command(&state.group.name)
+        ),
+    };
+    let action = format!(
+        "on {node}, check `{}` and fix the cause{then}",
+        advice::log_command(&failure.what)
+    );
+    Some(
+        Finding::new(Problem::ServiceFailed, text.to_owned())
+            .on(node)
+            .because(reasons)
+            .advise([action]),
+    )
+}
+
+fn missing_candidates(state: &GroupState) -> Vec<String> {
+    state
+        .candidates
+        .iter()
+        .filter(|node| node.condition.is_none())
+        .map(|node| node.name.clone())
+        .collect()
+}
+
+/// Returns whether this node knows the in-sync set from a majority, and no member contradicts it. A single voter's
+/// record can be outdated.
+fn has_recorded_set(snapshot: &Snapshot, state: &GroupState) -> bool {
+    let mut members = state.copies.iter().filter_map(|name| state.candidate(name));
+    snapshot
+        .local_group(&state.group.name)
+        .is_some_and(|here| here.quorum && !here.copies.is_empty())
+        && !members.any(|node| node.reasons().iter().any(legacy::is_out_of_sync))
+}
+
+/// Returns the ways to recover if no in-sync replica is usable, and nothing otherwise.
+fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
+    let group = state.group;
+    let reachable = || {
+        state
+            .candidates
+            .iter()
+            .filter(|node| node.condition.is_some())
+    };
+    let (in_sync, outdated): (Vec<_>, Vec<_>) =
+        reachable().partition(|node| state.copies.contains(&node.name));
+    if !group.has_data()
+        || state.copies.is_empty()
+        || in_sync.iter().any(|node| !node.has(Cause::Replica))
+    {
+        return Vec::new();
+    }
+    let missing = missing_candidates(state);
+    if !has_recorded_set(snapshot, state) {
+        let bring_back = (!missing.is_empty()).then(|| {
+            format!(
+                "bring back {}, with all disks, which loses nothing",
+                missing.join(" and ")
+            )
+        });
+        let ask = reachable().next().map(|node| {
+            format!("if that data is gone for good: on {}, run `hotspare status` to see how to recover and which writes that loses", node.name)
+        });
+        return bring_back.into_iter().chain(ask).collect();
+    }
+    let force = force_commands(snapshot, group);
+    let missing = missing.iter().filter(|name| state.copies.contains(name));
+    let mut actions: Vec<String> = missing
+        .map(|name| format!("bring {name} back with its disk, which loses nothing"))
+        .collect();
+    actions.extend(in_sync.iter().map(|node| advice::run_doctor(&node.name)));
+    for CandidateState { name, .. } in in_sync {
+        actions.push(format!("if the data on {name} was replaced by a copy and no better replica can return: on {name}, {force}; writes newer than that copy are lost"));
+    }
+    let all_outdated: Vec<String> = group
+        .candidates
+        .iter()
+        .filter(|name| !state.copies.contains(name))
+        .cloned()
+        .collect();
+    if all_outdated.len() > 1 {
+        let (names, how) = (
+            all_outdated.join(" and "),
+            compare_replicas(group, &all_outdated),
+        );
+        actions.push(format!("if that data is gone for good, find which of {names} has the newest data ({how}), and only there {force}; the writes that it lacks are lost, so back up the other replicas first"));
+    } else if let Some(CandidateState { name, .. }) = outdated.first() {
+        let is_local = |volume: &String| {
+            *name == snapshot.me && group.volumes.iter().any(|it| it.name == *volume)
+        };
+        let local = snapshot
+            .details
+            .volumes
+            .iter()
+            .find(|status| is_local(&status.volume));
+        let age = match local.and_then(|status| status.heard_seconds) {
+            Some(seconds) => format!("last contact with a primary: {} ago", span(seconds * 1000)),
+            None => "for the time, see `hotspare events`".into(),
+        };
+        actions.push(format!("if that data is gone for good: on {name}, {force}; all writes that have not reached {name} are lost ({age})"));
+    }
+    actions
+}
+
+/// Returns the steps that promote an outdated replica. Its node may have missed changes of the configuration too, so it
+/// catches up first. That also records the revision on which `push` builds.
+fn force_commands(snapshot: &Snapshot, group: &Group) -> String {
+    let volume = group.volumes.first();
+    let target = volume.map_or(format!("--replica {}", group.name), |volume| {
+        format!("--volume {}", volume.name)
+    });
+    let force = format!("`hotspare force {target} --reason 'no usable in-sync replica'`");
+    let steps = match snapshot.can_push {
+        true => {
+            format!("run `hotspare config sync --yes`, then {force}, then `hotspare push --yes`")
+        }
+        false => format!(
+            "run {force}, then copy the added `forced` and `abandon` settings into the source of the configuration, and deploy it on every node"
+        ),
+    };
+    match snapshot.config.fence_votes() {
+        true => format!(
+            "{steps} (if both nodes run, pause the cluster and stop its groups first, and resume it last)"
+        ),
+        false => steps,
+    }
+}
+
+/// Explains how to find the newest replica. The in-sync set does not show it, because replication continues outside it.
+fn compare_replicas(group: &Group, nodes: &[String]) -> String {
+    let Some(volume) = group.volumes.first() else {
+        return "compare their positions in the replication log".into();
+    };
+    let mut text = format!(
+        "on each, `hotspare volume status {}` shows the last message from the primary; after a restart, see `hotspare events`",
+        volume.name
+    );
+    let asynchronous: Vec<String> = nodes
+        .iter()
+        .filter(|node| volume.asynchronous.nodes.contains(node))
+        .cloned()
+        .collect();
+    if !asynchronous.is_empty() {
+        text += &format!(
+            "; {} asynchronous and usually the newest",
+            are(&asynchronous)
+        );
+    }
+    text
+}

@@ -1,0 +1,96 @@
+//! Assesses what the other nodes observe of a group's addresses.
+
+use crate::group::GroupState;
+use crate::verdict::{Finding, Problem};
+use hotspare_local::reachability::AddressReachability;
+use hotspare_ui::format::span;
+
+pub fn assess(state: &GroupState) -> Vec<Finding> {
+    outage(state).into_iter().chain(warnings(state)).collect()
+}
+
+/// Reports addresses that no observer reaches.
+fn outage(state: &GroupState) -> Option<Finding> {
+    let observed = state.observations()?;
+    let (name, on) = (&state.group.name, &observed.primary);
+    let unreachable = observed
+        .addresses
+        .iter()
+        .filter(|address| address.reachable == Some(false));
+    let mut why: Vec<String> = unreachable.map(describe).collect();
+    if why.is_empty() {
+        return None;
+    }
+    let isolated = observed.isolated.contains(on);
+    why.extend(isolated.then(|| format!("{on} has lost the service network")));
+    let next = Some(if isolated {
+        format!("check the cable, switch port and VLAN of {on}")
+    } else {
+        format!("check the service network and the firewall of {on}")
+    });
+    if !isolated
+        && observed
+            .addresses
+            .iter()
+            .any(|address| address.reachable == Some(true))
+    {
+        let what = format!("{name} runs on {on}, but not all of its addresses are reachable");
+        return Some(
+            Finding::new(Problem::PartlyUnreachable, what)
+                .on(on)
+                .because(why)
+                .advise(next),
+        );
+    }
+    let duration = observed
+        .outage_ms
+        .map(|ms| format!(" (for {})", span(ms)))
+        .unwrap_or_default();
+    let what = format!("{name} is unreachable on {on}{duration}");
+    Some(
+        Finding::new(Problem::Unreachable, what)
+            .on(on)
+            .because(why)
+            .advise(next),
+    )
+}
+
+/// Returns warnings about failing checks that do not amount to an outage.
+fn warnings(state: &GroupState) -> Vec<Finding> {
+    let Some(observed) = state.observations() else {
+        return Vec::new();
+    };
+    let warning = |address: &AddressReachability| match address.reachable {
+        _ if address
+            .unreachable_from
+            .iter()
+            .all(|node| observed.isolated.contains(node)) =>
+        {
+            None
+        }
+        Some(false) => None,
+        Some(true) => Some(format!(
+            "{}, but reachable from {}",
+            describe(address),
+            address.reachable_from.join(" and ")
+        )),
+        None => Some(format!(
+            "{}; a firewall may be blocking the check",
+            describe(address)
+        )),
+    };
+    observed
+        .addresses
+        .iter()
+        .filter_map(warning)
+        .map(|text| Finding::new(Problem::Warning, text))
+        .collect()
+}
+
+fn describe(address: &AddressReachability) -> String {
+    format!(
+        "{} is unreachable from {}",
+        address.address,
+        address.unreachable_from.join(" and ")
+    )
+}

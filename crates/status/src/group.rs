@@ -1,0 +1,461 @@
+//! The state of a group, merged from the replies of the local arbiter and lease client.
+
+use super::absence::Absence;
+use super::legacy;
+use hotspare_config::{Config, Group};
+use hotspare_core::NodeId;
+use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
+use hotspare_core::takeover::{
+    CandidateFacts, ClusterFacts, Evidence, GroupFacts, Readiness, VoteEvidence,
+};
+use hotspare_local::reachability::Reachability;
+use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
+use hotspare_local::{CandidateSummary, GroupStatus, ResyncSummary, Role};
+use hotspare_ui::format::span;
+use std::collections::BTreeMap;
+
+/// Age at which a report is stale. Candidates report every second.
+const REPORT_EXPIRY_MS: u64 = 3500;
+
+/// The reported state of a candidate.
+#[derive(Clone, Debug, Default)]
+pub struct CandidateState {
+    pub name: String,
+    /// `None` if the node has not reported recently.
+    pub condition: Option<CandidateCondition>,
+    /// The node's own description of its state.
+    pub state: String,
+    /// The node's problems; `None` if it runs an older release.
+    pub reasons: Option<Vec<Reason>>,
+    pub evidence: Option<Evidence<String>>,
+    pub paused: bool,
+    pub failed: Option<UnitFailure>,
+    pub moved: Option<Takeover>,
+    pub catching_up: Option<ResyncSummary>,
+    /// The voters that the node reaches, if it has reported them.
+    pub voters: Option<Vec<String>>,
+    /// Why it does not report, if it is up.
+    pub absence: Option<Absence>,
+    /// Its condition has arrived, but not its reasons.
+    pub lacks_report: bool,
+}
+
+/// The state of a group with services, as seen from this node.
+#[derive(Clone, Debug)]
+pub struct GroupState<'a> {
+    pub group: &'a Group,
+    pub candidates: Vec<CandidateState>,
+    /// Time since the group was last fully up on any node.
+    pub served_ms: Option<u64>,
+    pub copies: Vec<String>,
+    pub cut_off: Option<QuorumLoss>,
+    pub reachability: Option<Reachability>,
+    /// The voters that are up, but do not answer.
+    pub absent_voters: BTreeMap<String, Absence>,
+}
+
+/// Why this node has no quorum.
+#[derive(Clone, Debug)]
+pub struct QuorumLoss {
+    pub reachable_voters: Vec<String>,
+    /// Whether this node's voter list is rejected, and is evidently the wrong one.
+    pub rejected: bool,
+}
+
+impl<'a> GroupState<'a> {
+    /// Merges the arbiter's and the lease client's view. Returns `None` if neither knows the group.
+    pub fn merge(
+        group: &'a Group,
+        me: &str,
+        voter: Option<&VoterGroup>,
+        here: Option<&GroupStatus>,
+    ) -> Option<Self> {
+        if here.is_none() && voter.is_none() {
+            return None;
+        }
+        let reports = voter.map_or(&[][..], |voter| &voter.reports);
+        let record = voter.and_then(VoterGroup::record);
+        let candidate =
+            |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
+                (Some(report), _) if is_current(report, reports) => {
+                    from_report(report.clone(), me, here)
+                }
+                (Some(_), Some(here)) if name == me => from_lease_client(name, me, here),
+                (Some(_), _) => CandidateState {
+                    name: name.clone(),
+                    ..CandidateState::default()
+                },
+                // This node is not a voter, or the candidate has not reported since the arbiter started.
+                (None, Some(here)) => from_lease_client(name, me, here),
+                (None, None) => {
+                    let holds = record.is_some_and(|record| record.holder.as_ref() == Some(name));
+                    let condition = holds.then_some(CandidateCondition::Primary);
+                    CandidateState {
+                        name: name.clone(),
+                        condition,
+                        ..CandidateState::default()
+                    }
+                }
+            };
+        // The lease client hears a majority, whereas the local voter may have missed a change while it was off.
+        let of_majority = here.filter(|here| here.quorum).map(|here| &here.copies);
+        let copies = [
+            of_majority,
+            record.map(|record| &record.copies),
+            here.map(|here| &here.copies),
+        ];
+        let mut candidates: Vec<CandidateState> = group.candidates.iter().map(candidate).collect();
+        discount_failed_voters(&mut candidates);
+        Some(GroupState {
+            absent_voters: BTreeMap::new(),
+            group,
+            candidates,
+            reachability: here
+                .and_then(|here| here.reachability.clone())
+                .or_else(|| voter?.reachability.clone()),
+            served_ms: voter.and_then(|voter| voter.served_ms),
+            copies: copies
+                .into_iter()
+                .flatten()
+                .find(|copies| !copies.is_empty())
+                .cloned()
+                .unwrap_or_default(),
+            cut_off: here.filter(|here| !here.quorum).map(|here| QuorumLoss {
+                reachable_voters: voters_of(here),
+                rejected: has_wrong_voter_list(here, me),
+            }),
+        })
+    }
+
+    pub fn with(&self, condition: CandidateCondition) -> impl Iterator<Item = &CandidateState> {
+        self.candidates
+            .iter()
+            .filter(move |candidate| candidate.condition == Some(condition))
+    }
+
+    pub fn primary(&self) -> Option<&CandidateState> {
+        self.with(CandidateCondition::Primary)
+            .chain(self.with(CandidateCondition::Incomplete))
+            .next()
+    }
+
+    /// Returns the reachable voters according to the primary, or else to any reporting candidate.
+    pub fn answering(&self) -> Option<&Vec<String>> {
+        let reporting = self.primary().into_iter().chain(
+            self.candidates
+                .iter()
+                .filter(|candidate| candidate.condition.is_some()),
+        );
+        reporting
+            .filter_map(|candidate| candidate.voters.as_ref())
+            .next()
+    }
+
+    pub fn lacks_vote(&self, voter: &String) -> bool {
+        let answering = self
+            .cut_off
+            .as_ref()
+            .map(|loss| &loss.reachable_voters)
+            .or(self.answering());
+        answering.is_some_and(|all| !all.contains(voter))
+    }
+
+    pub fn candidate(&self, name: &str) -> Option<&CandidateState> {
+        self.candidates
+            .iter()
+            .find(|candidate| candidate.name == name)
+    }
+
+    /// Names the group and its primary, as part of a headline.
+    pub fn runs_on(&self) -> String {
+        format!(
+            "{} runs on {}",
+            self.group.name,
+            self.primary().map_or("no node", |primary| &primary.name)
+        )
+    }
+
+    /// Returns what other nodes observe of the addresses, if that refers to the current primary.
+    pub fn observations(&self) -> Option<&Reachability> {
+        let primary = self.primary()?;
+        self.reachability
+            .as_ref()
+            .filter(|observed| observed.primary == primary.name)
+    }
+
+    fn facts(&self) -> GroupFacts {
+        let holder = self
+            .primary()
+            .or_else(|| self.with(CandidateCondition::Starting).next());
+        let candidates = self.candidates.iter().map(|candidate| CandidateFacts {
+            node: NodeId::from_name(&candidate.name),
+            readiness: candidate.readiness(),
+            evidence: candidate
+                .evidence()
+                .map_nodes(|name| NodeId::from_name(name)),
+        });
+        GroupFacts {
+            is_pinned: holder.is_some_and(|holder| holder.has(Cause::Pinned)),
+            has_promise: self.has_promise(),
+            ..self.group.facts(
+                holder.map(|holder| holder.name.as_str()),
+                candidates.collect(),
+            )
+        }
+    }
+
+    /// Returns whether a candidate has promised not to take over without the vote of a pinned primary.
+    pub fn has_promise(&self) -> bool {
+        self.candidates
+            .iter()
+            .any(|node| node.has(Cause::Promised) || node.has(Cause::Pinned))
+    }
+}
+
+/// Returns the input of a forecast.
+pub fn facts(config: &Config, groups: &[GroupState]) -> ClusterFacts {
+    config.facts(groups.iter().map(GroupState::facts).collect())
+}
+
+impl CandidateState {
+    /// Treats missing reasons as a fault, for a node whose release reports them together with its evidence.
+    pub fn require_reasons(&mut self) {
+        if matches!(
+            self.condition,
+            Some(CandidateCondition::Ready | CandidateCondition::Primary)
+        ) {
+            self.lacks_report = self.reasons.is_none();
+            self.reasons.get_or_insert_with(|| {
+                vec![Reason::new(
+                    Cause::Other,
+                    "its full report has not arrived yet",
+                )]
+            });
+        }
+    }
+
+    /// Describes why the node is not a healthy standby.
+    pub fn problem(&self) -> String {
+        match (&self.failed, self.condition) {
+            (Some(failed), _) => format!(
+                "{} failed on {}",
+                legacy::failed_subject(&failed.what),
+                self.name
+            ),
+            (None, None) => self.absence.as_ref().map_or_else(
+                || format!("{} is unreachable", self.name),
+                |it| it.reason.clone(),
+            ),
+            (None, Some(condition))
+                if condition != CandidateCondition::Stopping && !self.faults().is_empty() =>
+            {
+                format!("{}: {}", self.name, describe(&self.faults()))
+            }
+            (None, Some(_)) => format!("{}: {}", self.name, self.state),
+        }
+    }
+
+    /// Returns the node's problems, whichever release it runs.
+    pub fn reasons(&self) -> Vec<Reason> {
+        self.reasons
+            .clone()
+            .unwrap_or_else(|| legacy::reasons(self.condition, &self.state))
+    }
+
+    /// Returns the reasons that are more than advice.
+    pub fn faults(&self) -> Vec<Reason> {
+        self.reasons()
+            .into_iter()
+            .filter(|reason| !reason.is_advisory())
+            .collect()
+    }
+
+    /// Returns the node's evidence for a takeover, whichever release it runs.
+    pub fn evidence(&self) -> Evidence<String> {
+        self.evidence
+            .clone()
+            .unwrap_or_else(|| legacy::evidence(self.voters.as_deref().unwrap_or_default()))
+    }
+
+    /// Returns the voters that answer this node, but do not renew its lease, or do so too late.
+    pub fn voters_not_renewing(&self) -> Vec<String> {
+        let votes = self.evidence().votes.into_iter();
+        let useless = votes.filter(|(_, vote)| {
+            matches!(
+                vote,
+                VoteEvidence::NotRenewing { .. } | VoteEvidence::Distant { .. }
+            )
+        });
+        useless.map(|(voter, _)| voter).collect()
+    }
+
+    pub fn readiness(&self) -> Readiness {
+        match self.condition {
+            Some(CandidateCondition::Ready) => Readiness::of(true, &self.reasons()),
+            Some(CandidateCondition::Unready) => Readiness::of(false, &self.reasons()),
+            _ => Readiness::Ineligible,
+        }
+    }
+
+    pub fn has(&self, cause: Cause) -> bool {
+        self.reasons().iter().any(|reason| reason.cause == cause)
+    }
+
+    /// Returns the node's entry in the node table.
+    pub fn cell(&self) -> String {
+        match (&self.failed, self.condition) {
+            (Some(failed), Some(CandidateCondition::Unready)) => {
+                format!("failed; retry in {}", span(failed.retry_ms))
+            }
+            _ => self.role().into(),
+        }
+    }
+
+    pub fn role(&self) -> &'static str {
+        match self.condition {
+            Some(CandidateCondition::Unready) => "not ready",
+            Some(CandidateCondition::Ready) => "standby",
+            Some(CandidateCondition::Primary) => "primary",
+            Some(CandidateCondition::Incomplete) => "primary (partial)",
+            None if self.absence.is_some() => "no report",
+            condition => condition.map_or("unreachable", CandidateCondition::as_str),
+        }
+    }
+}
+
+/// Just after a failover, the new primary still counts the voter of the failed node as one that withholds its vote.
+fn discount_failed_voters(candidates: &mut [CandidateState]) {
+    let missing: Vec<String> = candidates
+        .iter()
+        .filter(|it| it.condition.is_none())
+        .map(|it| it.name.clone())
+        .collect();
+    for node in candidates {
+        let evidence = node.evidence();
+        let has_failed = |voter: &String| {
+            missing.contains(voter)
+                && evidence.vote(voter) == VoteEvidence::NotRenewing { refuses: false }
+        };
+        node.voters
+            .iter_mut()
+            .for_each(|voters| voters.retain(|voter| !has_failed(voter)));
+    }
+}
+
+/// Returns whether `report` is recent, and not that of a primary whose successor has reported since.
+fn is_current(report: &ReportedCandidate, all: &[ReportedCandidate]) -> bool {
+    let is_primary = |report: &ReportedCandidate| {
+        matches!(
+            report.condition,
+            CandidateCondition::Primary | CandidateCondition::Incomplete
+        )
+    };
+    let is_superseded = is_primary(report)
+        && all
+            .iter()
+            .any(|other| is_primary(other) && other.heard_ms < report.heard_ms);
+    report.heard_ms < REPORT_EXPIRY_MS && !is_superseded
+}
+
+/// Returns whether a node holds the lease, although its last message is so old that it must have renewed it since.
+pub fn is_unheard_holder(node: &CandidateSummary, here: &GroupStatus) -> bool {
+    node.holder && node.silent_ms.is_none_or(|ms| ms > here.lease_ms * 3 / 2)
+}
+
+/// Returns whether this node's own voter rejects its list or, without one, no voter accepts it. A refusal by another
+/// voter does not show which side has missed a change.
+fn has_wrong_voter_list(here: &GroupStatus, me: &str) -> bool {
+    match here.voters.iter().find(|voter| voter.name == me) {
+        Some(own) => own.refuses,
+        None => here.voters.iter().any(|voter| voter.refuses) && voters_of(here).is_empty(),
+    }
+}
+
+fn voters_of(here: &GroupStatus) -> Vec<String> {
+    here.voters
+        .iter()
+        .filter(|voter| voter.answering && !voter.refuses)
+        .map(|voter| voter.name.clone())
+        .collect()
+}
+
+fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) -> CandidateState {
+    let line = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node));
+    let direct = line.and_then(|line| line.evidence.clone());
+    // A node sends its reasons at once, but its condition at intervals, which a shutdown cuts short.
+    let has_left = report.condition == CandidateCondition::Ready
+        && report
+            .reasons
+            .iter()
+            .flatten()
+            .any(|reason| matches!(reason.cause, Cause::Out | Cause::NotStandby));
+    CandidateState {
+        evidence: if report.node == me {
+            direct.or(report.evidence)
+        } else {
+            report.evidence.or(direct)
+        },
+        name: report.node,
+        condition: Some(if has_left {
+            CandidateCondition::Unready
+        } else {
+            report.condition
+        }),
+        state: report.state,
+        reasons: report.reasons.or_else(|| line?.reasons.clone()),
+        paused: report.paused,
+        failed: report.failed,
+        moved: report.moved,
+        catching_up: report.catching_up,
+        voters: Some(report.voters),
+        ..CandidateState::default()
+    }
+}
+
+/// Derives a candidate's state from the local lease client, for when the arbiter has no report.
+fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState {
+    let line = here.candidates.iter().find(|line| line.name == name);
+    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
+    let condition = match line {
+        Some(_) if name == me && here.role == Role::Starting => Some(CandidateCondition::Starting),
+        Some(_) if name == me && here.role == Role::Stopping => Some(CandidateCondition::Stopping),
+        Some(line)
+            if line.holder
+                && line
+                    .reasons
+                    .iter()
+                    .flatten()
+                    .any(|reason| reason.cause == Cause::UnitStopped) =>
+        {
+            Some(CandidateCondition::Incomplete)
+        }
+        Some(line) if line.holder && line.serving == Some(false) => {
+            Some(if here.stopping.is_some() {
+                CandidateCondition::Stopping
+            } else {
+                CandidateCondition::Starting
+            })
+        }
+        Some(line) if name != me && line.serving.is_none() && is_unheard_holder(line, here) => None,
+        Some(line) if line.holder => Some(CandidateCondition::Primary),
+        Some(line) if line.ready => Some(CandidateCondition::Ready),
+        Some(line) if name != me && silent(line.silent_ms) => None,
+        Some(_) => Some(CandidateCondition::Unready),
+        None => None,
+    };
+    let state = if name == me {
+        here.state.clone()
+    } else {
+        String::new()
+    };
+    CandidateState {
+        name: name.into(),
+        condition,
+        state,
+        reasons: line.and_then(|line| line.reasons.clone()),
+        evidence: line.and_then(|line| line.evidence.clone()),
+        voters: Some(voters_of(here)),
+        paused: here.paused,
+        ..CandidateState::default()
+    }
+}

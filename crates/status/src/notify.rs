@@ -1,0 +1,398 @@
+//! `hotspare notify`: run the user's hook when a group changes primary, goes down, degrades or recovers.
+//!
+//! It runs on every node. For each group, the first reachable node in the configuration sends the notification, except
+//! that a node reports its local faults itself. A recovery is sent by the node that sent the alert, because a node that
+//! was down has not seen the problem.
+
+mod queue;
+
+use crate::assessment::assess;
+use crate::group::GroupState;
+use crate::snapshot::Snapshot;
+use crate::verdict::{Assessment, Finding, Grade};
+use hotspare_config::Config;
+use hotspare_core::Timestamp;
+use hotspare_daemon::{Exit, Failure, atomic_file, clock};
+use hotspare_node::hook::{Hook, Notification};
+use hotspare_ui::args::Notify;
+use queue::Queue;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a grade must persist. The brief outage of a failover does not need its own notification.
+const DEBOUNCE: Duration = Duration::from_secs(10);
+/// If no grade persists for this long, the worst one is announced.
+const FLAPPING: Duration = Duration::from_secs(60);
+
+/// A change that is worth a notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Transition {
+    event: &'static str,
+    from: String,
+}
+
+/// The last notified state of a group, and the grade that is currently observed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct GroupWatch {
+    grade: Grade,
+    primary: String,
+    observed: Option<(Grade, Timestamp)>,
+    /// The worst grade since one last persisted, and the beginning of that period.
+    unsettled: Option<(Grade, Timestamp)>,
+    /// Whether this node sent the open alert.
+    alert_sent: bool,
+}
+
+impl Default for GroupWatch {
+    fn default() -> GroupWatch {
+        GroupWatch {
+            grade: Grade::Protected,
+            primary: String::new(),
+            observed: None,
+            unsettled: None,
+            alert_sent: false,
+        }
+    }
+}
+
+impl GroupWatch {
+    fn poll(&mut self, now: Timestamp, grade: Grade, primary: Option<&str>) -> Vec<Transition> {
+        let mut transitions = Vec::new();
+        if let Some(primary) = primary.filter(|primary| *primary != self.primary) {
+            let from = std::mem::replace(&mut self.primary, primary.to_owned());
+            transitions.extend((!from.is_empty()).then_some(Transition {
+                event: "moved",
+                from,
+            }));
+        }
+        let since = self
+            .observed
+            .filter(|(candidate, _)| *candidate == grade)
+            .map_or(now, |(_, since)| since);
+        self.observed = Some((grade, since));
+        let is_settled = now.longest_since(since) >= DEBOUNCE;
+        let (worst, began) = self
+            .unsettled
+            .map_or((grade, now), |(worst, began)| (worst.max(grade), began));
+        self.unsettled = (!is_settled).then_some((worst, began));
+        let grade = if is_settled { grade } else { worst };
+        if grade != self.grade && (is_settled || now.longest_since(began) >= FLAPPING) {
+            self.grade = grade;
+            let event = event_for(grade);
+            transitions.push(Transition {
+                event,
+                from: String::new(),
+            });
+        }
+        transitions
+    }
+
+    /// Returns whether this node sends `event`, given whether it is the elected sender.
+    fn sends(&mut self, event: &str, elected: bool) -> bool {
+        match event {
+            "back" => std::mem::take(&mut self.alert_sent),
+            "moved" => elected,
+            _ => {
+                self.alert_sent = elected;
+                elected
+            }
+        }
+    }
+
+    /// Serialises the state. It survives a restart but not a reboot, during which other nodes notify.
+    fn serialize(&self) -> String {
+        format!(
+            "{} {} {}",
+            self.grade as u8,
+            u8::from(self.alert_sent),
+            self.primary
+        )
+    }
+
+    fn parse(line: &str) -> GroupWatch {
+        let mut words = line.split(' ');
+        let (grade, alert_sent) = (words.next().unwrap_or_default(), words.next() == Some("1"));
+        let primary = words.next().unwrap_or_default();
+        let grade = match grade {
+            "1" => Grade::Unprotected,
+            "2" => Grade::Down,
+            _ => Grade::Protected,
+        };
+        GroupWatch {
+            grade,
+            primary: primary.into(),
+            observed: None,
+            unsettled: None,
+            alert_sent,
+        }
+    }
+}
+
+/// Returns the event that announces a new grade.
+pub fn event_for(grade: Grade) -> &'static str {
+    match grade {
+        Grade::Protected => "back",
+        Grade::Unprotected => "degraded",
+        Grade::Down => "down",
+    }
+}
+
+/// Watches all groups until stopped, or sends one test notification.
+pub fn notify(args: &Notify) -> Result<Exit, Failure> {
+    let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
+    hook.validate()?;
+    if args.test {
+        let cluster = Snapshot::collect()?.config.cluster;
+        let notification = Notification {
+            event: "test".into(),
+            cluster,
+            text: "this is a test of hotspare notify".into(),
+            ..Notification::default()
+        };
+        return hook
+            .run(&notification)
+            .map(|()| Exit::Done)
+            .map_err(|why| Failure::new(Exit::No, why));
+    }
+    let mut groups: BTreeMap<String, GroupWatch> = BTreeMap::new();
+    let mut queue = Queue::open(hook.state_directory().join(".pending"));
+    loop {
+        // Skip this round if the daemons are restarting.
+        if let Ok(snapshot) = Snapshot::collect() {
+            poll(&snapshot, hook, &args.on, &mut groups, &mut queue);
+        }
+        queue.deliver(Duration::from_nanos(clock::now().boot), |notification| {
+            hook.run(notification)
+        });
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// The current state of something that notifications are sent about.
+pub struct Subject {
+    /// Empty for this node in a cluster that has only locks.
+    group: String,
+    pub grade: Grade,
+    primary: Option<String>,
+    text: String,
+    /// Whether this node sends the alerts.
+    pub is_sender: bool,
+}
+
+/// Returns the groups, or this node if no group has a service.
+pub fn subjects(snapshot: &Snapshot) -> Vec<Subject> {
+    let Snapshot { config, me, .. } = snapshot;
+    let verdict = assess(snapshot);
+    // A node that knows none of the services leaves them to the others.
+    if verdict.groups.is_empty() && verdict.unknown().is_none() {
+        let faults: Vec<String> = verdict.ungrouped_faults().map(Finding::note).collect();
+        let text = match faults.is_empty() {
+            true => format!("OK {me} has no problem"),
+            false => format!(
+                "DEGRADED {me} has a problem\nreason: {}",
+                faults.join("\nreason: ")
+            ),
+        };
+        return vec![Subject {
+            group: String::new(),
+            grade: verdict.grade(),
+            primary: None,
+            text,
+            is_sender: true,
+        }];
+    }
+    let subject = |group: &Assessment| Subject {
+        group: group.name().into(),
+        grade: group.grade(),
+        primary: group.state.primary().map(|primary| primary.name.clone()),
+        text: group.text(),
+        is_sender: group.has_only_local_faults()
+            || elected_sender(config, me, &group.state) == Some(me.as_str()),
+    };
+    verdict.groups.iter().map(subject).collect()
+}
+
+/// Checks every group once. `on` lists the events to send, or is empty for all.
+fn poll(
+    snapshot: &Snapshot,
+    hook: Hook,
+    on: &[String],
+    groups: &mut BTreeMap<String, GroupWatch>,
+    queue: &mut Queue,
+) {
+    for Subject {
+        group,
+        grade,
+        primary,
+        text,
+        is_sender,
+    } in subjects(snapshot)
+    {
+        let path = hook
+            .state_directory()
+            .join(if group.is_empty() { ".node" } else { &group });
+        let primary = primary.as_deref();
+        let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
+        let watched = groups.entry(group.clone()).or_insert_with(recall);
+        let before = watched.serialize();
+        for Transition { event, from } in watched.poll(clock::now(), grade, primary) {
+            // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
+            let sends = if event == "moved" {
+                primary == Some(snapshot.me.as_str())
+            } else {
+                is_sender
+            };
+            if watched.sends(event, sends)
+                && (on.is_empty() || on.iter().any(|wanted| wanted == event))
+            {
+                let notification = Notification {
+                    event: event.into(),
+                    cluster: snapshot.config.cluster.clone(),
+                    group: group.clone(),
+                    node: primary.unwrap_or_default().into(),
+                    from,
+                    text: text.clone(),
+                };
+                queue.push(Duration::from_nanos(clock::now().boot), notification);
+            }
+        }
+        if watched.serialize() != before
+            && let Err(error) = atomic_file::write(&path, watched.serialize().as_bytes(), 0o644)
+        {
+            eprintln!(
+                "cannot write {}: {error}; a restart may repeat a notification",
+                path.display()
+            );
+        }
+    }
+}
+
+/// Returns the group's first reachable candidate, or else the first reachable voter. Other nodes do not know the group.
+fn elected_sender<'a>(config: &'a Config, me: &str, group: &GroupState) -> Option<&'a str> {
+    let reports = |name: &str| {
+        group
+            .candidate(name)
+            .is_some_and(|candidate| candidate.condition.is_some())
+    };
+    let votes = |name: &str| {
+        group
+            .candidates
+            .iter()
+            .flat_map(|it| &it.voters)
+            .flatten()
+            .any(|voter| voter == name)
+    };
+    let names = || config.nodes.iter().map(|node| node.name.as_str());
+    names()
+        .find(|name| reports(name))
+        .or_else(|| names().find(|name| *name == me || votes(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::CandidateState;
+    use hotspare_wire::CandidateCondition;
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn takeovers_are_immediate_and_grades_are_debounced() {
+        let mut watched = GroupWatch::default();
+        let mut poll = |second, grade, primary| {
+            let transitions = watched.poll(at(second), grade, primary);
+            transitions
+                .iter()
+                .map(|transitions| format!("{} {}", transitions.event, transitions.from))
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
+        assert_eq!(
+            poll(0, Grade::Protected, Some("alpha")),
+            "",
+            "nothing was known before"
+        );
+        assert_eq!(poll(1, Grade::Down, None), "");
+        assert_eq!(poll(3, Grade::Unprotected, Some("beta")), "moved alpha");
+        assert_eq!(poll(12, Grade::Unprotected, Some("beta")), "");
+        assert_eq!(poll(13, Grade::Unprotected, Some("beta")), "degraded ");
+        assert_eq!(poll(40, Grade::Unprotected, Some("beta")), "");
+        assert_eq!(poll(41, Grade::Down, None), "");
+        assert_eq!(poll(51, Grade::Down, None), "down ");
+        assert_eq!(
+            poll(52, Grade::Protected, Some("beta")),
+            "",
+            "it has not moved"
+        );
+        assert_eq!(poll(62, Grade::Protected, Some("beta")), "back ");
+        assert_eq!(
+            GroupWatch::parse(&watched.serialize()).serialize(),
+            "0 0 beta"
+        );
+        assert!(!watched.sends("back", true), "another node sent the alert");
+        assert!(
+            watched.sends("down", true)
+                && watched.sends("back", false)
+                && !watched.sends("back", true)
+        );
+    }
+
+    #[test]
+    fn a_flapping_group_is_announced_once_with_its_worst_grade() {
+        let mut watched = GroupWatch::default();
+        let events = (0..200).filter_map(|second| {
+            let grade = if second < 150 && second % 6 == 5 {
+                Grade::Down
+            } else {
+                Grade::Protected
+            };
+            Some((second, watched.poll(at(second), grade, None).pop()?.event))
+        });
+        assert_eq!(events.collect::<Vec<_>>(), [(60, "down"), (160, "back")]);
+    }
+
+    #[test]
+    fn all_nodes_elect_the_same_sender() {
+        let config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
+        let sends = |me: &str, alpha, beta| {
+            let candidate = |name: &str, condition| CandidateState {
+                name: name.into(),
+                condition,
+                ..CandidateState::default()
+            };
+            let candidate = vec![candidate("alpha", alpha), candidate("beta", beta)];
+            let facts = GroupState {
+                absent_voters: Default::default(),
+                group: &config.groups[0],
+                candidates: candidate,
+                served_ms: None,
+                copies: Vec::new(),
+                cut_off: None,
+                reachability: None,
+            };
+            elected_sender(&config, me, &facts).map(str::to_owned)
+        };
+        for me in ["alpha", "beta", "witness"] {
+            assert_eq!(
+                sends(
+                    me,
+                    Some(CandidateCondition::Primary),
+                    Some(CandidateCondition::Ready)
+                )
+                .as_deref(),
+                Some("alpha")
+            );
+        }
+        assert_eq!(
+            sends("witness", None, Some(CandidateCondition::Primary)).as_deref(),
+            Some("beta")
+        );
+        assert_eq!(sends("witness", None, None).as_deref(), Some("witness"));
+    }
+}

@@ -1,0 +1,575 @@
+//! Reconstructs a failover or switchover from the journals of all nodes.
+
+pub mod page;
+
+use crate::legacy;
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure, message_id as id};
+use hotspare_local::moves::{self, FILE, FailoverRecord};
+use hotspare_node::{journal, node};
+use hotspare_remote::{NodeReply, NodeRequest};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::process::Command;
+
+/// systemd's message IDs for unit state changes.
+const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
+const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
+const FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
+/// Maximum number of records read from each node.
+const RECORDS: &str = "5000";
+/// The first event of a failover that the old primary did not log. Earlier Cockpit pages match on this text.
+const LAST_SEEN: &str = "last sign of life";
+/// How far from the lease grant to search for related records.
+const SEARCH_WINDOW_US: u64 = 600_000_000;
+/// An observation that precedes a logged stop by less than this describes that stop.
+const OBSERVATION_SLACK_US: u64 = 100_000;
+const FIELDS: &str = "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON,\
+    HOTSPARE_SILENT_USEC,HOTSPARE_OUTAGE_USEC";
+
+/// The relevant fields of a journal record.
+#[derive(Clone, Debug, Deserialize)]
+struct Record {
+    #[serde(rename = "__REALTIME_TIMESTAMP", deserialize_with = "number")]
+    at: u64,
+    #[serde(rename = "MESSAGE_ID", default)]
+    id: String,
+    #[serde(rename = "MESSAGE", default)]
+    text: String,
+    #[serde(rename = "UNIT", default)]
+    unit: String,
+    #[serde(rename = "HOTSPARE_GROUP", default)]
+    group: String,
+    #[serde(rename = "HOTSPARE_EPOCH", default)]
+    epoch: String,
+    #[serde(rename = "HOTSPARE_NODE", default)]
+    holder: String,
+    #[serde(rename = "HOTSPARE_PEER", default)]
+    peer: String,
+    #[serde(rename = "HOTSPARE_REASON", default)]
+    reason: String,
+    #[serde(rename = "HOTSPARE_SILENT_USEC", default)]
+    silent_us: String,
+    #[serde(rename = "HOTSPARE_OUTAGE_USEC", default)]
+    outage_us: String,
+    /// The node whose journal contains the record.
+    #[serde(skip)]
+    node: String,
+}
+
+fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    String::deserialize(from)?
+        .parse()
+        .map_err(serde::de::Error::custom)
+}
+
+/// An event, timed in milliseconds since the start of the outage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TimelineEvent {
+    pub ms: i64,
+    pub node: String,
+    pub what: String,
+}
+
+/// One failover or switchover of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Timeline {
+    pub cluster: String,
+    pub group: String,
+    pub epoch: u64,
+    /// The previous primary, or empty if it is unknown.
+    pub from: String,
+    pub to: String,
+    /// Start of the outage, in milliseconds since the Unix epoch.
+    pub began_ms: u64,
+    /// Whether the start of the outage was inferred from the last contact with the old primary.
+    pub estimated: bool,
+    /// Whether the start of the outage comes from the reachability checks.
+    pub observed: bool,
+    /// Time until the new primary acquired the lease. `out_ms` is the time until the group was fully up.
+    pub granted_ms: u64,
+    pub out_ms: Option<u64>,
+    /// Time until the first response to a client, if there was one within a minute.
+    pub answered_ms: Option<u64>,
+    #[serde(rename = "moments")]
+    pub timeline_events: Vec<TimelineEvent>,
+    /// Nodes whose journal could not be read.
+    pub away: Vec<String>,
+}
+
+/// Returns hotspare's local journal records, and systemd's records about `units`, as JSON lines.
+pub fn journal(units: &[String]) -> Result<String, Failure> {
+    let mut command = Command::new("journalctl");
+    command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
+    command
+        .arg(format!("--output-fields={FIELDS}"))
+        .args(journal::all_matches());
+    for unit in units {
+        command
+            .args(["+", "_PID=1"])
+            .args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
+        command.arg(format!("UNIT={unit}"));
+    }
+    let done = command
+        .output()
+        .map_err(Exit::Unavailable.context("cannot run journalctl"))?;
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+pub fn local_history(group: &str) -> Result<Vec<FailoverRecord>, Failure> {
+    let all =
+        moves::read(Path::new(FILE)).map_err(Exit::IoErr.context(format!("cannot read {FILE}")))?;
+    Ok(all.into_iter().filter(|one| one.group == group).collect())
+}
+
+/// Returns the active configuration and the named group.
+pub fn find(group: &str) -> Result<(Config, Group), Failure> {
+    let config = node::config()
+        .ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
+    let Some(of) = config.group(group).cloned() else {
+        let known: Vec<_> = config
+            .groups
+            .iter()
+            .map(|group| group.name.as_str())
+            .collect();
+        let why = format!(
+            "unknown group \"{group}\" (configured groups: {})",
+            known.join(", ")
+        );
+        return Err(Failure::new(Exit::Usage, why));
+    };
+    Ok((config, of))
+}
+
+/// Formats milliseconds since the Unix epoch in the local time zone.
+pub fn date(ms: u64) -> String {
+    let at = i64::try_from(ms)
+        .ok()
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    at.map(|at| {
+        at.to_zoned(jiff::tz::TimeZone::system())
+            .strftime("%Y-%m-%d %H:%M:%S")
+            .to_string()
+    })
+    .unwrap_or_default()
+}
+
+/// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
+pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timeline> {
+    let (mut records, mut away) = (Vec::new(), Vec::new());
+    for node in &config.nodes {
+        match hotspare_remote::call(
+            &node.name,
+            &NodeRequest::Journal {
+                units: relevant_units(of),
+            },
+        ) {
+            Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
+            Ok(_) => away.push(node.name.clone()),
+            Err(error) => {
+                eprintln!(
+                    "hotspare: cannot read the journal of {}: {}",
+                    node.name, error.reason
+                );
+                away.push(node.name.clone());
+            }
+        }
+    }
+    records.sort_by_key(|record| record.at);
+    let timeline = build(config, of, epoch, &records)?;
+    Some(Timeline { away, ..timeline })
+}
+
+fn read(text: &str, node: &str) -> Vec<Record> {
+    let records = text
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Record>(line).ok());
+    records
+        .map(|record| Record {
+            node: node.to_owned(),
+            ..record
+        })
+        .collect()
+}
+
+/// Builds a timeline from records that are sorted by time.
+fn build(
+    config: &Config,
+    group: &Group,
+    epoch: Option<u64>,
+    records: &[Record],
+) -> Option<Timeline> {
+    let own = || records.iter().filter(|record| record.group == group.name);
+    let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
+    let wanted =
+        |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
+    let granted = own()
+        .filter(|record| record.id == id::ACQUIRED)
+        .rfind(wanted)?;
+    let epoch = number(granted);
+    let names = |record: &&Record| {
+        let of_ours = group.candidates.contains(&record.holder) && number(record) != epoch;
+        of_ours
+            && record.at <= granted.at
+            && [id::ACQUIRED, id::ARBITER_REGISTER].contains(&record.id.as_str())
+    };
+    let from = own()
+        .rfind(names)
+        .map(|record| record.holder.clone())
+        .unwrap_or_default();
+    let up = own().find(|record| {
+        record.id == id::ROLE_UP && number(record) == epoch && record.at >= granted.at
+    });
+    let next = own()
+        .find(|record| record.id == id::ACQUIRED && record.at > granted.at)
+        .map_or(u64::MAX, |next| next.at);
+    let answered = own().find(|record| {
+        record.id == id::ADDRESS_FIRST_RESPONSE
+            && record.node == granted.node
+            && (granted.at..next).contains(&record.at)
+    });
+    let restored = own().find(|record| {
+        record.id == id::SERVICE_RESTORED
+            && record.node == granted.node
+            && number(record) == epoch
+            && !record.peer.is_empty()
+            && record.at >= granted.at
+    });
+    let last_served =
+        restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
+    let (logged_at, logged) = outage_start(group, records, granted, &from);
+    // A stop that the old primary logged is exact, unless clients had lost the service before it.
+    let observed =
+        last_served.filter(|at| logged.is_none() || at + OBSERVATION_SLACK_US < logged_at);
+    let began = observed.unwrap_or(logged_at).min(granted.at);
+    let first = match (logged, observed) {
+        (Some(record), None) => describe(record, &group.name),
+        (Some(_), Some(_)) => "last seen serving clients".into(),
+        (None, _) if began == granted.at => "no records of the previous primary".into(),
+        (None, _) => LAST_SEEN.into(),
+    };
+    let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
+    let ms = |at: u64| {
+        i64::try_from(at)
+            .unwrap_or(i64::MAX)
+            .saturating_sub(i64::try_from(began).unwrap_or(i64::MAX))
+            / 1000
+    };
+    let mut timeline_events = vec![TimelineEvent {
+        ms: 0,
+        node: from.clone(),
+        what: first,
+    }];
+    let entries = records
+        .iter()
+        .filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
+    let entries = entries.chain(answered.filter(|record| record.at > end));
+    timeline_events.extend(entries.map(|record| TimelineEvent {
+        ms: ms(record.at),
+        node: record.node.clone(),
+        what: describe(record, &group.name),
+    }));
+    timeline_events.dedup_by(|next, before| next.what == before.what && next.node == before.node);
+    let since = |at: u64| at.saturating_sub(began) / 1000;
+    Some(Timeline {
+        cluster: config.cluster.clone(),
+        group: group.name.clone(),
+        epoch,
+        from,
+        to: granted.node.clone(),
+        began_ms: began / 1000,
+        estimated: logged.is_none() && observed.is_none() && began < granted.at,
+        observed: observed.is_some(),
+        granted_ms: since(granted.at),
+        out_ms: up.map(|up| since(up.at)),
+        answered_ms: answered.map(|record| since(record.at)),
+        timeline_events,
+        away: Vec::new(),
+    })
+}
+
+/// Returns the record with which the old primary stopped and its time, or else only when it was last seen.
+fn outage_start<'a>(
+    group: &Group,
+    records: &'a [Record],
+    granted: &Record,
+    from: &str,
+) -> (u64, Option<&'a Record>) {
+    let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
+    let before = || {
+        records
+            .iter()
+            .filter(near)
+            .filter(|record| record.at <= granted.at && record.node == from)
+    };
+    let ends = [
+        id::SWITCHOVER_STARTED,
+        id::LOST,
+        id::GATE_BEGIN_STOP,
+        id::RELEASED,
+    ];
+    // A gate that began to stop and then got its renewal has gone on serving.
+    let is_up = |record: &&Record| {
+        record.group == group.name && [id::ROLE_UP, id::GATE_RESUMED].contains(&&*record.id)
+    };
+    let last_up = before().rfind(is_up).map_or(0, |up| up.at);
+    let end = before().find(|record| {
+        record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
+            || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
+    });
+    if let Some(end) = end {
+        return (end.at, Some(end));
+    }
+    let silent = |record: &Record| {
+        record.at.checked_sub(
+            record
+                .silent_us
+                .parse()
+                .ok()
+                .or_else(|| legacy::silence_us(&record.reason))?,
+        )
+    };
+    let late = [id::PEER_LATE, id::PEER_DEAD];
+    let last_seen = records
+        .iter()
+        .filter(|record| record.peer == from && late.contains(&record.id.as_str()));
+    let last_seen = last_seen
+        .filter_map(silent)
+        .filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at)
+        .max();
+    let wrote = before().map(|record| record.at).max();
+    // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
+    let suspects = |record: &&Record| {
+        record.id == id::HOLDER_NOT_RENEWING && record.group == group.name && record.peer == from
+    };
+    let suspected = records
+        .iter()
+        .filter(near)
+        .filter(suspects)
+        .rfind(|record| record.at <= granted.at);
+    let unrenewed =
+        u64::try_from((group.timetable.lease - group.timetable.expiry_margin()).as_micros()).ok();
+    let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
+    (
+        last_seen.max(wrote).max(renewed).unwrap_or(granted.at),
+        None,
+    )
+}
+
+/// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
+fn relevant_units(group: &Group) -> Vec<String> {
+    group
+        .units
+        .iter()
+        .cloned()
+        .chain((0..group.probes.len()).map(|n| group.probe_unit(n)))
+        .collect()
+}
+
+/// Returns whether the record belongs in the timeline.
+fn is_relevant(record: &Record, group: &Group) -> bool {
+    let noise = [
+        id::ARBITER_REGISTER,
+        id::BID_STARTED,
+        id::BID_LOST,
+        id::REFRESHED,
+        id::VOTER_BACK,
+        id::ARBITER_JOINED,
+    ];
+    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str())
+        && relevant_units(group).contains(&record.unit);
+    // systemd logs a start that an unmet condition skipped with the same message ID as a real one.
+    unit && !record.text.contains("skipped")
+        || record.group == group.name && !noise.contains(&record.id.as_str())
+}
+
+fn describe(record: &Record, group: &str) -> String {
+    let message = record
+        .text
+        .strip_prefix(&format!("{group}: "))
+        .unwrap_or(&record.text);
+    match record.id.as_str() {
+        STARTED if record.unit.starts_with("cluster-probe-") => {
+            format!("probe succeeded ({})", record.unit)
+        }
+        STARTED => format!("{} has started", record.unit),
+        STOPPED => format!("{} has stopped", record.unit),
+        FAILED => format!("{} has failed", record.unit),
+        _ => message.to_owned(),
+    }
+}
+
+impl Timeline {
+    pub fn text(&self) -> String {
+        let mut text = format!("{}\n", self.title());
+        let width = self
+            .timeline_events
+            .iter()
+            .map(|moment| moment.node.len())
+            .max()
+            .unwrap_or_default();
+        for TimelineEvent { ms, node, what } in &self.timeline_events {
+            text += &format!("{ms:>7} ms  {node:<width$}  {what}\n");
+        }
+        text + &self.summary() + "\n"
+    }
+
+    pub fn title(&self) -> String {
+        let from = if self.from.is_empty() {
+            "(none)"
+        } else {
+            &self.from
+        };
+        format!(
+            "{}: {from} -> {}, {} (epoch {})",
+            self.group,
+            self.to,
+            date(self.began_ms),
+            self.epoch
+        )
+    }
+
+    /// Returns the time from the lease grant until the group was fully up.
+    pub fn start_ms(&self) -> Option<u64> {
+        Some(self.out_ms?.saturating_sub(self.granted_ms))
+    }
+
+    /// Summarises the outage and its phases.
+    pub fn summary(&self) -> String {
+        let span = |ms: u64| {
+            if ms < 1000 {
+                format!("{ms} ms")
+            } else {
+                hotspare_ui::format::span(ms)
+            }
+        };
+        // The node may have kept serving for a moment after it was last seen.
+        let most = if self.estimated || self.observed {
+            "about "
+        } else {
+            ""
+        };
+        let granted = span(self.granted_ms);
+        // A later first response only means that no client was waiting.
+        let answered = self
+            .answered_ms
+            .filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
+        let answered =
+            answered.map(|ms| format!("; first response to a client after {}", span(ms)));
+        let answered = answered.unwrap_or_default();
+        match self.out_ms {
+            Some(out) => {
+                let start = span(self.start_ms().unwrap_or_default());
+                format!(
+                    "outage {most}{}: {granted} until {} acquired the lease, {start} to start the group{answered}",
+                    span(out),
+                    self.to
+                )
+            }
+            None => format!(
+                "{} acquired the lease after {granted}, but the group did not finish starting",
+                self.to
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Journal records of an earlier release: a cold start, then a power cut.
+    const RECORDS: &str = include_str!("timeline/records.txt");
+
+    fn records() -> Vec<Record> {
+        let lines = RECORDS.lines().filter_map(|line| line.split_once(' '));
+        lines.flat_map(|(node, line)| read(line, node)).collect()
+    }
+
+    fn timeline_of(records: &[Record], epoch: Option<u64>) -> Timeline {
+        let config = Config::parse(
+            "three-node.kdl",
+            include_str!("../../../kdl-examples/three-node.kdl"),
+        )
+        .unwrap();
+        build(&config, &config.groups[0], epoch, records).unwrap()
+    }
+
+    fn timeline(epoch: Option<u64>) -> Timeline {
+        timeline_of(&records(), epoch)
+    }
+
+    #[test]
+    fn a_stop_that_a_renewal_cancelled_does_not_start_the_outage() {
+        let mut records = records();
+        let up = records
+            .iter()
+            .position(|record| record.id == id::ROLE_UP)
+            .unwrap();
+        for (id, later) in [(id::GATE_RESUMED, 2000), (id::GATE_BEGIN_STOP, 1000)] {
+            records.insert(
+                up + 1,
+                Record {
+                    id: id.into(),
+                    at: records[up].at + later,
+                    ..records[up].clone()
+                },
+            );
+        }
+        assert_eq!(
+            timeline_of(&records, Some(2)).out_ms,
+            timeline(Some(2)).out_ms
+        );
+    }
+
+    #[test]
+    fn a_power_cut_starts_when_the_node_was_last_seen() {
+        let timeline = timeline(Some(2));
+        assert_eq!(
+            (timeline.from.as_str(), timeline.to.as_str()),
+            ("alpha", "beta")
+        );
+        assert_eq!((timeline.granted_ms, timeline.out_ms), (1439, Some(1567)));
+        let entries: Vec<_> = timeline
+            .timeline_events
+            .iter()
+            .map(|it| format!("{} {} {}", it.ms, it.node, it.what))
+            .collect();
+        assert_eq!(
+            entries,
+            [
+                "0 alpha last sign of life",
+                "1439 beta holds the lease, epoch 2, granted by a majority after 1522 ms",
+                "1443 beta gate: open, epoch 2",
+                "1541 beta nginx.service has started",
+                "1542 beta probe succeeded (cluster-probe-1.service)",
+                "1543 beta 192.0.2.100/24 on eth1: claimed",
+                "1548 beta 192.0.2.100/24 on eth1: the first client has an answer",
+                "1567 beta primary in epoch 2: everything is up after 127 ms",
+            ]
+        );
+        let message = "outage about 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
+        assert_eq!(timeline.summary(), message);
+    }
+
+    #[test]
+    fn html_escapes_names() {
+        let page = |word: &str| {
+            let mut timeline = timeline(Some(2));
+            (timeline.group, timeline.to, timeline.away) =
+                (word.into(), format!("to {word}"), vec![word.into()]);
+            timeline.timeline_events[0].what = word.into();
+            page::render(&timeline)
+        };
+        let marks = |page: String| {
+            page.chars()
+                .filter(|letter| "<>\"".contains(*letter))
+                .collect::<String>()
+        };
+        let plain = marks(page("w"));
+        crate::samples::awkward(1, |words| {
+            assert_eq!(marks(page(&words[0])), plain, "{words:?}")
+        });
+        assert_eq!(marks(page("<script>alert(1)</script> & \"more\"")), plain);
+    }
+}

@@ -1,0 +1,167 @@
+//! `hotspare status`: show the state of the cluster.
+
+mod brief;
+pub mod check;
+pub mod json;
+pub mod screen;
+mod verbose;
+mod watch;
+mod witness;
+
+pub use check::check;
+pub use watch::watch;
+
+use crate::assessment::{assess, missing_lease_client, without_configuration};
+use crate::snapshot::{Snapshot, query_lease_client};
+use crate::verdict::Grade;
+use hotspare_daemon::watchdog::{self, Watchdog};
+use hotspare_daemon::{Exit, Failure, print};
+use hotspare_local::NodeStatus;
+use hotspare_local::status::voter::ClusterStatus;
+use hotspare_node::control::arbiter_status;
+use hotspare_node::node;
+use serde_json::{Value, json};
+use std::io::IsTerminal;
+use std::path::Path;
+
+pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
+    let terminal = std::io::stdout().is_terminal();
+    let as_text = !json && (verbose || terminal);
+    if node::config().is_none() {
+        return show_without_configuration(json, as_text);
+    }
+    let snapshot = Snapshot::collect_with_details()?;
+    let verdict = assess(&snapshot);
+    // On a witness, piped output has been JSON since the first release, even without --json.
+    if !json && !verbose && (terminal || !node::is_witness()) {
+        print(screen::render(&snapshot, &verdict, terminal));
+        return Ok(verdict.grade().exit());
+    }
+    let clusters = snapshot.arbiter.as_deref().unwrap_or_default();
+    let answers = json::answers(&snapshot, &verdict);
+    let notes = verdict.notes();
+    let grade = verdict.grade();
+    if as_text {
+        print(screen::render_faults(&verdict, terminal));
+    }
+    match &snapshot.leased {
+        Ok(status) if json => print_json(&StatusJson {
+            status,
+            answers: &answers,
+            notes: &notes,
+            grade,
+        })?,
+        Ok(status) => print_verbose(
+            status,
+            &snapshot.details.pending,
+            &snapshot.blocked_writes(),
+        ),
+        Err(_) if as_text => print(witness::render(clusters, terminal)),
+        Err(_) => {
+            let document = |status: &ClusterStatus| match status.cluster == snapshot.config.cluster
+            {
+                true => json!(StatusJson {
+                    status,
+                    answers: &answers,
+                    notes: &notes,
+                    grade
+                }),
+                false => json!(status),
+            };
+            print(format!(
+                "{}\n",
+                clusters.iter().map(document).collect::<Value>()
+            ));
+        }
+    }
+    if as_text {
+        print(
+            verdict
+                .warnings()
+                .into_iter()
+                .map(|warning| warning + "\n")
+                .collect::<String>(),
+        );
+    }
+    if let Some(message) = missing_lease_client(&snapshot) {
+        return Err(Failure::new(Exit::Unavailable, message));
+    }
+    // With JSON, the grade is in the output and not in the exit status.
+    Ok(if as_text {
+        verdict.grade().exit()
+    } else {
+        Exit::Done
+    })
+}
+
+/// Shows the daemons' replies. The state is unknown, unless this machine votes only in other clusters.
+fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit, Failure> {
+    let terminal = std::io::stdout().is_terminal();
+    let error = hotspare_node::active::load_file().err();
+    let verdict = without_configuration(error.as_deref().unwrap_or("it has just changed"));
+    // A permission error is reported by the request itself.
+    let votes = Path::new(hotspare_local::ARBITER)
+        .try_exists()
+        .unwrap_or(true);
+    if votes && !Path::new(hotspare_local::LEASED).exists() {
+        let clusters = arbiter_status()?;
+        if !as_text {
+            print(format!("{}\n", json!(clusters)));
+            return Ok(Exit::Done);
+        }
+        if !Path::new(hotspare_config::PATH)
+            .try_exists()
+            .unwrap_or(true)
+        {
+            print(witness::render(&clusters, terminal));
+            return Ok(Exit::Done);
+        }
+        print(screen::render_faults(&verdict, terminal));
+        print(witness::render(&clusters, terminal));
+    } else {
+        let status = query_lease_client()?;
+        if json {
+            print_json(&StatusJson {
+                status: &status,
+                answers: &[],
+                notes: &verdict.notes(),
+                grade: verdict.grade(),
+            })?;
+            return Ok(Exit::Done);
+        }
+        print(screen::render_faults(&verdict, terminal));
+        print_verbose(&status, error.as_slice(), &[]);
+    }
+    Ok(verdict.grade().exit())
+}
+
+/// The output of `--json`. The keys of the first release keep their order, because scripts may grep for them.
+#[derive(serde::Serialize)]
+struct StatusJson<'a, Reply> {
+    #[serde(flatten)]
+    status: &'a Reply,
+    answers: &'a [Value],
+    notes: &'a [String],
+    /// The worst grade of all findings.
+    grade: Grade,
+}
+
+fn print_json(document: &StatusJson<NodeStatus>) -> Result<(), Failure> {
+    print(
+        serde_json::to_string_pretty(document)
+            .map_err(Exit::Software.context("cannot encode JSON"))?
+            + "\n",
+    );
+    Ok(())
+}
+
+fn print_verbose(status: &NodeStatus, pending: &[String], waits: &[(String, String)]) {
+    let watchdogs = Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY));
+    print(verbose::render(
+        status,
+        pending,
+        waits,
+        &watchdogs,
+        std::io::stdout().is_terminal(),
+    ));
+}

@@ -1,0 +1,107 @@
+//! `hotspare status --check`: output in the format of a Nagios or Icinga plugin.
+
+use crate::assessment::assess;
+use crate::snapshot::Snapshot;
+use crate::verdict::{Assessment, Grade, Verdict};
+use hotspare_daemon::{Exit, print};
+use std::cmp::Reverse;
+
+pub fn check() -> Exit {
+    let (exit, text) = match Snapshot::collect() {
+        Ok(snapshot) => render(&assess(&snapshot)),
+        Err(failure) => (
+            Exit::Unknown,
+            format!("UNKNOWN: {}\n", escape_pipes(&failure.message)),
+        ),
+    };
+    print(text);
+    exit
+}
+
+pub fn render(verdict: &Verdict) -> (Exit, String) {
+    let line = |group: &Assessment| {
+        (
+            group.grade(),
+            if group.grade() == Grade::Protected {
+                group.headline()
+            } else {
+                group.text()
+            },
+        )
+    };
+    if let Some(unknown) = verdict.unknown() {
+        return (
+            Exit::Unknown,
+            format!("UNKNOWN: {}\n", escape_pipes(&unknown.text)),
+        );
+    }
+    format_plugin_output(
+        verdict.groups.iter().map(line).collect(),
+        verdict
+            .ungrouped_faults()
+            .map(|finding| (finding.grade, finding.note()))
+            .collect(),
+    )
+}
+
+/// Puts the worst problem and the performance data on the first line, and other problems below it.
+fn format_plugin_output(
+    mut output: Vec<(Grade, String)>,
+    notes: Vec<(Grade, String)>,
+) -> (Exit, String) {
+    let count = |grade| output.iter().filter(|(of, _)| *of == grade).count();
+    let [ok, degraded, down] = [Grade::Protected, Grade::Unprotected, Grade::Down].map(count);
+    let ok_summary = match output.as_slice() {
+        [] => "no group has a service".into(),
+        [(_, only)] => only.clone(),
+        _ => format!("{ok} groups are running, each with an eligible standby"),
+    };
+    output.extend(notes);
+    output.retain(|(grade, _)| *grade > Grade::Protected);
+    output.sort_by_key(|(grade, _)| Reverse(*grade));
+    let grade = output.first().map_or(Grade::Protected, |(worst, _)| *worst);
+    let wrong: String = output
+        .iter()
+        .map(|(_, text)| escape_pipes(text) + "\n")
+        .collect();
+    let (first, rest) = wrong.split_once('\n').unwrap_or((&ok_summary, ""));
+    let word = match grade {
+        Grade::Protected => "OK",
+        Grade::Unprotected => "WARNING",
+        Grade::Down => "CRITICAL",
+    };
+    (
+        grade.exit(),
+        format!("{word}: {first} | protected={ok} degraded={degraded} down={down}\n{rest}"),
+    )
+}
+
+/// Replaces `|`, which would start the performance data.
+fn escape_pipes(text: &str) -> String {
+    text.replace('|', "\u{a6}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn worst_problem_comes_first_and_pipes_are_escaped() {
+        let ok = || (Grade::Protected, "a runs".to_owned());
+        let down = (Grade::Down, "DOWN b runs nowhere\nwhy: x|y=1".to_owned());
+        let note = || vec![(Grade::Unprotected, "no vote".to_owned())];
+        assert_eq!(
+            format_plugin_output(vec![ok()], vec![]),
+            (
+                Exit::Done,
+                "OK: a runs | protected=1 degraded=0 down=0\n".into()
+            )
+        );
+        assert_eq!(format_plugin_output(vec![ok()], note()).0, Exit::No);
+        let text = "CRITICAL: DOWN b runs nowhere | protected=1 degraded=0 down=1\nwhy: x\u{a6}y=1\nno vote\n";
+        assert_eq!(
+            format_plugin_output(vec![ok(), down], note()),
+            (Exit::Down, text.into())
+        );
+    }
+}

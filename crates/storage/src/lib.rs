@@ -1,0 +1,132 @@
+//! The node side of cluster-wide volume commands: disks, directories and units on this host.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+mod accounts;
+mod context;
+pub mod directories;
+mod directory;
+mod disk;
+mod export;
+mod image;
+pub mod ownership;
+mod probe;
+mod rsync;
+mod sandbox;
+pub mod scope;
+pub mod service;
+mod tree;
+pub mod writers;
+
+pub use context::is_migrating;
+
+use context::LocalVolume;
+use hotspare_daemon::Failure;
+use hotspare_node::{active, control};
+use hotspare_remote::volume::{DiskIdentity, VolumeAction, VolumeState};
+use serde_json::{Value, json};
+
+/// Runs one step for the volume `name` of the configuration `text`, and returns its result as JSON.
+pub fn handle(
+    text: &str,
+    name: &str,
+    action: VolumeAction,
+    disk: Option<DiskIdentity>,
+) -> Result<String, Failure> {
+    run(&LocalVolume::new(text, name, disk)?, action).map(|value| value.to_string())
+}
+
+fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
+    let _lock = (!matches!(action, VolumeAction::State | VolumeAction::Survey))
+        .then(|| local.lock())
+        .transpose()?;
+    match action {
+        VolumeAction::State => return Ok(json!(state(local))),
+        VolumeAction::Survey => return Ok(json!(probe::survey(local)?)),
+        VolumeAction::CheckImage { image } => return Ok(json!(image::check(local, &image)?)),
+        VolumeAction::ChooseImagePath { directory } => {
+            return Ok(json!(image::choose_path(local, &directory)?));
+        }
+        VolumeAction::InspectData { source } => {
+            return Ok(json!(directory::inspect(local, source)?));
+        }
+        VolumeAction::ListAccounts => return Ok(json!(directory::accounts_in_use(local)?)),
+        VolumeAction::ResolveIds { accounts } => {
+            return Ok(accounts.iter().map(service::resolve_id).collect());
+        }
+        VolumeAction::AlignIds { ids, dry_run } => {
+            return Ok(json!(accounts::align(&local.group, &ids, dry_run)?));
+        }
+        VolumeAction::CheckDisk { size, overwrite } => {
+            return Ok(json!(disk::check(local, size, overwrite)?));
+        }
+        VolumeAction::Import(pass) => return Ok(json!(directory::import(local, pass)?)),
+        VolumeAction::Export(pass) => return Ok(json!(export::copy(local, pass)?)),
+        VolumeAction::SetAside => return Ok(json!(directory::end_migration(local)?)),
+        VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
+        VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
+        VolumeAction::Create {
+            size,
+            overwrite,
+            migration,
+        } => disk::create(local, size, overwrite, migration)?,
+        VolumeAction::CheckExport => export::check(local)?,
+        VolumeAction::Readopt => {
+            probe::verify(local).and_then(|_| local.create_replica(&["--first", "--again"]))?
+        }
+        VolumeAction::ClearMountPoints => export::clear_mount_points(local)?,
+        VolumeAction::Reclaim => export::reclaim(local)?,
+        VolumeAction::CheckExportUnchanged => export::ensure_unchanged(local)?,
+        VolumeAction::CancelExport => export::cancel(local)?,
+        VolumeAction::StopGroup => service::stop_group(&local.group.name)?,
+        VolumeAction::StartGroup => service::start_group(&local.group.name)?,
+        VolumeAction::StartUnits { units } => {
+            service::start_units(&units).and_then(|()| service::check_units(&units))?
+        }
+        VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
+        VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
+        VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
+        VolumeAction::Trim => disk::trim(local).unwrap_or_else(|failure| {
+            say!(
+                "the initial sync includes the free space: {}",
+                failure.message
+            );
+        }),
+        VolumeAction::SaveImage { image } => image::save(local, &image)?,
+        VolumeAction::WriteImage {
+            image,
+            dry_run: true,
+            ..
+        } => drop(image::check(local, &image)?),
+        VolumeAction::WriteImage { image, id, .. } => image::write(local, &image, id.as_deref())?,
+        VolumeAction::RevertImage { saved } => image::revert(local, saved.as_deref())?,
+        VolumeAction::EndRestore => local.set_restoring(None)?,
+    }
+    Ok(Value::Null)
+}
+
+fn state(local: &LocalVolume) -> VolumeState {
+    let status = control::status(control::call);
+    VolumeState {
+        configured: local.is_configured(),
+        migration: local.marker().map(|marker| marker.role),
+        restoring: local.restoring(),
+        repairing: hotspare_local::gate_files::file(&local.group.name, "maintenance").exists(),
+        paused: status.as_ref().is_some_and(|status| status.paused),
+        group: status.and_then(|status| {
+            status
+                .groups
+                .into_iter()
+                .find(|group| group.name == local.group.name)
+        }),
+        generation: recorded_generation(&local.group.name),
+        capacity: local.backing().and_then(probe::capacity).ok(),
+        replica: control::volume_status(&local.volume.name).ok(),
+    }
+}
+
+fn recorded_generation(group: &str) -> Option<(u64, String)> {
+    let record = active::voter_status()?.group(group)?.record()?.clone();
+    Some((record.epoch, record.generation?))
+}

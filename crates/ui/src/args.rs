@@ -1,0 +1,583 @@
+// The explicit path also resolves when xtask includes this file.
+#[path = "args/config.rs"]
+mod config;
+#[path = "args/help.rs"]
+mod help;
+#[path = "args/service.rs"]
+mod service;
+#[path = "args/volume.rs"]
+mod volume;
+
+pub use config::*;
+pub use service::*;
+pub use volume::*;
+
+use clap::{Parser, Subcommand, ValueEnum};
+use ipnetwork::IpNetwork;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Inspect and control a hotspare cluster.
+#[derive(Debug, Parser)]
+#[command(name = "hotspare", version, help_template = help::template(), mut_subcommands = help::add_examples)]
+#[command(before_help = help::everyday_commands(), before_long_help = help::all_commands())]
+pub struct Args {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Create a cluster over ssh, or add a service to one.
+    ///
+    /// Run it on one of the nodes. It checks every node, shows its plan and asks for confirmation. It is safe to run
+    /// again.
+    #[command(mut_args = help::group_setup_option)]
+    Setup {
+        /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
+        /// after its host name. Nodes that have the units become candidates, and the others become witnesses.
+        #[arg(value_name = "NODE", required = true, num_args = 1..)]
+        nodes: Vec<String>,
+        /// Floating address of the service, for example 192.0.2.10/24.
+        #[arg(long, value_name = "ADDRESS/PREFIX")]
+        address: Vec<IpNetwork>,
+        /// Interface for addresses outside the nodes' subnets [default for a /32 or /128: that of the default route].
+        #[arg(long, value_name = "NAME", requires = "address")]
+        interface: Option<String>,
+        /// Program that makes the provider deliver the addresses to the node that runs it.
+        #[arg(long, value_name = "PROGRAM", requires = "address")]
+        attach: Option<String>,
+        /// Unit to make highly available, for example nginx.service. Repeat in start order.
+        #[arg(long, value_name = "UNIT", required_unless_present_any = ["address", "database"])]
+        unit: Vec<String>,
+        /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
+        /// one that has data, unless they already are its replicas.
+        #[arg(long, value_name = "UNIT", conflicts_with_all = ["data", "by_hand"])]
+        database: Option<String>,
+        /// Make writes to the database wait rather than complete on one node alone.
+        #[arg(long, requires = "database")]
+        strict: bool,
+        /// Node that only votes.
+        #[arg(long, value_name = "NODE")]
+        witness: Vec<String>,
+        /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
+        /// that pause.
+        #[arg(long, value_name = "DURATION")]
+        outage_budget: Option<String>,
+        /// Cluster name [default: the name of the first unit].
+        #[arg(long, value_name = "TEXT")]
+        name: Option<String>,
+        #[command(flatten)]
+        group: Box<GroupOptions>,
+        #[command(flatten)]
+        pair: Box<PairOptions>,
+        #[command(flatten)]
+        data: DataOptions,
+        /// Show the plan without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        /// Print manual instructions instead of using ssh.
+        #[arg(long, conflicts_with = "data")]
+        by_hand: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Apply this node's configuration on all nodes.
+    ///
+    /// Shows the changes and asks for confirmation. If any reachable node rejects the configuration, no node is
+    /// changed. A push from a node that has missed a revision is refused.
+    Push {
+        /// Overwrite newer revisions, and ignore missing units, missing interfaces and blocked ports.
+        #[arg(long)]
+        force: bool,
+        /// Show the plan without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// List, compare and restore configuration revisions.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Show or change the voters while the cluster runs.
+    ///
+    /// Name all voters that the cluster should have. A machine that is not in the cluster joins as a witness, and a
+    /// witness that is not named leaves. Repeat the command to resume an interrupted change.
+    Voters {
+        /// Node names or ssh destinations: an odd number, at least three. The third can be the device of a quorum disk,
+        /// which is formatted if it is empty.
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Replace the keys of nodes while the cluster runs.
+    ///
+    /// Nodes are changed one at a time, and a primary is switched over first.
+    RotateKey {
+        /// Nodes whose keys to replace [default: all].
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Add a node to the cluster.
+    ///
+    /// The node becomes a candidate of every group. It does not become a voter.
+    AddNode {
+        #[arg(value_name = "NODE")]
+        node: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Remove a non-voting node from the cluster.
+    RemoveNode {
+        #[arg(value_name = "NODE")]
+        node: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Replace a node with a new machine of the same name.
+    ///
+    /// NODE can be an ssh destination. If the machine has other addresses, the node's links are updated.
+    ReplaceNode {
+        #[arg(value_name = "NODE")]
+        node: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Dissolve the cluster and keep its services running.
+    ///
+    /// Each service continues as an ordinary service on its current primary. Every node keeps the configuration in
+    /// /etc/hotspare/cluster.kdl.backup.
+    Dissolve {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Install units and man pages after `cargo install`.
+    ///
+    /// Copies the programs to /usr with their units, users and man pages, as the packages do.
+    Install {
+        /// Uninstall. The configuration and state are kept.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Handle one request from a cluster-wide command.
+    #[command(hide = true)]
+    Node {
+        /// Fault to inject for `hotspare drill`.
+        #[arg(value_name = "FAULT")]
+        fault: Vec<String>,
+    },
+    /// List the configured nodes, groups or volumes for shell completion.
+    #[command(hide = true)]
+    Names {
+        #[arg(value_name = "WHAT")]
+        what: String,
+    },
+    /// Validate a configuration file.
+    ///
+    /// Reports all errors with suggested fixes, and exits with status 78 if there are any.
+    Check {
+        #[arg(value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        file: PathBuf,
+    },
+    /// Generate this node's private key and print the public key.
+    Keygen {
+        /// Path of the private key (mode 0600).
+        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/node.key")]
+        out: PathBuf,
+        /// Replace an existing key.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Show the state of the cluster.
+    ///
+    /// Exits with status 0 if every group is running and can fail over, 1 if a group is degraded, and 2 if a group is
+    /// down.
+    Status {
+        /// Also show leases, epochs, votes, locks, watchdogs, fence devices and the effect of losing this node.
+        #[arg(long, short)]
+        verbose: bool,
+        /// Refresh every second until interrupted.
+        #[arg(long, conflicts_with_all = ["json", "verbose"])]
+        watch: bool,
+        /// Act as a Nagios or Icinga plugin, with performance data. Exits with status 3 if no daemon responds.
+        #[arg(long, conflicts_with_all = ["json", "verbose", "watch"])]
+        check: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print metrics in OpenMetrics format.
+    ///
+    /// To serve them on TCP port 7390, run `systemctl enable --now hotspare-metrics.socket`.
+    Metrics {
+        #[arg(long, hide = true)]
+        http: bool,
+    },
+    /// Run a hook when the state of a group changes.
+    ///
+    /// Runs /etc/hotspare/notify when a group changes its primary, goes down, is degraded or recovers.
+    /// hotspare-notify.service runs this command.
+    Notify(Notify),
+    /// Move a group to another node.
+    ///
+    /// Waits until the group is running on the new primary. If a unit fails to start, names it and exits with status 1.
+    /// A refused switchover does not disturb the service.
+    Switchover {
+        #[arg(default_value = "default")]
+        group: String,
+        /// New primary [default: this node, or the best standby if this node is primary].
+        #[arg(long, value_name = "NODE")]
+        to: Option<String>,
+    },
+    /// Apply the configuration on this node.
+    ///
+    /// Most changes to a group for which this node is primary take effect at its next switchover, and `hotspare status`
+    /// shows them as pending. A group restarts at once, possibly on another node, if a unit or address moves between
+    /// groups. New placement or failback rules can switch it over, and a change that disconnects this node or removes
+    /// it from the candidates can cause a failover. Use --dry-run first to see the effect.
+    Apply {
+        /// Only show the effect. Exits with status 1 if a group would go down or lose quorum.
+        #[arg(long)]
+        dry_run: bool,
+        /// File to evaluate with --dry-run.
+        #[arg(
+            long,
+            value_name = "FILE",
+            default_value = "/etc/hotspare/cluster.kdl",
+            requires = "dry_run"
+        )]
+        file: PathBuf,
+    },
+    /// Show the health of this node.
+    ///
+    /// Covers disks, file systems, memory, CPU, clock, network and the checks in /etc/hotspare/health.d. Exits with
+    /// status 0 if healthy, 1 for a warning, and 2 for a critical problem.
+    Health {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        /// Run the checks at this interval and publish the results (hotspare-health.service).
+        #[arg(long, hide = true, value_parser = parse_interval)]
+        every: Option<Duration>,
+    },
+    /// Check this node for setup problems.
+    ///
+    /// Checks versions, clocks, disks, network, watchdog and the groups' units without changing anything. As root, it
+    /// also tests the cluster's ports with real packets, for which it reaches the other nodes over ssh. Exits with
+    /// status 1 if something is broken or would prevent a failover.
+    Doctor {
+        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        config: PathBuf,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        /// Only check that the groups could start here, without starting them. hotspare-doctor.timer does this every 10 minutes.
+        #[arg(long)]
+        start: bool,
+    },
+    /// Recover from the permanent loss of quorum or replicas.
+    ///
+    /// Data that existed only on the lost nodes is lost. If one of them is still running, two nodes will be active at
+    /// once. Read troubleshooting.md in the manual first.
+    Force {
+        /// Declare a powered-off node permanently lost. Repeat for each node.
+        #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica", "takeover_from"])]
+        lost: Vec<String>,
+        /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
+        #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
+        takeover_from: Option<String>,
+        /// Do not ask for confirmation of a takeover.
+        #[arg(long, requires = "takeover_from")]
+        yes: bool,
+        /// Promote this node's outdated replica when no in-sync replica is left. Writes that it missed are lost.
+        /// Applies to all volumes of the group.
+        #[arg(long, value_name = "VOLUME", conflicts_with_all = ["lost", "back", "vote"])]
+        volume: Option<String>,
+        /// Promote this node's outdated `replica` unit of GROUP when no in-sync replica is left. Writes that it missed
+        /// are lost.
+        #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume"])]
+        replica: Option<String>,
+        /// Let a lost node rejoin after it was reinstalled. It does not vote yet.
+        #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "vote"])]
+        back: Option<String>,
+        /// Restore this node's vote after it has rejoined and caught up.
+        #[arg(long, conflicts_with = "lost")]
+        vote: bool,
+        /// Reason to record in the configuration and the journal.
+        #[arg(long, value_name = "TEXT", required_unless_present_any = ["back", "vote", "takeover_from"])]
+        reason: Option<String>,
+    },
+    /// Move a group's replicas to another node.
+    ///
+    /// Edits the configuration and prints the steps for the other nodes. The old replicas stay until the new ones are
+    /// in sync; run the command again to remove them.
+    ReplacePeer {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        /// Node that has the replica now.
+        #[arg(value_name = "OLD")]
+        old: String,
+        /// Node that receives the replica.
+        #[arg(value_name = "NEW")]
+        new: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Manage replicated volumes.
+    #[command(
+        args_conflicts_with_subcommands = true,
+        subcommand_negates_reqs = true,
+        disable_help_subcommand = true
+    )]
+    #[command(after_help = FORWARDED_VOLUME_COMMANDS, override_usage = "hotspare volume <COMMAND>")]
+    Volume {
+        #[command(subcommand)]
+        command: Option<VolumeCommand>,
+        #[arg(
+            value_name = "COMMAND",
+            hide = true,
+            required = true,
+            trailing_var_arg = true,
+            allow_hyphen_values = true
+        )]
+        arguments: Vec<OsString>,
+    },
+    /// Pause automatic failover.
+    ///
+    /// Applies to all candidates and persists across reboots. Primaries keep their leases.
+    Pause {
+        /// Also keep the primaries running without quorum, for work on the network or the witness.
+        #[arg(long)]
+        pin: bool,
+    },
+    /// Resume automatic failover.
+    Resume,
+    /// Put this node into maintenance.
+    ///
+    /// Its groups are switched over first. The node still votes, but cannot become primary until `hotspare back`, even
+    /// after a reboot. The command warns if shutting the node down would stop a service.
+    Out {
+        /// Change nothing; print a warning and exit with status 1 if shutting this node down would stop a service.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Return this node from maintenance.
+    Back,
+    /// The former name of `volume repair`. It stops the services without asking.
+    #[command(hide = true)]
+    Maintenance {
+        /// Enter or leave maintenance mode.
+        #[arg(value_parser = ["on", "off"])]
+        mode: String,
+        /// The group [default: the only one with a volume or shared disk]
+        group: Option<String>,
+    },
+    /// Predict the effect of a failure.
+    ///
+    /// Simulates the daemons' rules to show the new primary, the units that stop and start, the outage and the effect
+    /// on data.
+    WhatIf {
+        #[command(subcommand)]
+        event: WhatIf,
+    },
+    /// Inject a fault and measure the outage.
+    ///
+    /// Runs on the live cluster, which must be healthy. Shows the plan and its risks, asks for confirmation, and waits
+    /// for full recovery. Exits with status 1 if the drill is refused or the outage exceeds the group's budget.
+    Drill(Drill),
+    /// Compare the services' files between the candidates.
+    ///
+    /// Lists configuration files that differ and data that is not replicated, and exits with status 1 if there are any.
+    /// With hotspare-footprint.service enabled, `hotspare status` reports them too.
+    Drift(Drift),
+    /// Run a group on each standby, then switch back.
+    ///
+    /// Exits with status 1 if the group does not start there, listens on other ports or creates new data directories.
+    Rehearse(Rehearse),
+    /// Serve org.hotspare.Control1 on the system bus (hotspare-control.service).
+    #[command(hide = true)]
+    ControlBus,
+    /// Save the last known good configuration (hotspare-keep.service).
+    #[command(hide = true)]
+    Keep,
+    /// Give a group's services its host name (hotspare-hostname@.service).
+    #[command(hide = true, subcommand)]
+    Hostname(HostnameCommand),
+    /// Gate the units that systemd has loaded as part of a group (hotspare-reconcile.service).
+    #[command(hide = true)]
+    Reconcile {
+        /// Disable the groups' units and release their mount points, before hotspare is uninstalled.
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Show values derived from the configuration.
+    Explain {
+        #[command(subcommand)]
+        what: Explain,
+    },
+    /// Show the steps and duration of a failover.
+    ///
+    /// Merges the journals of all nodes, which it reads over ssh.
+    Timeline {
+        #[arg(default_value = "default")]
+        group: String,
+        /// Show the failover that started this epoch [default: the most recent one].
+        #[arg(long, value_name = "N")]
+        epoch: Option<u64>,
+        /// List all failovers and switchovers. Each node records its last 100 promotions independently of the journal.
+        #[arg(long, conflicts_with_all = ["epoch", "html"])]
+        list: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        /// Also write an HTML report with a chart.
+        #[arg(long, value_name = "FILE")]
+        html: Option<PathBuf>,
+    },
+    /// Show cluster events from this node's journal.
+    Events {
+        /// Keep printing new events.
+        #[arg(long, short)]
+        follow: bool,
+        /// Show only this group.
+        #[arg(long)]
+        group: Option<String>,
+        /// Print one JSON object per line.
+        #[arg(long)]
+        json: bool,
+        /// Add an explanation to each event.
+        #[arg(long, short = 'x')]
+        explain: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Notify {
+    /// Run the hook once with the event "test".
+    #[arg(long)]
+    pub test: bool,
+    /// Events to report [default: all].
+    #[arg(long, value_name = "EVENT", value_delimiter = ',', value_parser = ["moved", "down", "degraded", "back"])]
+    pub on: Vec<String>,
+    /// Start the oneshot unit NAME.service instead. It reads the event with
+    /// EnvironmentFile=/run/hotspare-notify-%N/event.env (see hotspare-notify@NAME.service). Requires root.
+    #[arg(long, value_name = "NAME", value_parser = parse_service)]
+    pub unit: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Drill {
+    /// Fault to inject on the primary.
+    #[arg(value_name = "WHAT", required_unless_present = "list")]
+    pub what: Option<Fault>,
+    #[arg(default_value = "default")]
+    pub group: String,
+    /// Endpoint to poll [default: the target of the group's probes, or its address and listening port].
+    #[arg(long, value_name = "URL|ADDRESS:PORT")]
+    pub client: Option<String>,
+    /// Show the plan without changing anything.
+    #[arg(long, conflicts_with_all = ["json", "list"])]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+    /// Run /etc/hotspare/notify with the event "drill" if the drill fails or is refused.
+    #[arg(long)]
+    pub notify: bool,
+    /// List the results of the drills run from this node.
+    #[arg(long, conflicts_with_all = ["what", "client", "yes", "notify"])]
+    pub list: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Fault {
+    /// Switch the group over, and back again if it was on its preferred node.
+    Switchover,
+    /// Reset the machine without a shutdown.
+    Power,
+    /// Block the cluster's links temporarily.
+    Link,
+    /// Kill hotspare-leased. This must not cause a failover.
+    Daemon,
+    /// Stall the disks of the group's volumes temporarily.
+    Disk,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum WhatIf {
+    /// These nodes lose power.
+    Lost {
+        #[arg(value_name = "NODE", required = true)]
+        nodes: Vec<String>,
+    },
+    /// These nodes are partitioned from the cluster but keep running.
+    CutOff {
+        #[arg(value_name = "NODE", required = true)]
+        nodes: Vec<String>,
+    },
+    /// The volume disks on this node stop responding.
+    Stalled {
+        #[arg(value_name = "NODE")]
+        node: String,
+    },
+    /// An operator switches this group over.
+    Switchover {
+        #[arg(default_value = "default")]
+        group: String,
+    },
+    /// A service of this group fails permanently on the primary.
+    Fails {
+        #[arg(default_value = "default")]
+        group: String,
+    },
+}
+
+impl WhatIf {
+    /// Returns the nodes that become unreachable.
+    pub fn lost_nodes(&self) -> &[String] {
+        match self {
+            WhatIf::Lost { nodes } | WhatIf::CutOff { nodes } => nodes,
+            _ => &[],
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Explain {
+    /// Show the timeouts derived from each group's outage budget.
+    Timing {
+        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        config: PathBuf,
+    },
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
+    span.ok_or_else(|| "expected a number and a unit, for example 10s".into())
+}
+
+/// Parses a service name and strips its suffix.
+fn parse_service(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix(".service").unwrap_or(text);
+    let plain = name
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_.@".contains(letter));
+    (plain && !name.is_empty())
+        .then(|| name.to_owned())
+        .ok_or_else(|| "expected a service name, for example page".into())
+}

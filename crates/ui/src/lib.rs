@@ -1,0 +1,11 @@
+//! Terminal output and prompts.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+pub mod args;
+pub mod color;
+pub mod diff;
+pub mod format;
+pub mod progress;
+pub mod prompt;

@@ -1,0 +1,5 @@
+//! The storage of a voter: register files and quorum disks.
+
+pub mod quorum_disk;
+pub mod safeguards;
+pub mod store;

@@ -1,0 +1,5 @@
+//! Access to a quorum disk.
+
+pub mod format;
+pub mod scsi;
+pub mod store;
