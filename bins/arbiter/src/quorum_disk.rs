@@ -13,9 +13,8 @@ use hotspare_core::timetable::{LEASE_MAX, Timetable};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
-use hotspare_daemon::{
-    Exit, Failure, active_config, atomic_file, clock, identity, journal, reload,
-};
+use hotspare_daemon::{Exit, Failure, active_config, clock, identity, journal, reload};
+use hotspare_host::atomic_file;
 use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 use hotspare_voter::quorum_disk::store::{ScsiStore, SectorStore};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};

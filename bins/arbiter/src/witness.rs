@@ -96,7 +96,7 @@ impl Lock {
     fn try_acquire(self) -> Result<Option<File>, Failure> {
         let path = Path::new(RUNTIME).join(format!("{self:?}.lock").to_lowercase());
         let failed = || Exit::CantCreate.context(format!("cannot lock {}", path.display()));
-        hotspare_daemon::atomic_file::create_directory(Path::new(RUNTIME)).map_err(failed())?;
+        hotspare_host::atomic_file::create_directory(Path::new(RUNTIME)).map_err(failed())?;
         let file = File::options()
             .append(true)
             .create(true)

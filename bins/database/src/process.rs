@@ -1,7 +1,8 @@
 //! Runs programs and accesses files as the database's user.
 
 use crate::{Result, error};
-use hotspare_daemon::{Exit, atomic_file};
+use hotspare_daemon::Exit;
+use hotspare_host::atomic_file;
 use nix::unistd::{Gid, Uid, User, fchown, setfsgid, setfsuid};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};

@@ -2,7 +2,7 @@
 
 use crate::process::{self, Owner};
 use crate::{Result, error};
-use hotspare_daemon::invocation::LastInvocation;
+use hotspare_host::invocation::LastInvocation;
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -172,7 +172,7 @@ fn counter(text: &str, label: &str) -> u64 {
 /// If the start of a forking service is killed, systemd can keep waiting for the PID file.
 /// Debian's PostgreSQL unit has no start timeout, so it would wait forever.
 fn is_failure(properties: &str) -> bool {
-    let value = |name| hotspare_daemon::invocation::value(properties, name);
+    let value = |name| hotspare_host::invocation::value(properties, name);
     (value("ActiveState") == "failed" && matches!(value("Job"), "" | "0"))
         || (value("SubState") == "start" && value("MainPID") == "0" && value("ControlPID") == "0")
 }

@@ -24,14 +24,13 @@ use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, FenceKind, FenceProofKind, Node};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_daemon::{
-    Exit, Failure, Priority, atomic_file, clock, identity, journal, message_id, run, say,
-    strip_controls,
-};
+use hotspare_daemon::{Exit, Failure, Priority, clock, identity, journal, message_id, run, say, strip_controls};
+use hotspare_host::atomic_file;
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{FENCE_TESTS, FenceTest};
 use pill::PillDisk;
-use reservation::{ClaimResult, LeaseGuarded, Reservations, disk::Disk};
+use reservation::{ClaimResult, LeaseGuarded, Reservations};
+use reservation::disk::Disk;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 //! for a node that is merely partitioned, so it proves nothing.
 
 use hotspare_config::{Fence, Node};
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 use crate::args::Args;
 use crate::seal;
 use crate::strays::{systemctl_on, unit_name};
-use hotspare_daemon::invocation::value;
+use hotspare_host::invocation::value;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::gate_files::open_file;
 use std::time::Duration;

@@ -32,7 +32,7 @@ use guard::{GateFile, Guard, GuardObserver, StopReason, WakeSources};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::alarm::Timer;
-use hotspare_daemon::invocation::{LastInvocation, value};
+use hotspare_host::invocation::{LastInvocation, value};
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record, run, say};
 use hotspare_local::page::PageReader;
 use hotspare_local::{Client, ControlReply, ControlRequest};

@@ -10,14 +10,11 @@ use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
-use hotspare_daemon::{
-    Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify,
-};
+use hotspare_daemon::{Exit, Failure, Priority, active_config, clock, message_id, notify};
+use hotspare_host::atomic_file;
 use hotspare_local::gate_files::{self, file, open_file};
 use hotspare_local::page::PageReader;
-use hotspare_local::{
-    Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof,
-};
+use hotspare_local::{Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

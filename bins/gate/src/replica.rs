@@ -6,7 +6,8 @@
 use crate::args::Args;
 use crate::slice::Slice;
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure, atomic_file, cgroup, child};
+use hotspare_daemon::{Exit, Failure, cgroup};
+use hotspare_host::{atomic_file, child};
 use hotspare_local::gate_files::{file, open_file};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Restarts the failed services of a primary that has no successor.
 
 use crate::strays::{systemctl_on, target_dependencies, unit_name};
-use hotspare_daemon::invocation::{LastInvocation, value};
+use hotspare_host::invocation::{LastInvocation, value};
 use hotspare_daemon::{Exit, Failure, clock};
 use hotspare_local::gate_files::open_file;
 use nix::time::{ClockId, clock_gettime};

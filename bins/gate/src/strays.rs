@@ -5,11 +5,12 @@
 //! - If the gate is open, their cgroups are first registered with the gate, and then they are restarted in the slice.
 
 use crate::slice::LIST_MAX;
-use hotspare_daemon::invocation::value;
-use hotspare_daemon::{Exit, Failure, Priority, atomic_file, cgroup, clock, journal, message_id};
+use hotspare_host::invocation::value;
+use hotspare_daemon::{Exit, Failure, Priority, cgroup, clock, journal, message_id};
+use hotspare_host::atomic_file;
 use hotspare_local::gate_files::{external_cgroups, file, open_file};
 use hotspare_local::strays;
-use hotspare_units::text::split_list;
+use hotspare_host::systemctl::split_list;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

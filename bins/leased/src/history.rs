@@ -1,6 +1,6 @@
 //! Records failovers to this node on a separate thread, so that leases never wait for the disk.
 
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use hotspare_local::moves::{self, FailoverRecord};
 use std::collections::BTreeMap;
 use std::path::Path;

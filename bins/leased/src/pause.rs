@@ -1,7 +1,7 @@
 //! Persists the pause flag across reboots without blocking the lease on the disk.
 
 use hotspare_core::message::Pause;
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 

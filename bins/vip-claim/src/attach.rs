@@ -6,7 +6,7 @@
 use crate::args::Args;
 use crate::permit::Permit;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::child::wait_or_kill;
+use hotspare_host::child::wait_or_kill;
 use hotspare_daemon::{Exit, Failure, clock, identity, notify};
 use hotspare_local::{Client, ControlRequest};
 use std::os::unix::process::CommandExt;

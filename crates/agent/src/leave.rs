@@ -3,7 +3,8 @@
 use super::systemctl;
 use hotspare_cluster::retire;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, active_config, atomic_file, identity, permissions};
+use hotspare_daemon::{Exit, Failure, active_config, identity, permissions};
+use hotspare_host::atomic_file;
 use hotspare_node::node::{self, REGISTERS};
 use hotspare_node::revisions::RevisionStore;
 use hotspare_node::{active, file, local_data, process};

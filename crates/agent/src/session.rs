@@ -3,7 +3,8 @@
 //! A session does not survive a reboot. A node that boots starts its groups anyway. That is safe after every step,
 //! because a standby without the data also has a [`data_change`] marker.
 
-use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_host::atomic_file;
 use hotspare_local::data_change;
 use hotspare_node::edit::refusal;
 use hotspare_node::{active, control, process};

@@ -4,11 +4,14 @@
 //! apply.
 #![forbid(unsafe_code)]
 
+mod blocking;
 pub mod control1;
 pub mod heartbeat1;
 pub mod lease1;
 mod name;
 pub mod replicate1;
 pub mod systemd;
+pub mod unit;
 
 pub use name::own;
+pub use unit::Unit;

@@ -14,7 +14,8 @@ pub use network::has_recovered;
 pub use plugins::DIRECTORY as PLUGIN_DIRECTORY;
 
 use hotspare_config::{Config, Group, Node};
-use hotspare_daemon::{Exit, Failure, Priority, atomic_file, identity, journal, message_id};
+use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id};
+use hotspare_host::atomic_file;
 use hotspare_local::health::{FINDINGS_FILE, Finding, Grade, STALE_AFTER, read, start_findings};
 use hotspare_node::node;
 use hotspare_ui::color::Paint;

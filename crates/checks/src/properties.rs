@@ -3,7 +3,7 @@
 use hotspare_config::Group;
 use hotspare_node::process::output;
 use hotspare_units::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
-use hotspare_units::text::split_list;
+use hotspare_host::systemctl::split_list;
 use hotspare_units::unit_files::UnitFiles;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;

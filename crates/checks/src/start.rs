@@ -18,7 +18,7 @@ use super::properties::{LoadedUnits, Properties};
 use conditions::Outcome;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use hotspare_local::gate_files;
 use hotspare_local::health::{Finding, Grade, runs_here, start_check_files};
 use hotspare_node::process::output;

@@ -2,7 +2,8 @@
 
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Mount};
-use hotspare_daemon::{Exit, Failure, atomic_file, shell_quote};
+use hotspare_daemon::{Exit, Failure, shell_quote};
+use hotspare_host::atomic_file;
 use hotspare_local::{gate_files, mount_point};
 use hotspare_node::process::{output, systemctl};
 use hotspare_node::units::{is_running, property};

@@ -1,65 +1,8 @@
-//! Exit statuses and the common `main` wrapper. The statuses are a stable interface and follow sysexits(3).
+//! The common `main` wrapper, which turns a result into an exit status.
 
+pub use hotspare_host::{Exit, Failure};
 use std::process::ExitCode;
 use std::sync::OnceLock;
-
-/// The exit status of a program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// Success, or a positive answer.
-    Done = 0,
-    /// A negative answer.
-    No = 1,
-    /// A highly available service is not running.
-    Down = 2,
-    /// A monitoring check could not determine the state.
-    Unknown = 3,
-    Usage = 64,
-    DataErr = 65,
-    Unavailable = 69,
-    Software = 70,
-    OsErr = 71,
-    CantCreate = 73,
-    IoErr = 74,
-    /// A temporary failure. Retrying may succeed.
-    TempFail = 75,
-    Protocol = 76,
-    NoPerm = 77,
-    Config = 78,
-}
-
-/// A fatal error with its exit status and message.
-#[derive(Debug)]
-pub struct Failure {
-    pub exit: Exit,
-    pub message: String,
-}
-
-impl Failure {
-    #[must_use]
-    pub fn new(exit: Exit, message: impl std::fmt::Display) -> Failure {
-        Failure {
-            exit,
-            message: message.to_string(),
-        }
-    }
-}
-
-impl Exit {
-    /// Returns a closure that adds context and this status to an error: `.map_err(Exit::IoErr.why("cannot write"))`.
-    pub fn context<E: std::fmt::Display>(
-        self,
-        what: impl std::fmt::Display,
-    ) -> impl FnOnce(E) -> Failure {
-        move |error| Failure::new(self, format!("{what}: {error}"))
-    }
-}
-
-impl From<hotspare_config::LoadError> for Failure {
-    fn from(error: hotspare_config::LoadError) -> Failure {
-        Failure::new(Exit::Config, error)
-    }
-}
 
 static VERSION: OnceLock<&str> = OnceLock::new();
 
@@ -103,7 +46,7 @@ fn end(ended: Result<Exit, Failure>) -> ExitCode {
         Ok(Exit::Done) => crate::print::output_result().map(|()| Exit::Done),
         Ok(answer) => {
             // A non-zero status is itself the result, so an output error must not replace it.
-            let _ = crate::print::output_result().inspect_err(|lost| eprintln!("{}", lost.message));
+            let _ = crate::print::output_result().inspect_err(|lost| eprintln!("{lost}"));
             Ok(answer)
         }
         ended => ended,
@@ -113,7 +56,7 @@ fn end(ended: Result<Exit, Failure>) -> ExitCode {
         Err(failure) => {
             let name = std::env::args().next().unwrap_or_default();
             let name = name.rsplit('/').next().unwrap_or_default();
-            eprintln!("{name}: {}", failure.message);
+            eprintln!("{name}: {failure}");
             code(failure.exit)
         }
     }

@@ -6,10 +6,8 @@ pub mod foreign_mounts;
 
 pub mod active_config;
 pub mod alarm;
-pub mod atomic_file;
 pub mod block;
 pub mod cgroup;
-pub mod child;
 pub mod clock;
 pub mod clusters;
 pub mod datagrams;
@@ -17,7 +15,6 @@ pub mod disk;
 pub mod disk_socket;
 pub mod exit;
 pub mod identity;
-pub mod invocation;
 pub mod journal;
 pub mod machine;
 pub mod message_id;
@@ -30,6 +27,8 @@ pub mod routes;
 pub mod selinux;
 pub mod watchdog;
 
-pub use exit::{Exit, Failure, run, set_version};
+pub use exit::{run, set_version};
+pub use hotspare_host::{Annotate, Context, Exit, Failure, Result, cmd, ensure, fail, failure};
+pub use hotspare_host::{atomic_file, child, invocation};
 pub use journal::{Priority, record};
 pub use print::{escape_controls, print, print_error, shell_quote, strip_controls, try_print};

@@ -3,7 +3,8 @@
 //! The file `machine` has one fact per line: the node, the boot that wrote the file, the node's links that the machine
 //! had, and the permanent MAC addresses of its interfaces.
 
-use crate::{atomic_file, clock};
+use hotspare_host::atomic_file;
+use crate::clock;
 use hotspare_config::{Link, Node};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -3,7 +3,7 @@
 //! A daemon only reads a cache, which one thread per name keeps up to date. A failed lookup keeps the last result, and
 //! the result is saved, so that a node can restart while DNS is down or is served by the cluster itself.
 
-use crate::atomic_file;
+use hotspare_host::atomic_file;
 use hotspare_config::Link;
 use std::collections::BTreeMap;
 use std::io;

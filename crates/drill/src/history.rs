@@ -1,6 +1,7 @@
 //! Drill results, stored in a file and in the journal of the node that ran the command.
 
-use hotspare_daemon::{Exit, Failure, Priority, atomic_file, journal, message_id, print};
+use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, print};
+use hotspare_host::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

@@ -18,7 +18,8 @@ mod watch;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, atomic_file, identity};
+use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_host::atomic_file;
 use hotspare_node::edit::{parse, refusal};
 use hotspare_node::{node, units};
 use hotspare_remote::footprint::{Accepted, FootprintAction};

@@ -1,7 +1,8 @@
 //! `hotspare hostname`: names the UTS namespaces of a group's services. [`hotspare_units::hostname`] has the design.
 
 use hotspare_checks::components::SEARCH_PATH;
-use hotspare_daemon::{Exit, Failure, atomic_file, notify};
+use hotspare_daemon::{Exit, Failure, notify};
+use hotspare_host::atomic_file;
 use hotspare_node::slice;
 use hotspare_ui::args::HostnameCommand;
 use hotspare_units::hostname::directory;

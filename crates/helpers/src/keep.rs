@@ -2,9 +2,8 @@
 //! errors on behalf of the generator, which has neither persistent storage nor a journal.
 
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{
-    Exit, Failure, Priority, active_config, atomic_file, identity, journal, message_id, permissions,
-};
+use hotspare_daemon::{Exit, Failure, Priority, active_config, identity, journal, message_id, permissions};
+use hotspare_host::atomic_file;
 use hotspare_node::active::previous_path;
 use hotspare_node::local_data;
 use hotspare_node::node::unknown_node_message;

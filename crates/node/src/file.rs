@@ -2,7 +2,8 @@
 
 use super::{manual, process};
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_host::atomic_file;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use std::fs::Permissions;

@@ -1,7 +1,8 @@
 //! Runs the user's notification hook and passes it the event.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, atomic_file, escape_controls};
+use hotspare_daemon::{Exit, Failure, escape_controls};
+use hotspare_host::atomic_file;
 use nix::unistd::{User, geteuid};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

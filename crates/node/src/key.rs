@@ -1,7 +1,8 @@
 //! This node's private key file.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, atomic_file, identity};
+use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_host::atomic_file;
 use hotspare_wire::Key;
 use std::path::Path;
 

@@ -1,7 +1,8 @@
 //! The numbered revisions of the configuration that this node has applied.
 
 use super::active;
-use hotspare_daemon::{Exit, Failure, active_config, atomic_file};
+use hotspare_daemon::{Exit, Failure, active_config};
+use hotspare_host::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;

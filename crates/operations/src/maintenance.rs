@@ -1,7 +1,8 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
 use hotspare_cluster::switchover::wait_for_start;
-use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_host::atomic_file;
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
 use hotspare_node::control::{call, into_result};
 use hotspare_status::assessment::assess;

@@ -4,13 +4,14 @@
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_daemon::{Exit, Failure};
+use hotspare_host::atomic_file;
 use hotspare_local::{ControlReply, ControlRequest, GATES, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
 use hotspare_node::node;
 use hotspare_node::process::{output, systemctl};
 use hotspare_ui::args::Confirmation;
-use hotspare_units::text::split_list;
+use hotspare_host::systemctl::split_list;
 use std::path::{Path, PathBuf};
 
 /// The content of a flag file if maintenance mode paused failover and has to resume it.

@@ -1,7 +1,8 @@
 //! The numbers and digests of the configurations that a witness has had. With them, a candidate notices that
 //! it has missed a change even while the other candidate is down.
 
-use hotspare_daemon::{Exit, Failure, active_config, atomic_file};
+use hotspare_daemon::{Exit, Failure, active_config};
+use hotspare_host::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -50,28 +50,3 @@ pub fn word(text: &str) -> String {
     word.push('"');
     word
 }
-
-/// Splits a list from `systemctl show`, which quotes items with special characters, such as escaped unit names and paths
-/// with spaces.
-pub fn split_list(list: &str) -> impl Iterator<Item = String> {
-    let mut rest = list.chars();
-    std::iter::from_fn(move || {
-        let first = rest.find(|next| !next.is_whitespace())?;
-        if first != '"' {
-            return Some(
-                std::iter::once(first)
-                    .chain(rest.by_ref().take_while(|next| !next.is_whitespace()))
-                    .collect(),
-            );
-        }
-        let mut item = String::new();
-        while let Some(next) = rest.next().filter(|next| *next != '"') {
-            item.extend(if next == '\\' {
-                rest.next()
-            } else {
-                Some(next)
-            });
-        }
-        Some(item)
-    })
-}

@@ -2,7 +2,7 @@
 //! `fdatasync`.
 
 use hotspare_core::id::fnv1a;
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 pub use hotspare_wire::register::StoredRegister;
 use hotspare_wire::register::{self, BYTES, InvalidRegister, REGISTER_VERSION};
 use std::fs::OpenOptions;

@@ -4,7 +4,8 @@
 use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable};
 use crate::args::Args;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, atomic_file, clusters, eprintln, identity};
+use hotspare_daemon::{Exit, Failure, clusters, eprintln, identity};
+use hotspare_host::atomic_file;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{Mode, umask};

@@ -142,7 +142,7 @@ impl Instance {
         let owner = Owner::of_parent(&self.config)?;
         let path = self.override_file();
         owner.access(&path, |path| {
-            hotspare_daemon::atomic_file::write(path, text.as_bytes(), 0o644)
+            hotspare_host::atomic_file::write(path, text.as_bytes(), 0o644)
         })?;
         let include = format!("include {}", path.display());
         if owner.read(&self.config)?.lines().next_back() == Some(&include) {

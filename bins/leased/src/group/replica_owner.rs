@@ -4,7 +4,7 @@
 //! unit. Releases up to 0.3.0 leave it empty. A volume needs no such record, because its metadata names its set.
 
 use hotspare_config::{Config, Group};
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 

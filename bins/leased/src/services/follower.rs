@@ -8,7 +8,7 @@ use hotspare_bus::systemd::ManagerProxy;
 use hotspare_config::is_own_unit;
 use hotspare_core::GroupId;
 use hotspare_daemon::cgroup;
-use hotspare_daemon::invocation::LastInvocation;
+use hotspare_host::invocation::LastInvocation;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -8,7 +8,8 @@
 
 use super::topology::{self, BlockDevice};
 use super::{ioctl, teardown};
-use hotspare_daemon::{block, child, notify};
+use hotspare_daemon::{block, notify};
+use hotspare_host::child;
 use nix::libc::{EBUSY, O_EXCL, O_NOCTTY, O_NONBLOCK};
 use std::fs::File;
 use std::io;

@@ -1,9 +1,8 @@
 //! Runs user-defined health checks, which follow the conventions of Nagios plugins.
 
 use super::{bad, warn};
-use hotspare_daemon::child::{is_still_blocked, wait_or_abandon};
-use hotspare_daemon::permissions;
-use hotspare_daemon::shell_quote;
+use hotspare_host::child::{is_still_blocked, wait_or_abandon};
+use hotspare_daemon::{permissions, shell_quote};
 use hotspare_local::health::Finding;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{PipeReader, Read};

@@ -3,7 +3,7 @@
 //! nft rejects the whole file if one rule names a missing chain, so a rule is stored only if the file creates its chain.
 
 use super::{MARK, succeeds};
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use hotspare_node::file;
 use hotspare_node::process::output;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Notifications that have not been delivered yet. They are retried with back-off and survive a restart.
 
-use hotspare_daemon::atomic_file;
+use hotspare_host::atomic_file;
 use hotspare_node::hook::Notification;
 use hotspare_ui::format::span;
 use serde::{Deserialize, Serialize};

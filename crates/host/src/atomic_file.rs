@@ -17,9 +17,6 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
 }
 
 /// Like [`write()`], but `prepare` sets up the new file while it is still empty and private.
-///
-/// # Errors
-/// As [`write()`].
 pub fn write_as(
     path: &Path,
     bytes: &[u8],
@@ -54,9 +51,6 @@ pub fn write_as(
 }
 
 /// Creates a directory and any missing parents with mode 0755.
-///
-/// # Errors
-/// Fails if a directory cannot be created.
 pub fn create_directory(path: &Path) -> Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());

@@ -48,9 +48,6 @@ pub fn spawn_within(mut command: Command, limit: Duration) -> io::Result<Child> 
 
 /// Waits for a child that leads its own process group (`process_group(0)`). After `limit`, kills the group and returns
 /// `None` once the child has exited, however long that takes, so that an action such as fencing cannot happen later.
-///
-/// # Errors
-/// Fails if waiting fails.
 pub fn wait_or_kill(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let ended = wait_timeout(child, limit)?;
     if ended.is_none() {
@@ -62,9 +59,6 @@ pub fn wait_or_kill(child: &mut Child, limit: Duration) -> io::Result<Option<Exi
 
 /// Like [`wait_or_kill`], but returns right after the kill, so that a check that is blocked on a hung disk fails in time.
 /// Call [`is_still_blocked`] before running `program` again.
-///
-/// # Errors
-/// Fails if waiting fails.
 pub fn wait_or_abandon(
     program: &Path,
     mut child: Child,
@@ -123,9 +117,6 @@ fn has_members(group: Pid) -> bool {
 
 /// Waits for a child, or returns `None` after `limit` and leaves it running. A process blocked on a hung disk cannot be
 /// killed.
-///
-/// # Errors
-/// Fails if waiting fails.
 pub fn wait_timeout(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let began = Instant::now();
     let end = pidfd_open(rustix::process::Pid::from_child(child), PidfdFlags::empty())?;

@@ -1,6 +1,7 @@
 //! Distinguishes a service that failed from one that was stopped. systemd also marks a service as failed if it exits
 //! with status 143 on SIGTERM, as Java does, or has to be killed.
 
+pub use crate::systemctl::value;
 use std::time::Duration;
 
 /// systemd's record of a service's last invocation. Timestamps are monotonic microseconds.
@@ -72,15 +73,6 @@ impl LastInvocation {
             && by_signal
             && !too_long
     }
-}
-
-/// Returns the value of `key` in the output of `systemctl show`.
-#[must_use]
-pub fn value<'a>(shown: &'a str, key: &str) -> &'a str {
-    shown
-        .lines()
-        .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
-        .unwrap_or_default()
 }
 
 #[cfg(test)]

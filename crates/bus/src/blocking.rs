@@ -1,0 +1,164 @@
+//! Blocking method calls to systemd, without threads or an async runtime.
+//!
+//! Like `systemctl`, root uses systemd's private socket, which works while the bus is down. zbus encodes and decodes
+//! the messages, but its `Connection` cannot be used there: it rejects systemd's sender, which is not a unique name.
+
+use serde::{Serialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+use zbus::message::Type::{Error as ErrorReply, MethodReturn};
+use zbus::wire::serialized::{Context, Data};
+use zbus::wire::{BE, LE};
+use zbus::{Error, Message, Result, Type, Variant};
+
+/// systemd does not answer during a reload. `systemctl` waits this long for the handshake.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// The length of a header up to its first field.
+const FIXED_HEADER: usize = 16;
+/// The code of the header field that identifies the call.
+const REPLY_SERIAL: u8 = 5;
+
+/// A connection for one series of calls. Do not keep it: systemd queues every signal for its direct clients, and
+/// disconnects them when it is re-executed.
+pub struct Connection(BufReader<UnixStream>);
+
+impl Connection {
+    pub fn open() -> Result<Self> {
+        if hotspare_host::is_root()
+            && let Ok(stream) = UnixStream::connect("/run/systemd/private")
+        {
+            return Self::authenticate(stream);
+        }
+
+        let mut bus = Self::authenticate(UnixStream::connect("/run/dbus/system_bus_socket")?)?;
+        let hello = Message::method_call("/org/freedesktop/DBus", "Hello")
+            .destination("org.freedesktop.DBus")
+            .interface("org.freedesktop.DBus");
+        bus.exchange::<String>(&hello.build(&())?)?;
+        Ok(bus)
+    }
+
+    /// Sends `BEGIN` with the request, and no message before the answer. sd-bus can leave a message unprocessed if it
+    /// reads it together with `BEGIN`.
+    fn authenticate(mut stream: UnixStream) -> Result<Self> {
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n")?;
+
+        let mut reader = BufReader::new(stream);
+        for expected in ["DATA", "OK"] {
+            let mut line = String::new();
+            reader.read_line(&mut line)?;
+            if !line.starts_with(expected) {
+                return Err(Error::Handshake(format!("unexpected reply {line:?}")));
+            }
+        }
+        Ok(Self(reader))
+    }
+
+    /// Calls a method of the object at `path` below systemd's root object.
+    pub fn call<T: DeserializeOwned + Type>(
+        &mut self,
+        path: &str,
+        interface: &str,
+        method: &str,
+        arguments: &(impl Serialize + Type),
+    ) -> Result<T> {
+        let call = Message::method_call(format!("/org/freedesktop/systemd1{path}"), method)
+            .destination("org.freedesktop.systemd1")
+            .interface(interface);
+        self.exchange(&call.build(arguments)?)
+    }
+
+    /// Sends a call and skips all messages up to its reply. An error reply becomes [`Error::Failure`].
+    fn exchange<T: DeserializeOwned + Type>(&mut self, call: &Message) -> Result<T> {
+        let serial = Variant::from(call.primary_header().serial_num().get());
+        self.0.get_mut().write_all(call.data())?;
+
+        let began = Instant::now();
+        while began.elapsed() < TIMEOUT {
+            let (header, body) = self.receive()?;
+            let is_error = header[1] == ErrorReply as u8;
+            if !is_error && header[1] != MethodReturn as u8 {
+                continue;
+            }
+
+            let fields = header.slice(FIXED_HEADER - 4..);
+            let (fields, _) = fields.deserialize::<BTreeMap<u8, Variant>>()?;
+            if fields.get(&REPLY_SERIAL) == Some(&serial) {
+                if is_error {
+                    return Err(Error::Failure(body.deserialize()?.0));
+                }
+                return Ok(body.deserialize()?.0);
+            }
+        }
+        Err(io::Error::from(io::ErrorKind::TimedOut).into())
+    }
+
+    /// Reads the header and the body of the next message.
+    fn receive(&mut self) -> Result<(Data<'static, 'static>, Data<'static, 'static>)> {
+        let mut header = vec![0; FIXED_HEADER];
+        self.0.read_exact(&mut header)?;
+        let endian = if header[0] == b'l' { LE } else { BE };
+        let body_length = endian.read_u32(&header[4..]) as usize;
+        let fields_length = endian.read_u32(&header[12..]) as usize;
+
+        header.resize(FIXED_HEADER + fields_length.next_multiple_of(8), 0);
+        self.0.read_exact(&mut header[FIXED_HEADER..])?;
+        let mut body = vec![0; body_length];
+        self.0.read_exact(&mut body)?;
+
+        let context = Context::new(endian, 0);
+        Ok((Data::new(header, context), Data::new(body, context)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Encodes a message as systemd does on its private socket.
+    fn encode(kind: u8, serial: u32, text: &str) -> Vec<u8> {
+        let context = Context::new(LE, 0);
+        let body = zbus::wire::to_bytes(context, text).unwrap();
+        let fields = vec![
+            (REPLY_SERIAL, Variant::from(serial)),
+            (7, Variant::from("org.freedesktop.systemd1")),
+            (8, Variant::from(zbus::Signature::Str)),
+        ];
+        let header = (b'l', kind, 1_u8, 1_u8, body.len() as u32, 1_u32, fields);
+        let mut bytes = zbus::wire::to_bytes(context, &header).unwrap().to_vec();
+        bytes.resize(bytes.len().next_multiple_of(8), 0);
+        [bytes, body.to_vec()].concat()
+    }
+
+    #[test]
+    fn finds_the_reply_among_other_messages() {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        let call = Message::method_call("/", "Get").build(&()).unwrap();
+        let serial = call.primary_header().serial_num().get();
+        let script = [
+            b"DATA\r\nOK 00\r\n".to_vec(),
+            encode(4, serial, "a signal"),
+            encode(2, serial + 1, "another reply"),
+            encode(2, serial, "active"),
+            encode(3, serial, "Access denied"),
+        ];
+        theirs.write_all(&script.concat()).unwrap();
+        theirs.shutdown(std::net::Shutdown::Write).unwrap();
+
+        let mut connection = Connection::authenticate(ours).unwrap();
+        let mut next = || connection.exchange::<String>(&call);
+        assert_eq!(next().unwrap(), "active");
+        assert_eq!(next(), Err(Error::Failure("Access denied".into())));
+        assert!(matches!(next(), Err(Error::InputOutput(_))));
+    }
+
+    #[test]
+    fn a_rejected_handshake_is_an_error() {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        theirs.write_all(b"DATA\r\nREJECTED\r\n").unwrap();
+        assert!(Connection::authenticate(ours).is_err());
+    }
+}

@@ -1,0 +1,97 @@
+//! What generic code knows about particular services. Replication belongs to the database adapters.
+
+use std::path::Path;
+
+/// Programs that start their workload in another cgroup, with the option that keeps it in the group's slice.
+pub const LAUNCHERS: [(&str, &str); 4] = [
+    ("docker", "--cgroup-parent=SLICE"),
+    ("podman", "--cgroups=split"),
+    ("nerdctl", "--cgroup-parent=SLICE"),
+    ("systemd-run", "--slice-inherit"),
+];
+
+/// Programs that run other programs, and whose names therefore do not identify a service.
+pub const INTERPRETERS: [&str; 7] = [
+    "bash", "docker", "java", "perl", "php", "python3", "systemd",
+];
+
+/// Below /var/lib, these hold the files of containers, whose user IDs have another meaning.
+pub const CONTAINER_STORES: [&str; 7] = [
+    "docker",
+    "containerd",
+    "containers",
+    "machines",
+    "lxc",
+    "lxd",
+    "incus",
+];
+
+/// Container engines keep images and runtime state here. Only their volumes hold data.
+pub const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
+
+/// Directories whose contents need not survive a failover.
+pub const VOLATILE_STATE: [&str; 2] = ["/var/lib/systemd", "/var/lib/php/sessions"];
+
+/// The directories to which a Maildir moves the files from its `tmp`.
+pub const MAILDIR_DESTINATIONS: [&str; 2] = ["new", "cur"];
+
+/// The adapters that must quiesce their server before it stops. On SIGTERM, MariaDB can acknowledge the commits that
+/// are waiting for its standby.
+pub const QUIESCING_ADAPTERS: [&str; 1] = ["mariadb"];
+
+/// Returns the command that tests the configuration which a server uses when it is started with `arguments`.
+pub fn config_test(program: &str, arguments: &[String]) -> Option<Vec<String>> {
+    let given = |flags: &[&str]| -> Vec<&str> {
+        let pairs = arguments
+            .windows(2)
+            .filter(|pair| flags.contains(&pair[0].as_str()));
+        pairs.flatten().map(String::as_str).collect()
+    };
+
+    let parts = match program.rsplit('/').next()? {
+        "nginx" => [vec![program, "-t", "-q"], given(&["-c", "-p"])],
+        "haproxy" if !given(&["-f"]).is_empty() => [vec![program, "-c", "-q"], given(&["-f"])],
+        "apache2ctl" | "apachectl" => [vec![program, "configtest"], vec![]],
+        "httpd" => [vec![program, "-t"], given(&["-f", "-d"])],
+        "sshd" => [vec![program, "-t"], given(&["-f"])],
+        "named" => [
+            vec!["named-checkconf"],
+            given(&["-c"]).into_iter().skip(1).collect(),
+        ],
+        _ => return None,
+    };
+    Some(parts.into_iter().flatten().map(String::from).collect())
+}
+
+/// Explains what to list instead of `unit`, if it runs no server on this distribution.
+pub fn dummy_unit(unit: &str) -> Option<&'static str> {
+    let is_dummy = unit == "postgresql.service"
+        && Path::new("/etc/debian_version").exists()
+        && !Path::new("/etc/systemd/system").join(unit).is_file();
+    is_dummy.then_some(
+        "\"postgresql.service\" is a dummy on Debian: list the cluster's unit, e.g. \"postgresql@17-main.service\"",
+    )
+}
+
+/// Recognises the `ExecStopPost=` of NixOS's `oci-containers`. It removes the container, as the next start does too.
+pub fn is_repeated_at_start(unit: &str, program: &str) -> bool {
+    program.starts_with("/nix/store/")
+        && (unit.starts_with("podman-") || unit.starts_with("docker-"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_test_uses_the_files_of_the_service() {
+        let arguments = ["-g", "daemon on;", "-c", "/a b"].map(String::from);
+        let test = |program| config_test(program, &arguments);
+        assert_eq!(
+            test("/bin/nginx").unwrap(),
+            ["/bin/nginx", "-t", "-q", "-c", "/a b"]
+        );
+        assert_eq!(test("named").unwrap(), ["named-checkconf", "/a b"]);
+        assert_eq!(test("haproxy"), None);
+    }
+}

@@ -1,0 +1,26 @@
+//! Access to the local machine: errors, subprocesses, systemd jobs, mounts, files and state paths.
+//!
+//! Nothing here uses D-Bus, so the gate and the generator can depend on it.
+#![forbid(unsafe_code)]
+
+#[macro_use]
+mod failure;
+
+pub mod atomic_file;
+pub mod child;
+pub mod files;
+pub mod invocation;
+pub mod known_services;
+pub mod mounts;
+pub mod paths;
+pub mod process;
+pub mod systemctl;
+pub mod wait;
+
+pub use failure::{Annotate, Context, Exit, Failure, Result};
+pub use process::{Run, is_root};
+
+/// The error types and extension traits that most modules need.
+pub mod prelude {
+    pub use crate::{Annotate as _, Context as _, Exit, Failure, Result, Run as _};
+}
