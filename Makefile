@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book witness
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test test-ci test-all smoke smoke-machines unit nix sim sim-volume faults mutants fuzz proof model torture torture-disk torture-db lab matrix matrix-slice vm bench bench-volume bench-patroni bench-pgbench check fix build install uninstall deb lintian tools book witness
 SHELL := bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -10,14 +10,14 @@ SLICE = --faults switchover,power-cut,dead-port,extra nginx haproxy controls
 # Together, these scenarios use every program.
 SMOKE = power-cut cut-off switchover crash-loop probes scripts fenced volume-added valkey-failover from-cargo
 STEPS = env -u NAME -u SEED -u PROFILE -u HOTSPARE_LAB -u NIXOS -u UPDATE .ci/steps
-describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 16
+describe = printf '\n%s\n' '$1'; for target in $2; do sed -nE "s/^($$target): .*\#\#/  \1\t/p" Makefile; done | expand -t 18
 
 help:    ## List the targets
 	@$(call describe,Everyday,demo test check fix unit lab help)
 	@$(call describe,Building and installing,build install uninstall deb witness book tools)
-	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice torture torturedisk torturedb)
-	@$(call describe,Protocol verification,sim simvolume faults proof model mutants fuzz)
-	@$(call describe,Benchmarks,bench benchvolume benchpatroni benchpgbench)
+	@$(call describe,More tests,test-ci test-all smoke nix lintian vm matrix matrix-slice torture torture-disk torture-db)
+	@$(call describe,Protocol verification,sim sim-volume faults proof model mutants fuzz)
+	@$(call describe,Benchmarks,bench bench-volume bench-patroni bench-pgbench)
 demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
 	@vm-tests/tools.sh demo
 	@BUILD_PROFILE=$(or $(BUILD_PROFILE),demo) vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
@@ -58,8 +58,8 @@ nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS=DIR a
 	@tests/nixos/check $(if $(COMPILED),--no-compile)
 sim:     ## Run the simulators for TIME=180 seconds, or trace one run with SEED=7 PROFILE=heavy-loss
 	cargo run -q --profile $(SIM_BUILD) --example hotspare-sim -- $(if $(SEED),--seed $(SEED),--seconds $(or $(TIME),180)) $(if $(PROFILE),--profile $(PROFILE))
-	$(if $(SEED)$(PROFILE),,@$(MAKE) --no-print-directory simvolume SIM_BUILD=$(SIM_BUILD) TIME=$$(( $(or $(TIME),180) / 4 )))
-simvolume: ## Run only the volume simulator: TIME=45, or SEED=7 PROFILE=storm
+	$(if $(SEED)$(PROFILE),,@$(MAKE) --no-print-directory sim-volume SIM_BUILD=$(SIM_BUILD) TIME=$$(( $(or $(TIME),180) / 4 )))
+sim-volume: ## Run only the volume simulator: TIME=45, or SEED=7 PROFILE=storm
 	cargo run -q --profile $(SIM_BUILD) --example hotspare-volume-sim -- $(if $(SEED),--seed $(SEED),--seconds $(or $(TIME),45)) $(if $(PROFILE),--profile $(PROFILE))
 faults:  ## Disable each protocol rule and check that the simulators detect it; FAULT=NoQuarantine selects one
 	$(if $(FAULT),,cargo test -q -p hotspare-core --features faults --target-dir target/faults --lib)
@@ -82,17 +82,17 @@ matrix-slice: labtools ## Run a short selection of the matrix
 	vm-tests/run --matrix $(SLICE)
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
-torturedisk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7
+torture-disk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7
 	MINUTES=$(or $(MINUTES),60) SEED=$(SEED) FAULT=$(FAULT) vm-tests/run vm-torture
-torturedb: vmtools ## Inject random faults into replicated databases in virtual machines: MINUTES=30 SEED=7 NAME=mariadb
+torture-db: vmtools ## Inject random faults into replicated databases in virtual machines: MINUTES=30 SEED=7 NAME=mariadb
 	MINUTES=$(or $(MINUTES),30) SEED=$(SEED) vm-tests/run $(patsubst %,vm-%-random,$(or $(NAME),postgresql mariadb valkey))
 bench: labtools  ## Compare failover times with keepalived on an idle machine: RUNS=20
 	vm-tests/run --bench --runs $(or $(RUNS),20)
-benchvolume: vmtools ## Compare volumes with DRBD 8.4 and QEMU, and time their takeover, on an idle machine: RUNS=5
+bench-volume: vmtools ## Compare volumes with DRBD 8.4 and QEMU, and time their takeover, on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-volume bench-volume-ublk bench-volume-latency bench-volume-sync bench-volume-host bench-volume-size bench-resync bench-takeover bench-takeover-vm
-benchpatroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
+bench-patroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
-benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
+bench-pgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
 	SAMPLES=$(RUNS) TIME=$(TIME) vm-tests/run bench-pgbench
 proof: prooftools ## Prove the protocol and replay SEEDS=3 simulator runs against it: PART=replay, SPEC=pin, WITHOUT=V1b
 	cargo build -q --workspace --example hotspare-sim
@@ -137,3 +137,12 @@ lintian: $(if $(COMPILED),,deb) ## Check the Debian packages with lintian
 	@vm-tests/tools.sh lintian
 	$(if $(COMPILED),@OUT=target/deb-dev COMPRESS=gzip FROM=$(or $(CARGO_TARGET_DIR),target)/debug packaging/deb/build.sh >/dev/null)
 	@lintian --allow-root --fail-on error,warning target/deb$(if $(COMPILED),-dev)/*.deb
+
+# Released spellings.
+.PHONY: simvolume torturedisk torturedb benchvolume benchpatroni benchpgbench
+simvolume: sim-volume
+torturedisk: torture-disk
+torturedb: torture-db
+benchvolume: bench-volume
+benchpatroni: bench-patroni
+benchpgbench: bench-pgbench

@@ -11,8 +11,8 @@ const PROTOCOL: &str = "docs/internals/protocol.md";
 const NAMES: [&str; 4] = [
     "crates/core/src",
     "crates/volume/src",
-    "tests/sim",
-    "tests/volume/src",
+    "tests/sim/lease",
+    "tests/sim/volume/src",
 ];
 
 pub fn check(root: &Path, errors: &mut Vec<String>) -> Result<()> {

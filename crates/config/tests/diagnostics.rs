@@ -10,7 +10,8 @@ fn diagnostics_match_the_golden_files() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/invalid");
     let mut count = 0;
     let mut wrong = Vec::new();
-    for entry in std::fs::read_dir(&directory).unwrap() {
+    let topics = std::fs::read_dir(&directory).unwrap();
+    for entry in topics.flat_map(|topic| std::fs::read_dir(topic.unwrap().path()).unwrap()) {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|extension| extension != "kdl") {
             continue;

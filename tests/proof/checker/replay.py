@@ -1,4 +1,4 @@
-"""Executes the specification along a trace from `tests/sim/recorder.rs`, and fails at a step that it does not allow.
+"""Executes the specification along a trace from `tests/sim/lease/recorder.rs`, and fails at a step that it does not allow.
 
 A trace has the messages that were sent, but not their delivery. The replay therefore looks for a quorum that justifies
 each decision, and applies a release or a majority's acceptance as soon as the specification permits.

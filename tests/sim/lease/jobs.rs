@@ -135,7 +135,7 @@ fn cases(text: &str) -> Vec<Case<'_>> {
 
 #[test]
 fn the_model_does_what_systemd_does() {
-    let cases = cases(include_str!("jobs.txt"));
+    let cases = cases(include_str!("../jobs.txt"));
     assert!(cases.len() > 15, "the list is read");
     let named: BTreeSet<&str> = cases
         .iter()

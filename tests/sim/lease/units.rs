@@ -7,7 +7,7 @@ use crate::systemd::{Graph, Unit};
 
 macro_rules! golden {
     ($($name:literal)*) => {
-        [$(($name, include_str!(concat!("../golden/03-socket-and-standby/expected/", $name)))),*]
+        [$(($name, include_str!(concat!("../../golden/03-socket-and-standby/expected/", $name)))),*]
     };
 }
 

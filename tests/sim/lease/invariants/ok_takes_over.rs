@@ -1,7 +1,7 @@
 //! If a node's verdict on a group has been OK for the detection time, killing the primary leads to a takeover.
 //!
 //! Eligibility, placement and the assessment are the production code. The assessment is part of the `hotspare` command,
-//! so `state/tests/simulation.rs` there passes it in. What the daemons observe on their hosts is modelled: the results
+//! so `crates/status/src/tests/simulation.rs` there passes it in. What the daemons observe on their hosts is modelled: the results
 //! of checks, disk tests and fence tests, the round trips, and the delivery of reports.
 //!
 //! The check destroys the cluster, so it has runs of its own, with faults that never heal.
