@@ -1,8 +1,9 @@
 //! The interface between the replication rules and one kind of database.
 
 use crate::cluster::{Cluster, Peer};
-use crate::{Result, error};
+use crate::error;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{Inspection, ReplicaRecord};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,16 +12,19 @@ use std::time::Duration;
 /// A server that takes longer than this to accept or refuse a local login hangs.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long the local server may take to answer a query.
+pub const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The settings that must be the same on all candidates.
 pub type Settings = BTreeMap<String, String>;
 
 /// Builds a finding that degrades the group, but does not restrict this node.
-pub fn finding(text: impl Into<String>) -> Reason {
-    Reason::new(Cause::Database, text)
+pub fn finding(text: impl ToString) -> Reason {
+    Reason::new(Cause::Database, text.to_string())
 }
 
 /// Builds a finding with which a standby takes over only if no other node can.
-pub fn last_resort(role: Role, text: String) -> Reason {
+pub fn last_resort(role: Role, text: impl ToString) -> Reason {
     match role {
         Role::Primary => finding(text),
         _ => Reason {
@@ -28,6 +32,11 @@ pub fn last_resort(role: Role, text: String) -> Reason {
             ..finding(text)
         },
     }
+}
+
+/// Builds a finding that only informs the operator.
+pub fn notice(text: String) -> Reason {
+    Reason::new(Cause::Notice, text)
 }
 
 /// Ignores the numbers in the texts, which can change while a problem lasts.
@@ -107,6 +116,12 @@ pub struct Replication {
     pub clones: Vec<(String, u8)>,
 }
 
+impl Replication {
+    pub fn connection(&self, node: &str) -> Option<&Connection> {
+        self.connections.iter().find(|standby| standby.node == node)
+    }
+}
+
 /// The standbys that a write must reach before it is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -122,17 +137,21 @@ pub enum Wait {
 /// with another instance unawares.
 pub trait Adapter {
     /// Makes the next start read-only, and fails if the data is half repaired (U1, U8).
-    fn prepare_start(&mut self, gate_is_open: bool) -> Result<()>;
+    fn prepare_start(&mut self, gate_is_open: bool) -> Result;
     /// Returns whether there is anything for [`Adapter::release`] to undo. Fails if the data is half repaired.
     fn is_managed(&self) -> Result<bool>;
     /// Undoes the adapter's settings while the server is stopped.
-    fn release(&mut self) -> Result<()>;
+    fn release(&mut self) -> Result;
     fn observe(&mut self) -> Result<Observation>;
 
     /// Runs the checks of `hotspare setup`, which the monitor repeats.
     fn inspect(&mut self) -> Result<Inspection>;
     /// Returns the name and the value of the setting that lists the addresses to listen on.
     fn bind_setting(&self) -> Result<(&'static str, String)>;
+    /// Returns whether the server accepts IPv4 on `::`, instead of setting `IPV6_V6ONLY`.
+    fn is_dual_stack(&self) -> bool {
+        false
+    }
     /// Replaces the local session with a new one, and returns the port that the server uses.
     fn log_in(&mut self) -> Result<u16>;
     /// Closes the local session if it could occupy the only connection that is reserved for administrators.
@@ -142,7 +161,7 @@ pub trait Adapter {
     /// Checks what only a managed server needs, and looks after the other consumers of its log.
     fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>>;
     /// Makes the settings available to [`Adapter::settings_of`] on other nodes, if the server does not.
-    fn publish(&mut self, _settings: &Settings) -> Result<()> {
+    fn publish(&mut self, _settings: &Settings) -> Result {
         Ok(())
     }
     /// Logs in to `primary`, and returns its settings. Those that it does not tell have their value from `own`.
@@ -154,7 +173,7 @@ pub trait Adapter {
     ) -> Result<Settings>;
 
     /// Removes whatever keeps the database from applying the log that it has received.
-    fn resume_apply(&mut self) -> Result<()>;
+    fn resume_apply(&mut self) -> Result;
     /// Applies all received log, unless the promotion does that. Returns false while that is in progress.
     fn drain(&mut self) -> Result<bool> {
         Ok(true)
@@ -162,9 +181,9 @@ pub trait Adapter {
     /// Makes the database writable once it has applied everything. Returns false while that is in progress.
     fn promote(&mut self, wait: &Wait) -> Result<bool>;
     /// Lets the other candidates connect for replication.
-    fn admit(&mut self, cluster: &Cluster) -> Result<()>;
+    fn admit(&mut self, cluster: &Cluster) -> Result;
     /// Changes what writes wait for, and returns when every later write obeys the change.
-    fn set_wait(&mut self, wait: &Wait) -> Result<()>;
+    fn set_wait(&mut self, wait: &Wait) -> Result;
     /// Stores a stamp without waiting for standbys. Returns a log position that covers it and all earlier writes,
     /// unless the adapter reports [`Connection::stamp`].
     fn write_stamp(&mut self, stamp: &Stamp) -> Result<u64>;
@@ -174,7 +193,7 @@ pub trait Adapter {
     }
     /// Tests whether a writable server can commit again after a stamp has failed. It may store `stamp`. The standbys are
     /// still recorded, so no client's write may complete without them, but the test itself must not wait for them.
-    fn test_write(&mut self, stamp: &Stamp) -> Result<()> {
+    fn test_write(&mut self, stamp: &Stamp) -> Result {
         // The error has ended the adapter's session.
         self.promote(&Wait::Forever)?;
         self.set_wait(&Wait::Forever)?;
@@ -187,7 +206,7 @@ pub trait Adapter {
         None
     }
     /// Writes out what a clean stop would have to, before a switchover.
-    fn checkpoint(&mut self) -> Result<()> {
+    fn checkpoint(&mut self) -> Result {
         Ok(())
     }
     /// Returns what a consumer of this primary's log would lose in a switchover to `standby`, with the remedy.
@@ -195,16 +214,16 @@ pub trait Adapter {
         Ok(None)
     }
     /// Starts to send a clone to a standby that has asked for one, if the server cannot do that itself.
-    fn serve_clone(&mut self, _cluster: &Cluster) -> Result<()> {
+    fn serve_clone(&mut self, _cluster: &Cluster) -> Result {
         Ok(())
     }
 
     /// Does periodic housekeeping, in both roles.
-    fn maintain(&mut self, cluster: &Cluster) -> Result<()>;
+    fn maintain(&mut self, cluster: &Cluster) -> Result;
     /// Checks that `primary` is writable and would accept this node's replication connection now.
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result;
     /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result;
     /// Returns what a consumer of the primary's log would lose if this standby were promoted now.
     fn missing_for_consumers(
         &mut self,
@@ -217,7 +236,7 @@ pub trait Adapter {
         false
     }
     /// Discards the writes that `primary` does not have, while the server is stopped.
-    fn rewind(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result<()> {
+    fn rewind(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result {
         Err(error("this database cannot be rewound"))
     }
     /// Replaces the data with a copy of the primary's, while the server is stopped. The old data is kept.
@@ -226,7 +245,7 @@ pub trait Adapter {
         cluster: &Cluster,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
-    ) -> Result<()>;
+    ) -> Result;
 }
 
 #[cfg(test)]

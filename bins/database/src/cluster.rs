@@ -1,19 +1,19 @@
 //! The group's configuration, its replication credentials and the connection to the lease client.
 
+use crate::error;
 use crate::unit::Unit;
-use crate::{Result, error};
-use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::Reason;
-use hotspare_daemon::{Exit, active_config, identity};
+use hotspare_daemon::{active_config, identity};
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
 use hotspare_wire::{Key, PublicKey};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The directory for credentials and markers.
-pub const RUNTIME: &str = "/run/hotspare-database";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Another candidate.
@@ -27,6 +27,31 @@ pub struct Peer {
     pub account: String,
     /// Both nodes derive it from their keys, so it is never distributed.
     pub password: String,
+}
+
+impl Peer {
+    fn new(me: &Node, node: &Node, key: &Key, purpose: &str) -> Result<Self> {
+        let Some(secret) = key.shared_secret(&node.key, purpose) else {
+            fail!(No, "the key of {} is invalid", node.name);
+        };
+        Ok(Self {
+            name: node.name.clone(),
+            id: node.id.0,
+            key: node.key,
+            links: node.link_addresses().collect(),
+            account: account(me, node),
+            password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
+        })
+    }
+
+    /// Tries the links in order. Returns the first one that works with its answer, or else the last error.
+    pub fn reach<T>(&self, attempt: impl Fn(IpAddr) -> Result<T>) -> Result<(IpAddr, T)> {
+        let mut result = Err(error("it has no link"));
+        for &link in &self.links {
+            result = result.or_else(|_| Ok((link, attempt(link)?)));
+        }
+        result
+    }
 }
 
 #[derive(Clone)]
@@ -57,8 +82,9 @@ fn account(one: &Node, other: &Node) -> String {
 
 impl Cluster {
     /// Reads the configuration that the lease client uses. Returns `None` if the group has no adapter on this node.
-    pub fn load(name: &str) -> Result<Option<Cluster>> {
-        let (path, digest) = (Path::new(PATH), active_digest());
+    pub fn load(name: &str) -> Result<Option<Self>> {
+        let path = Path::new(paths::CONFIG);
+        let digest = active_digest();
         let text = active_config::text(path, digest.as_deref());
         let config = match text
             .ok()
@@ -69,7 +95,7 @@ impl Cluster {
         };
         let me = identity::this_node(&config, None)?;
         let group = config.groups_of(&me.name).find(|group| group.name == name);
-        group.map_or(Ok(None), |group| Cluster::new(&config, me, group, digest))
+        group.map_or(Ok(None), |group| Self::new(&config, me, group, digest))
     }
 
     fn new(
@@ -77,7 +103,7 @@ impl Cluster {
         me: &Node,
         group: &Group,
         digest: Option<String>,
-    ) -> Result<Option<Cluster>> {
+    ) -> Result<Option<Self>> {
         let Some((replica, adapter)) = group
             .replica
             .as_ref()
@@ -85,6 +111,7 @@ impl Cluster {
         else {
             return Ok(None);
         };
+
         let key = identity::load_key(config, me)?;
         let purpose = format!("replication of {}/{}", config.cluster, group.name);
         let nodes: Vec<&Node> = group
@@ -92,31 +119,20 @@ impl Cluster {
             .iter()
             .filter_map(|name| config.node(name))
             .collect();
-        let peer = |node: &&Node| {
-            let secret = key.shared_secret(&node.key, &purpose);
-            let secret =
-                secret.ok_or_else(|| error(format!("the key of {} is invalid", node.name)))?;
-            Ok(Peer {
-                name: node.name.clone(),
-                id: node.id.0,
-                key: node.key,
-                links: node.link_addresses().collect(),
-                account: account(me, node),
-                password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
-            })
-        };
+
         let pairs = nodes
             .iter()
             .enumerate()
             .flat_map(|(n, one)| nodes[..n].iter().map(|other| account(one, other)));
-        Ok(Some(Cluster {
+
+        Ok(Some(Self {
             group: group.name.clone(),
             me: me.name.clone(),
             id: me.id.0,
             peers: nodes
                 .iter()
                 .filter(|node| node.id != me.id)
-                .map(peer)
+                .map(|node| Peer::new(me, node, &key, &purpose))
                 .collect::<Result<_>>()?,
             accounts: pairs.collect(),
             unit: Unit(replica.unit.clone()),
@@ -140,12 +156,17 @@ impl Cluster {
     }
 
     /// Returns whether replication is configured the same way in `other`.
-    pub fn replicates_like(&self, other: &Cluster) -> bool {
+    pub fn replicates_like(&self, other: &Self) -> bool {
         self.peers == other.peers && self.strict == other.strict
     }
 
     pub fn peer(&self, name: &str) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.name == name)
+    }
+
+    /// Returns the holder of the lease if that is another node.
+    pub fn primary(&self, record: &ReplicaRecord) -> Option<&Peer> {
+        self.peer(record.holder.as_ref()?)
     }
 
     /// Returns whether this node's gate is open.
@@ -155,9 +176,7 @@ impl Cluster {
 
     /// Returns whether another node is known to be in sync and ready to take over.
     pub fn has_successor(&self) -> bool {
-        let Ok(ControlReply::Status(status)) =
-            connect().and_then(|mut it| it.call(&ControlRequest::Status))
-        else {
+        let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status) else {
             return false;
         };
         status
@@ -173,34 +192,42 @@ impl Cluster {
     }
 
     /// Reports the database as failed, which makes the group fail over.
-    pub fn give_up(&self) -> Result<()> {
+    pub fn give_up(&self) -> Result {
         let request = ControlRequest::GiveUp {
             group: self.group.clone(),
             what: self.unit.0.clone(),
         };
-        let reply = connect().and_then(|mut client| client.call(&request));
-        reply
+        call(&request)
             .map(drop)
-            .map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+            .context(Exit::Unavailable, "cannot reach hotspare-leased")
     }
 }
 
 pub fn gate_is_open(group: &str) -> bool {
-    Path::new(hotspare_local::GATES)
+    Path::new(paths::GATES)
         .join(format!("{group}.open"))
         .exists()
 }
 
 /// Returns whether the gate covers the replica unit, which it does from before a promotion until the stop proof (U2).
 pub fn may_be_writable(group: &str) -> bool {
-    Path::new(hotspare_local::GATES)
+    Path::new(paths::GATES)
         .join(format!("{group}.replica"))
         .exists()
 }
 
-fn connect() -> std::result::Result<Client, ControlError> {
+/// Returns the path of a group's credentials or marker.
+pub fn runtime_file(group: &str, extension: &str) -> PathBuf {
+    format!("{}/{group}.{extension}", paths::DATABASE_RUNTIME).into()
+}
+
+fn connect() -> Result<Client, ControlError> {
     let mut client = Client::leased()?;
     client.set_timeout(Some(REPLY_TIMEOUT)).map(|()| client)
+}
+
+fn call(request: &ControlRequest) -> Result<ControlReply, ControlError> {
+    connect()?.call(request)
 }
 
 /// Reports findings to the lease client. They last until the next report, or until this is dropped.
@@ -210,8 +237,8 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(group: &str) -> Reporter {
-        Reporter {
+    pub fn new(group: &str) -> Self {
+        Self {
             group: group.into(),
             client: None,
         }
@@ -238,8 +265,8 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    pub fn new(group: &str) -> LeaseClient {
-        LeaseClient {
+    pub fn new(group: &str) -> Self {
+        Self {
             group: group.into(),
             client: None,
         }
@@ -248,8 +275,8 @@ impl LeaseClient {
     /// Runs `request` on the connection.
     pub fn with(
         &mut self,
-        request: impl FnOnce(&mut ReplicaClient) -> std::result::Result<ReplicaRecord, ReplicaError>,
-    ) -> std::result::Result<ReplicaRecord, ReplicaError> {
+        request: impl FnOnce(&mut ReplicaClient) -> Result<ReplicaRecord, ReplicaError>,
+    ) -> Result<ReplicaRecord, ReplicaError> {
         let client = match &mut self.client {
             Some(client) => client,
             None => self.client.insert(ReplicaClient::connect(&self.group)?),
@@ -261,8 +288,13 @@ impl LeaseClient {
         })
     }
 
+    /// Reports why this replica must not be promoted, if there is a reason.
+    pub fn report_fitness(&mut self, problem: Option<String>) -> Result<ReplicaRecord> {
+        self.call(ReplicaAction::Fitness { problem })
+    }
+
     pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord> {
         self.with(|client| client.call(action))
-            .map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+            .context(Exit::Unavailable, "cannot reach hotspare-leased")
     }
 }

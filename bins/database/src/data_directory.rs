@@ -1,8 +1,8 @@
 //! Repairs or replaces a data directory so that half-repaired data never starts and old data is kept (U8).
 
-use crate::process::{self, Owner};
-use crate::{Result, error};
-use hotspare_daemon::Exit;
+use crate::process::{self, Owner, parent};
+use hotspare_host::prelude::*;
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ pub struct DataDirectory<'a> {
     /// The user that creates and renames entries next to the directory.
     pub parent_owner: &'a Owner,
     /// An entry that every database has.
-    pub witness: &'static str,
+    pub required_entry: &'static str,
 }
 
 impl DataDirectory<'_> {
@@ -22,31 +22,33 @@ impl DataDirectory<'_> {
     }
 
     pub fn has_database(&self) -> bool {
-        self.path.join(self.witness).exists()
+        self.path.join(self.required_entry).exists()
     }
 
     /// Fails if the directory is empty or a repair did not finish.
-    pub fn ensure_whole(&self) -> Result<()> {
+    pub fn ensure_whole(&self) -> Result {
         let cause = match (self.sibling("incomplete").exists(), self.has_database()) {
             (true, _) => "is inconsistent, because a repair was interrupted",
             (false, false) => "contains no database",
             (false, true) => return Ok(()),
         };
-        Err(error(format!(
-            "{} {cause}\nIt will be cloned when another node is primary.",
-            self.path.display()
-        )))
+        Err(failure!(
+            No,
+            "{} {cause}",
+            self.path.display(),
+            help = "It will be cloned when another node is primary."
+        ))
     }
 
     /// Runs `repair`. Unless it succeeds, the directory remains marked as inconsistent.
-    pub fn change(&self, repair: impl FnOnce() -> Result<()>) -> Result<()> {
+    pub fn change(&self, repair: impl FnOnce() -> Result) -> Result {
         let marker = self.sibling("incomplete");
-        let parent = self.path.parent().unwrap_or(self.path);
+
         self.parent_owner.write(&marker, "")?;
         repair()?;
-        self.parent_owner.sync(parent)?;
+        self.parent_owner.sync(parent(self.path))?;
         self.parent_owner.remove(&marker)?;
-        self.parent_owner.sync(parent)
+        self.parent_owner.sync(parent(self.path))
     }
 
     /// Returns the path for a new clone, and removes an interrupted one.
@@ -66,42 +68,41 @@ impl DataDirectory<'_> {
             Some(old) => rename(owner, self.path, old)?,
             None => owner.remove(self.path)?,
         }
-        owner.access(&self.sibling("clone"), |fresh| {
-            std::fs::rename(fresh, self.path)
-        })?;
+        owner.access(&self.sibling("clone"), |fresh| fs::rename(fresh, self.path))?;
         hotspare_daemon::selinux::restore_labels(self.path);
-        owner
-            .sync(self.path.parent().unwrap_or(self.path))
-            .map(|()| old)
+        owner.sync(parent(self.path)).map(|()| old)
     }
 
     /// Returns why a clone could not replace the directory.
     pub fn clone_problem(&self) -> Option<String> {
         let path = self.path;
         let shown = path.display();
-        let device = |path: &Path| {
-            std::fs::symlink_metadata(path)
-                .ok()
-                .map(|found| found.dev())
-        };
+        let device = |path: &Path| fs::symlink_metadata(path).ok().map(|found| found.dev());
         if path.is_symlink() || (path.exists() && device(path) != path.parent().and_then(device)) {
             return Some(format!(
                 "{shown} is a mount point or a link, so a clone cannot replace it; move the data into a subdirectory"
             ));
         }
         let test = self.sibling("test");
-        self.parent_owner.write(&test, "").and_then(|()| self.parent_owner.remove(&test)).err().map(|_| {
-            format!("a clone cannot be created next to {shown}; make the database's user the owner of the parent")
-        })
+        self.parent_owner
+            .write(&test, "")
+            .and_then(|()| self.parent_owner.remove(&test))
+            .err()
+            .map(|_| {
+                format!(
+                    "a clone cannot be created next to {shown}; make the database's user the \
+                 owner of the parent"
+                )
+            })
     }
 }
 
 pub fn free_bytes(directory: &Path) -> Result<u64> {
-    let found = nix::sys::statvfs::statvfs(directory);
-    let found = found.map_err(Exit::IoErr.context(format!(
-        "cannot read the free space of {}",
-        directory.display()
-    )))?;
+    let found = nix::sys::statvfs::statvfs(directory).cannot(
+        Exit::IoErr,
+        "read the free space of",
+        directory,
+    )?;
     Ok(
         (u128::from(found.blocks_available()) * u128::from(found.fragment_size()))
             .try_into()
@@ -114,8 +115,8 @@ pub fn is_full(directory: &Path) -> Result<bool> {
 }
 
 /// Fails unless these directories have room for these numbers of bytes. Several can share a file system.
-pub fn ensure_space(needs: &[(&Path, u64)]) -> Result<()> {
-    let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
+pub fn ensure_space(needs: &[(&Path, u64)]) -> Result {
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
     for (directory, _) in needs {
         let needed: u64 = needs
             .iter()
@@ -123,14 +124,14 @@ pub fn ensure_space(needs: &[(&Path, u64)]) -> Result<()> {
             .map(|it| it.1)
             .sum();
         let free = free_bytes(directory)?;
-        if free < needed {
-            return Err(error(format!(
-                "{} needs about {} MiB, but only {} MiB are free; make room on that file system",
-                directory.display(),
-                needed.div_ceil(1 << 20),
-                free >> 20
-            )));
-        }
+        ensure!(
+            free >= needed,
+            No,
+            "{} needs about {} MiB, but only {} MiB are free; make room on that file system",
+            directory.display(),
+            needed.div_ceil(1 << 20),
+            free >> 20
+        );
     }
     Ok(())
 }
@@ -149,6 +150,6 @@ pub fn place_for_old_data(owner: &Owner, path: impl Fn(&str) -> PathBuf) -> Resu
 }
 
 /// Renames with mv, which copies a directory that cannot be renamed, as on overlayfs.
-pub fn rename(owner: &Owner, from: &Path, to: &Path) -> Result<()> {
-    process::output(owner.command(Path::new("mv")).arg("-T").args([from, to])).map(drop)
+pub fn rename(owner: &Owner, from: &Path, to: &Path) -> Result {
+    process::output(owner.command("mv").arg("-T").args([from, to])).map(drop)
 }

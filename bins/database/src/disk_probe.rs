@@ -3,8 +3,8 @@
 //! A server on a frozen file system or a stalled disk still accepts logins and answers from its cache.
 
 use crate::process::Owner;
-use crate::{Result, error};
-use nix::errno::Errno;
+use hotspare_host::prelude::*;
+use nix::libc::{EIO, EROFS};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -15,12 +15,12 @@ const FILE: &str = "hotspare.probe";
 /// The write runs in a thread, because nothing can interrupt it.
 #[derive(Default)]
 pub struct DiskProbe {
-    pending: Option<Receiver<Result<()>>>,
+    pending: Option<Receiver<Result>>,
 }
 
 impl DiskProbe {
     /// Waits for a test write in each directory. A write that has timed out before is awaited again.
-    pub fn check(&mut self, directories: Vec<PathBuf>, timeout: Duration) -> Result<()> {
+    pub fn check(&mut self, directories: Vec<PathBuf>, timeout: Duration) -> Result {
         let names = directories
             .iter()
             .map(|path| path.display().to_string())
@@ -33,21 +33,23 @@ impl DiskProbe {
             });
             receiver
         });
+
         match pending.recv_timeout(timeout) {
             Ok(result) => result,
-            Err(RecvTimeoutError::Disconnected) => Err(error(format!("cannot test {names}"))),
+            Err(RecvTimeoutError::Disconnected) => Err(failure!(No, "cannot test {names}")),
             Err(RecvTimeoutError::Timeout) => {
                 self.pending = Some(pending);
-                Err(error(format!(
+                Err(failure!(
+                    No,
                     "writes to {names} do not complete (check the disk, and whether it is frozen)"
-                )))
+                ))
             }
         }
     }
 }
 
 /// Fails only for a broken file system. A missing directory and a full disk have checks of their own.
-fn write_in(directory: &Path) -> Result<()> {
+fn write_in(directory: &Path) -> Result {
     let path = directory.join(FILE);
     let Ok(owner) = Owner::of_parent(&path) else {
         return Ok(());
@@ -56,15 +58,10 @@ fn write_in(directory: &Path) -> Result<()> {
         let written = std::fs::File::create(path)
             .and_then(|mut file| file.write_all(b"\n").and(file.sync_data()));
         let _ = std::fs::remove_file(path);
-        match written
-            .as_ref()
-            .err()
-            .and_then(std::io::Error::raw_os_error)
-            .map(Errno::from_raw)
-        {
-            Some(Errno::EIO | Errno::EROFS) => written,
+        written.or_else(|error| match error.raw_os_error() {
+            Some(EIO | EROFS) => Err(error),
             _ => Ok(()),
-        }
+        })
     })
 }
 
@@ -81,7 +78,12 @@ mod tests {
             |millis| probe.check(vec![directory.clone()], Duration::from_millis(millis));
         // Opening a pipe blocks until it has a reader.
         nix::unistd::mkfifo(&directory.join(FILE), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert!(check(20).unwrap_err().message.contains("do not complete"));
+        assert!(
+            check(20)
+                .unwrap_err()
+                .to_string()
+                .contains("do not complete")
+        );
         assert!(check(20).is_err());
         assert_eq!(
             std::fs::read(directory.join(FILE)).unwrap(),

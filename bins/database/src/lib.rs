@@ -31,11 +31,10 @@ mod watcher;
 
 use args::{Args, Command};
 use cluster::Cluster;
-use hotspare_daemon::{Exit, Failure, run};
+use hotspare_daemon::run;
+use hotspare_host::prelude::*;
 use std::process::ExitCode;
 use unit::Unit;
-
-type Result<T> = std::result::Result<T, Failure>;
 
 /// Builds the error for a failed operation on the database.
 fn error(message: impl std::fmt::Display) -> Failure {
@@ -46,30 +45,32 @@ fn error(message: impl std::fmt::Display) -> Failure {
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
-        if !nix::unistd::geteuid().is_root() {
-            return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
-        }
+        ensure!(
+            hotspare_host::is_root(),
+            NoPerm,
+            "only root can run this command"
+        );
         execute(args.command).map(|()| Exit::Done)
     })
 }
 
-fn execute(command: Command) -> Result<()> {
+fn execute(command: Command) -> Result {
     match command {
         Command::Prepare {
             group,
             adapter,
             unit,
         } => {
-            if standby::repair_file(&group).exists() {
-                return Err(error(format!(
-                    "cannot start {unit}: its data is being repaired (hotspare status)"
-                )));
-            }
+            ensure!(
+                !standby::repair_file(&group).exists(),
+                No,
+                "cannot start {unit}: its data is being repaired (hotspare status)"
+            );
             select::open(&adapter, &unit)?.prepare_start(cluster::gate_is_open(&group))
         }
         Command::Quiesce { group, unit } => mariadb::quiesce(&group, &unit),
         Command::Promote { group } => primary::run(
-            Cluster::load(&group)?.ok_or_else(|| error(format!("group {group} has no adapter")))?,
+            Cluster::load(&group)?.ok_or_else(|| failure!(No, "group {group} has no adapter"))?,
         ),
         Command::Follow { group } => {
             while let Some(cluster) = Cluster::load(&group)? {
@@ -79,50 +80,52 @@ fn execute(command: Command) -> Result<()> {
             }
             Ok(())
         }
-        Command::Inspect { unit } => {
-            let (name, id) = (select::detect(&unit)?, Unit(unit.clone()).property("Id")?);
-            if id != unit {
-                return Err(error(format!("{unit} is an alias; use --database {id}")));
-            }
-            let mut adapter = select::open(name, &unit)?;
-            let mut inspection = listeners::inspect(adapter.as_mut())?;
-            if !select::is_dual_stack(name) {
-                let (setting, addresses) = adapter.bind_setting()?;
-                inspection
-                    .notes
-                    .extend(listeners::ipv6_only_note(setting, &addresses));
-            }
-            let inspection = hotspare_local::replica::Inspection {
-                adapter: name.into(),
-                ..inspection
-            };
-            say!(
-                "{}",
-                serde_json::to_string(&inspection).expect("serialization cannot fail")
-            );
-            Ok(())
-        }
+        Command::Inspect { unit } => inspect(&Unit(unit)),
         Command::Release { unit } => release(&Unit(unit)),
     }
 }
 
-fn release(unit: &Unit) -> Result<()> {
-    let mut adapter = select::open(select::detect(&unit.0)?, &unit.0)?;
-    if unit.property("Slice")?.starts_with("replica-") {
-        return Err(error(format!(
-            "cannot release {}: it is the replica of a group\nRemove `replica` from the configuration, apply it, and \
-             stop the group first.",
-            unit.0
-        )));
+fn inspect(unit: &Unit) -> Result {
+    let name = select::detect(&unit.0)?;
+    let id = unit.property("Id")?;
+    ensure!(id == unit.0, No, "{unit} is an alias; use --database {id}");
+
+    let mut adapter = select::open(name, &unit.0)?;
+    let mut inspection = listeners::inspect(adapter.as_mut())?;
+    inspection.adapter = name.into();
+    if !adapter.is_dual_stack() {
+        let (setting, addresses) = adapter.bind_setting()?;
+        inspection
+            .notes
+            .extend(listeners::ipv6_only_note(setting, &addresses));
     }
+
+    say!(
+        "{}",
+        serde_json::to_string(&inspection).expect("serialization cannot fail")
+    );
+    Ok(())
+}
+
+fn release(unit: &Unit) -> Result {
+    let mut adapter = select::open(select::detect(&unit.0)?, &unit.0)?;
+    ensure!(
+        !unit.property("Slice")?.starts_with("replica-"),
+        No,
+        "cannot release {unit}: it is the replica of a group",
+        help = "Remove `replica` from the configuration, apply it, and \
+             stop the group first."
+    );
+
     if !adapter.is_managed()? {
         unit.start()?;
-        say!("{} is running and is not managed by hotspare", unit.0);
+        say!("{unit} is running and is not managed by hotspare");
         return Ok(());
     }
+
     unit.stop()?;
     adapter.release()?;
     unit.start()?;
-    say!("{} is writable and no longer replicated", unit.0);
+    say!("{unit} is writable and no longer replicated");
     Ok(())
 }

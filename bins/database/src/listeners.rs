@@ -1,8 +1,8 @@
 //! Checks on which addresses a server listens. Unlike a connection, this also works on a standby.
 
-use crate::Result;
 use crate::adapter::Adapter;
-use hotspare_daemon::Exit;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
@@ -21,27 +21,27 @@ pub fn inspect(adapter: &mut dyn Adapter) -> Result<Inspection> {
 
 /// Returns a note for `hotspare setup` if a server that sets `IPV6_V6ONLY` has no wildcard for IPv4.
 pub fn ipv6_only_note(setting: &str, list: &str) -> Option<String> {
-    let has = |wildcards: [&str; 2]| {
-        list.split([',', ' '])
-            .any(|it| wildcards.contains(&it.trim_start_matches('-')))
-    };
+    let has = |wildcards: [&str; 2]| addresses(list).any(|it| wildcards.contains(&it));
     (has(["::", "::*"]) && !has(["*", "0.0.0.0"])).then(|| {
-        format!("{setting} is '{list}', so clients cannot connect to an IPv4 service address. For one, set it to '*'.")
+        format!(
+            "{setting} is '{list}', so clients cannot connect to an IPv4 service address. \
+             For one, set it to '*'."
+        )
     })
+}
+
+fn addresses(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' '])
+        .map(|word| word.trim_start_matches('-'))
 }
 
 /// Returns whether a server that binds these addresses can accept connections to an address that is added later.
 fn allows_floating_address(list: &str) -> bool {
-    let addresses = || {
-        list.split([',', ' '])
-            .map(|word| word.trim_start_matches('-'))
-    };
-    let binds_absent = |family| {
-        std::fs::read_to_string(format!("/proc/sys/net/{family}/ip_nonlocal_bind"))
-            .is_ok_and(|on| on.trim() == "1")
-    };
-    addresses().any(|address| matches!(address, "*" | "0.0.0.0" | "::" | "::*"))
-        || (addresses().any(|address| !matches!(address, "" | "localhost" | "127.0.0.1" | "::1"))
+    let binds_absent =
+        |family| files::value(format!("/proc/sys/net/{family}/ip_nonlocal_bind")) == Some(1);
+    addresses(list).any(|address| matches!(address, "*" | "0.0.0.0" | "::" | "::*"))
+        || (addresses(list)
+            .any(|address| !matches!(address, "" | "localhost" | "127.0.0.1" | "::1"))
             && ["ipv4", "ipv6"].into_iter().any(binds_absent))
 }
 
@@ -52,8 +52,7 @@ pub fn unserved(addresses: &[IpAddr], port: u16, dual_stack: bool) -> Result<Vec
         .into_iter()
         .filter(|table| std::path::Path::new(table).exists())
     {
-        let file = std::fs::File::open(table)
-            .map_err(Exit::IoErr.context(format!("cannot read {table}")))?;
+        let file = std::fs::File::open(table).reading(table)?;
         // The listening sockets come first.
         bound.extend(
             BufReader::new(file)

@@ -23,16 +23,17 @@ mod standby_state;
 mod variables;
 
 use crate::adapter::{
-    Adapter, Observation, Replication, Role, Settings, Stamp, Wait, finding, last_resort,
+    Adapter, LOCAL_TIMEOUT, Observation, Replication, Role, Settings, Stamp, Wait, finding,
+    last_resort,
 };
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::is_full;
+use crate::settings;
 use crate::watcher::Watcher;
-use crate::{Result, error, settings};
-use client::{CREATE_STAMP_TABLE, Client, LOCAL_TIMEOUT, SELECT_STAMP, Values};
+use client::{CREATE_STAMP_TABLE, Client, SELECT_STAMP, Values};
 use gtid::Position;
 use hotspare_core::eligibility::Reason;
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use instance::{Instance, password};
 use origin::{FILTERED, ORIGIN, Origin};
@@ -41,6 +42,8 @@ use stamps::Stamps;
 use std::path::PathBuf;
 use std::time::Instant;
 
+/// The settings that name certificates or keys.
+pub const TLS_FILES: &str = "ssl_*_file ssl_ca* ssl_crl* ssl_cert ssl_key";
 const INCOMPLETE: &str = "it was written to or has replicated with a filter, and needs a clone";
 const ER_GTID_STRICT_OUT_OF_ORDER: u64 = 1950;
 
@@ -78,10 +81,9 @@ fn has_relay_backlog(state: &Values) -> bool {
 }
 
 impl Mariadb {
-    pub fn open(unit: &str) -> Result<Mariadb> {
-        let instance = Instance::locate(unit)?;
-        Ok(Mariadb {
-            instance,
+    pub fn open(unit: &str) -> Result<Self> {
+        Ok(Self {
+            instance: Instance::locate(unit)?,
             client: None,
             sessions: 0,
             connection_id: 0,
@@ -101,24 +103,24 @@ impl Mariadb {
                     self.instance.refresh()?;
                 }
                 self.sessions += 1;
-                let mut client = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?;
+                let mut client = self.instance.connect()?;
                 self.connection_id = client.query("SELECT CONNECTION_ID() AS id;")?.number("id");
                 self.client.insert(client)
             }
         };
         // A backup can hold a lock for any time.
-        let mut waits_for_lock = || {
+        let waits_for_lock = || {
             let sql = format!(
                 "SELECT state LIKE 'Waiting for%lock' AS waits FROM information_schema.processlist WHERE id = {};",
                 self.connection_id
             );
-            let other = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT);
-            other
+            self.instance
+                .connect()
                 .and_then(|mut other| other.query(&sql))
                 .is_ok_and(|found| found.is_on("waits"))
         };
         client
-            .query_patiently(sql, &mut waits_for_lock)
+            .query_patiently(sql, waits_for_lock)
             .inspect_err(|_| (self.client, self.serving) = (None, None))
     }
 
@@ -133,7 +135,7 @@ impl Mariadb {
     }
 
     fn origin(&self) -> Result<Origin> {
-        let text = self.instance.owner.read(&self.instance.data.join(ORIGIN))?;
+        let text = self.instance.read(ORIGIN)?;
         let known = [Origin::Standby, Origin::Primary, Origin::Incomplete];
         Ok(known
             .into_iter()
@@ -141,10 +143,8 @@ impl Mariadb {
             .unwrap_or(Origin::Standalone))
     }
 
-    fn set_origin(&self, origin: Origin) -> Result<()> {
-        self.instance
-            .owner
-            .write(&self.instance.data.join(ORIGIN), origin.as_str())
+    fn set_origin(&self, origin: Origin) -> Result {
+        self.instance.write(ORIGIN, origin.as_str())
     }
 
     /// Stops a standby whose data differs from receiving the log for good, and returns the resulting origin.
@@ -200,17 +200,17 @@ impl Mariadb {
     fn serving(&mut self) -> Result<&mut Serving> {
         self.serving
             .as_mut()
-            .ok_or_else(|| error("the connection to MariaDB was lost"))
+            .context(Exit::No, "the connection to MariaDB was lost")
     }
 
-    fn check_pending_stamp(&mut self) -> Result<()> {
+    fn check_pending_stamp(&mut self) -> Result {
         let waits = self.query(stamps::SELECT_WAITS)?;
         self.serving.as_mut().map_or(Ok(()), |serving| {
             serving.stamps.check_progress(&self.instance, &waits)
         })
     }
 
-    fn request_wait(&mut self, wait: &Wait) -> Result<()> {
+    fn request_wait(&mut self, wait: &Wait) -> Result {
         self.query(&format!(
             "SET GLOBAL rpl_semi_sync_master_enabled = {};",
             u8::from(*wait != Wait::None)
@@ -221,7 +221,7 @@ impl Mariadb {
     /// Creates an account with the peer's name and password, unless it exists.
     ///
     /// Release 0.3.0 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
-    fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result<()> {
+    fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result {
         let found = self.query(&format!(
             "SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1('{}'))))); SELECT @hash AS hash; \
              SELECT authentication_string AS current, event_priv AS events, process_priv AS processes FROM mysql.user \
@@ -256,11 +256,13 @@ impl Mariadb {
             || (follows && self.may_skip_backlog(&state)?)
             || self.mark_if_displaced(&state)?
         {
-            return Err(error(format!(
+            fail!(
+                No,
                 "cannot use the data of {}: {INCOMPLETE}",
-                self.instance.unit.0
-            )));
+                self.instance.unit
+            );
         }
+
         if follows && has_relay_backlog(&state) {
             if state.is_on("Slave_SQL_Running") {
                 if state.number("SQL_Delay") > 0 {
@@ -270,6 +272,7 @@ impl Mariadb {
             }
             saved::save_relay_logs(&self.instance)?;
         }
+
         if !saved::list(&self.instance)?.is_empty() {
             self.query("SET GLOBAL max_allowed_packet = 1073741824;")?;
             let replayed = saved::replay(&self.instance, applied(&state));
@@ -284,12 +287,12 @@ impl Mariadb {
 }
 
 impl Adapter for Mariadb {
-    fn prepare_start(&mut self, _: bool) -> Result<()> {
+    fn prepare_start(&mut self, _: bool) -> Result {
         let instance = &self.instance;
         instance.directory().ensure_whole()?;
-        if !instance.data.join(ORIGIN).exists() {
-            if instance.data.join("master.info").exists() {
-                let was_filtered = instance.data.join(FILTERED).exists();
+        if !instance.has(ORIGIN) {
+            if instance.has("master.info") {
+                let was_filtered = instance.has(FILTERED);
                 self.set_origin(if was_filtered {
                     Origin::Incomplete
                 } else {
@@ -299,7 +302,7 @@ impl Adapter for Mariadb {
                 instance.import_binary_log()?;
                 self.set_origin(Origin::Standalone)?;
             }
-            instance.owner.remove(&instance.data.join(FILTERED))?;
+            instance.remove(FILTERED)?;
         }
         let origin = self.origin()?;
         if origin == Origin::Standby {
@@ -312,11 +315,11 @@ impl Adapter for Mariadb {
         self.instance.directory().ensure_whole()?;
         let has_options = Instance::option_file().is_ok_and(|path| path.exists());
         Ok(has_options
-            || self.instance.data.join(ORIGIN).exists()
+            || self.instance.has(ORIGIN)
             || !self.instance.logs(instance::BINARY_LOG)?.is_empty())
     }
 
-    fn release(&mut self) -> Result<()> {
+    fn release(&mut self) -> Result {
         // A server that was killed needs its logs for recovery, so they are saved and applied before they are removed.
         if self.origin()? != Origin::Standalone {
             self.prepare_start(false)?;
@@ -326,18 +329,20 @@ impl Adapter for Mariadb {
             self.apply_received()?;
             self.instance.unit.stop()?;
         }
-        let (path, instance) = (Instance::option_file()?, &self.instance);
+
+        let path = Instance::option_file()?;
+        let instance = &self.instance;
         crate::process::Owner::of_parent(&path)?.remove(&path)?;
-        let files = [
+        for name in [
             ORIGIN,
             "master.info",
             "relay-log.info",
             "hotspare-bin.index",
             "hotspare-bin.state",
-        ];
-        files
-            .iter()
-            .try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
+        ] {
+            instance.remove(name)?;
+        }
+
         // The user's backups need the binary log.
         for log in instance.logs(instance::BINARY_LOG)? {
             let kept = instance
@@ -369,13 +374,17 @@ impl Adapter for Mariadb {
         ))
     }
 
+    fn is_dual_stack(&self) -> bool {
+        true
+    }
+
     fn log_in(&mut self) -> Result<u16> {
         self.client = None;
         let found = self.query("SELECT @@port AS port;")?;
         found
             .text("port")
             .parse()
-            .map_err(Exit::Protocol.context("MariaDB returned an invalid port"))
+            .context(Exit::Protocol, "MariaDB returned an invalid port")
     }
 
     fn log_out(&mut self) {
@@ -392,12 +401,13 @@ impl Adapter for Mariadb {
              @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) AS durable, \
              @@GLOBAL.binlog_format AS format;",
         )?;
+
         let mut found = Vec::new();
         // A promotion needs several sessions, and only one connection is reserved.
         if state.number("Threads_connected") >= state.number("connections") {
             found.push(last_resort(
                 role,
-                "all connections are in use (close some, or raise max_connections)".into(),
+                "all connections are in use (close some, or raise max_connections)",
             ));
         }
         if !state.is_on("durable") {
@@ -410,6 +420,7 @@ impl Adapter for Mariadb {
                 "a standby can compute other values than its primary (set binlog_format to ROW)",
             ));
         }
+
         found.extend(follow::apply_obstacle(&self.state()?).map(finding));
         let running = self.query(options::SELECT_MISCONFIGURED)?;
         let names = running.text("misconfigured");
@@ -429,14 +440,12 @@ impl Adapter for Mariadb {
     ) -> Result<Settings> {
         let credentials = self.instance.credentials(cluster, primary)?;
         let read = |link| {
-            Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?
+            self.instance
+                .remote(&credentials, link, LOCAL_TIMEOUT)?
                 .query(variables::SELECT)
         };
-        let mut found = Err(error("it has no link"));
-        for link in &primary.links {
-            found = found.or_else(|_| read(*link));
-        }
-        Ok(settings::common(own, &variables::settings(&found?)))
+        let (_, found) = primary.reach(read)?;
+        Ok(settings::common(own, &variables::settings(&found)))
     }
 
     fn observe(&mut self) -> Result<Observation> {
@@ -446,7 +455,9 @@ impl Adapter for Mariadb {
         if self.client.is_none() && !self.query(exists)?.is_on("found") {
             self.query(CREATE_STAMP_TABLE)?;
         }
-        let (stamp, state) = (self.query(SELECT_STAMP)?.stamp(), self.state()?);
+
+        let stamp = self.query(SELECT_STAMP)?.stamp();
+        let state = self.state()?;
         let state = state.with_workers(|sql| self.query(sql))?;
         let origin = self.stop_if_diverged(&state)?;
         let follows = origin == Origin::Standby;
@@ -458,6 +469,7 @@ impl Adapter for Mariadb {
         {
             saved::save_relay_logs(&self.instance)?;
         }
+
         let damage = match (origin, state.number("Last_SQL_Errno")) {
             (Origin::Incomplete, _) => Some(INCOMPLETE.into()),
             (Origin::Standby, code @ 1..) => {
@@ -481,7 +493,7 @@ impl Adapter for Mariadb {
     }
 
     /// Replays the saved logs, and ends the other sessions if one of them blocks the SQL thread.
-    fn resume_apply(&mut self) -> Result<()> {
+    fn resume_apply(&mut self) -> Result {
         if self.apply_received()? {
             return Ok(());
         }
@@ -516,6 +528,7 @@ impl Adapter for Mariadb {
                 "SET sql_log_bin = 1; {create} SET sql_log_bin = 0;"
             ))?;
         }
+
         self.query(&options::restore_wait_options())?;
         self.request_wait(wait)?;
         self.query("SET GLOBAL read_only = OFF;")?;
@@ -527,7 +540,7 @@ impl Adapter for Mariadb {
         Ok(true)
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
+    fn admit(&mut self, cluster: &Cluster) -> Result {
         self.query("STOP SLAVE; RESET SLAVE ALL;")?;
         self.maintain(cluster)?;
         let standby = cluster
@@ -538,7 +551,7 @@ impl Adapter for Mariadb {
         Ok(())
     }
 
-    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+    fn set_wait(&mut self, wait: &Wait) -> Result {
         self.request_wait(wait)?;
         self.serving()?.wait = wait.clone();
         Ok(())
@@ -578,7 +591,7 @@ impl Adapter for Mariadb {
     }
 
     /// A stamp would tell the standby that it has been removed from the in-sync set; see `find_link`.
-    fn test_write(&mut self, _: &Stamp) -> Result<()> {
+    fn test_write(&mut self, _: &Stamp) -> Result {
         if self
             .serving
             .as_mut()
@@ -602,14 +615,17 @@ impl Adapter for Mariadb {
             stamps,
         }) = &mut self.serving
         else {
-            return Err(error("the connection to MariaDB was lost"));
+            fail!(No, "the connection to MariaDB was lost");
         };
+
         let waits = state.is_on("Rpl_semi_sync_master_status");
         if waits != (*wait != Wait::None) || !state.is_on("patient") || state.is_on("read_only") {
-            return Err(error(
-                "another program has changed read_only or the semi-synchronous settings",
-            ));
+            fail!(
+                No,
+                "another program has changed read_only or the semi-synchronous settings"
+            );
         }
+
         stamps.poll()?;
         let needs_check = stamps.needs_check();
         let mut replication = Replication {
@@ -619,7 +635,9 @@ impl Adapter for Mariadb {
         let Some(standby) = standby else {
             return Ok(replication);
         };
-        let (node, answer) = (standby.node.clone(), standby.latest());
+        let node = standby.node.clone();
+        let answer = standby.latest();
+
         if let Some(answer) = answer {
             let mut connection = standby_state::connection(&self.instance, &node, &state, &answer);
             // A stamp counts only when it is visible here too, which `find_link` relies on.
@@ -651,13 +669,14 @@ impl Adapter for Mariadb {
                     .map(|percent| (node, percent)),
             );
         }
+
         if needs_check {
             self.check_pending_stamp()?;
         }
         Ok(replication)
     }
 
-    fn serve_clone(&mut self, cluster: &Cluster) -> Result<()> {
+    fn serve_clone(&mut self, cluster: &Cluster) -> Result {
         let Some(standby) = cluster.peers.first().cloned() else {
             return Ok(());
         };
@@ -667,6 +686,7 @@ impl Adapter for Mariadb {
         if id == 0 || self.donated == (self.sessions, id) {
             return Ok(());
         }
+
         self.donated = (self.sessions, id);
         let holder = self.query(&format!(
             "SELECT user AS name FROM information_schema.processlist WHERE id = {id};"
@@ -674,6 +694,7 @@ impl Adapter for Mariadb {
         if holder.text("name") != standby.account {
             return Ok(());
         }
+
         self.grant(
             &standby,
             "localhost",
@@ -684,20 +705,18 @@ impl Adapter for Mariadb {
         eprintln!("sending a backup to {}", standby.name);
         std::thread::spawn(move || {
             if let Err(failure) = donor::send(&instance, &cluster, &standby) {
-                eprintln!(
-                    "cannot send a backup to {}: {}",
-                    standby.name, failure.message
-                );
+                eprintln!("cannot send a backup to {}: {failure}", standby.name);
             }
         });
         Ok(())
     }
 
     /// Creates the peer's account. It can replicate, read the replication state, and read the data.
-    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+    fn maintain(&mut self, cluster: &Cluster) -> Result {
         if self.serving.is_none() && self.admitted == Some(self.sessions) {
             return Ok(());
         }
+
         let mut accounts = Vec::new();
         for peer in &cluster.peers {
             accounts.push(format!("\"'{}'@'localhost'\"", peer.account));
@@ -708,6 +727,7 @@ impl Adapter for Mariadb {
                 accounts.push(format!("\"'{}'@'{link}'\"", peer.account));
             }
         }
+
         let stale = self.query(&format!(
             "SELECT GROUP_CONCAT('DROP USER IF EXISTS ', name, ';' SEPARATOR ' ') AS drops FROM \
              (SELECT CONCAT(QUOTE(user), '@', QUOTE(host)) AS name FROM mysql.global_priv \
@@ -722,11 +742,11 @@ impl Adapter for Mariadb {
         Ok(())
     }
 
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         self.find_link(cluster, primary).map(drop)
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         self.replicate_from(cluster, primary)
     }
 
@@ -735,7 +755,7 @@ impl Adapter for Mariadb {
         cluster: &Cluster,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
-    ) -> Result<()> {
+    ) -> Result {
         self.client = None;
         let (link, _) = self.find_link(cluster, primary)?;
         let cloned = clone::clone(&self.instance, cluster, primary, link, progress);

@@ -7,10 +7,12 @@ use crate::cluster::{Cluster, LeaseClient, Reporter};
 use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
 use crate::settings::differences;
-use crate::{Result, listeners, select};
+use crate::{listeners, select};
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{Inspection, ReplicaAction};
 use std::sync::mpsc::{Sender, channel};
+use std::thread;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -39,7 +41,8 @@ pub fn run(cluster: &Cluster) {
     let mut reporter = Reporter::new(&cluster.group);
     let (sender, rounds) = channel();
     let monitored = cluster.clone();
-    std::thread::spawn(move || run_rounds(&monitored, &sender));
+    thread::spawn(move || run_rounds(&monitored, &sender));
+
     let mut previous = Vec::new();
     loop {
         let round = rounds.recv_timeout(ROUND_TIMEOUT);
@@ -49,12 +52,13 @@ pub fn run(cluster: &Cluster) {
         let Ok(found) = round else {
             let stuck = finding(format!(
                 "the checks of {} do not finish (see its log, and its disks)",
-                cluster.unit.0
+                cluster.unit
             ));
             reporter.send(previous.iter().cloned().chain([stuck]).collect());
-            std::thread::sleep(INTERVAL);
+            thread::sleep(INTERVAL);
             continue;
         };
+
         // A restart or a role change makes a check fail once.
         let is_repeated = |reason: &&Reason| {
             previous
@@ -70,7 +74,7 @@ pub fn run(cluster: &Cluster) {
 fn run_rounds(cluster: &Cluster, findings: &Sender<Vec<Reason>>) {
     let mut monitor = None;
     loop {
-        std::thread::sleep(INTERVAL);
+        thread::sleep(INTERVAL);
         if cluster.is_outdated() {
             return;
         }
@@ -83,8 +87,8 @@ fn run_rounds(cluster: &Cluster, findings: &Sender<Vec<Reason>>) {
         }
         let found = round.unwrap_or_else(|failure| {
             vec![finding(format!(
-                "cannot inspect {}: {}",
-                cluster.unit.0, failure.message
+                "cannot inspect {}: {failure}",
+                cluster.unit
             ))]
         });
         if findings.send(found).is_err() {
@@ -126,20 +130,18 @@ impl Monitor<'_> {
         if !record.running || cluster.unit.state()? != "active" {
             return Ok(full.ok().flatten().map(finding).into_iter().collect());
         }
-        let role = match record
-            .holder
-            .as_deref()
-            .and_then(|holder| cluster.peer(holder))
-        {
+
+        let role = match cluster.primary(&record) {
             _ if record.primary => Role::Primary,
             Some(primary) if record.in_sync.contains(&cluster.me) => Role::InSync(primary),
             _ => Role::Detached,
         };
+
         let stalled = self
             .disk
             .check(self.adapter.directories()?, LOGIN_TIMEOUT)
             .err()
-            .map(|it| it.message);
+            .map(|it| it.to_string());
         let began = Instant::now();
         // The login also notices a data directory that has moved.
         let login = self.adapter.log_in();
@@ -151,13 +153,11 @@ impl Monitor<'_> {
                 format!("{unit} does not answer new connections (restart it)")
             }
             (None, Err(failure)) => {
-                let text = format!(
-                    "a promotion could not log in to {unit}: {}",
-                    failure.message
-                );
+                let text = format!("a promotion could not log in to {unit}: {failure}");
                 return Ok(vec![last_resort(role, text)]);
             }
         };
+
         self.unusable_rounds = unusable_rounds + 1;
         if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor()
         {
@@ -182,15 +182,11 @@ impl Monitor<'_> {
     fn examine(&mut self, role: Role, port: u16) -> Result<Vec<Reason>> {
         let cluster = self.cluster;
         let mut found = self.adapter.audit(cluster, role)?;
-        let unserved = listeners::unserved(
-            &cluster.addresses,
-            port,
-            select::is_dual_stack(&cluster.adapter),
-        )?;
+        let unserved = listeners::unserved(&cluster.addresses, port, self.adapter.is_dual_stack())?;
         if let Some(address) = unserved.first() {
             let text = format!(
                 "{} does not listen on {address} (make it listen on *)",
-                cluster.unit.0
+                cluster.unit
             );
             found.push(if unserved == cluster.addresses {
                 not_serving(role, text)
@@ -198,6 +194,7 @@ impl Monitor<'_> {
                 finding(text)
             });
         }
+
         let began = Instant::now();
         if began >= self.inspect_at {
             let adapter = self.adapter.as_mut();
@@ -211,21 +208,22 @@ impl Monitor<'_> {
             self.inspect_at = self.reinspect_at.max(began + INSPECTION_INTERVAL);
         }
         found.extend(self.inspection.problems.iter().map(finding));
+
         if let Role::InSync(primary) = role {
             let own = &self.inspection.settings;
-            found.extend(match self.adapter.settings_of(cluster, primary, own) {
-                Ok(settings) => differences(own, &settings, &primary.name)
-                    .into_iter()
-                    .map(finding)
-                    .collect(),
-                Err(failure) => {
-                    vec![finding(format!(
-                        "it could not reconnect to {}: {}",
-                        primary.name, failure.message
-                    ))]
-                }
-            });
+            match self.adapter.settings_of(cluster, primary, own) {
+                Ok(settings) => found.extend(
+                    differences(own, &settings, &primary.name)
+                        .iter()
+                        .map(finding),
+                ),
+                Err(failure) => found.push(finding(format!(
+                    "it could not reconnect to {}: {failure}",
+                    primary.name
+                ))),
+            }
         }
+
         if found.iter().any(|reason| reason.cause != Cause::Notice) {
             self.inspect_at = self.reinspect_at;
         }

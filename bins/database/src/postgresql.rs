@@ -19,17 +19,22 @@ mod pgbackrest;
 mod repair;
 mod wait;
 
-use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait};
+use crate::adapter::{
+    Adapter, Connection, LOCAL_TIMEOUT, Observation, Replication, Role, Settings, Stamp, Wait,
+};
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::free_bytes;
 use crate::session::Session;
-use crate::{Result, error, process};
+use crate::{error, process};
 use hotspare_core::eligibility::Reason;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use instance::Instance;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+/// The settings that name certificates or keys.
+pub const TLS_FILES: &str = "ssl_*_file";
 /// A slot retains WAL for an absent standby while the free space is this many times as large.
 const FREE_SPACE_FACTOR: u64 = 4;
 /// The settings for every start.
@@ -48,9 +53,13 @@ const ORIGIN: &str = "hotspare.origin";
 const STANDALONE: &str = "standalone\n";
 const REPLICATED: &str = "replicated\n";
 
+const STANDBY_SIGNAL: &str = "standby.signal";
+
 pub struct Postgresql {
     instance: Instance,
     session: Option<Session>,
+    /// The names of the session's prepared statements.
+    prepared: Vec<&'static str>,
     /// The value of `synchronous_standby_names` that is confirmed to be in effect in this session's server.
     confirmed: Option<String>,
     /// The link on which the primary last answered.
@@ -68,10 +77,7 @@ fn slot(id: u64) -> String {
 
 /// Renders an SQL array of names that need no escaping.
 fn array(names: impl IntoIterator<Item = String>) -> String {
-    format!(
-        "'{{{}}}'::text[]",
-        names.into_iter().collect::<Vec<_>>().join(",")
-    )
+    format!("'{{{}}}'::text[]", Vec::from_iter(names).join(","))
 }
 
 fn literal(text: &str) -> String {
@@ -79,25 +85,23 @@ fn literal(text: &str) -> String {
 }
 
 fn number(text: &str) -> Result<u64> {
-    text.parse().map_err(|_| {
-        error(format!(
-            "PostgreSQL returned \"{text}\" instead of a number"
-        ))
-    })
+    text.parse()
+        .map_err(|_| failure!(No, "PostgreSQL returned \"{text}\" instead of a number"))
 }
 
 fn fields<const N: usize>(row: &str) -> Result<[&str; N]> {
     let fields: Vec<&str> = row.splitn(N, '|').collect();
     fields
         .try_into()
-        .map_err(|_| error(format!("PostgreSQL returned an unexpected row: {row}")))
+        .map_err(|_| failure!(No, "PostgreSQL returned an unexpected row: {row}"))
 }
 
 impl Postgresql {
-    pub fn open(unit: &str) -> Result<Postgresql> {
-        Ok(Postgresql {
+    pub fn open(unit: &str) -> Result<Self> {
+        Ok(Self {
             instance: Instance::locate(unit)?,
             session: None,
+            prepared: Vec::new(),
             confirmed: None,
             link: None,
             parameters: parameters::Cache::default(),
@@ -116,33 +120,29 @@ impl Postgresql {
                     self.instance = Instance::locate(&self.instance.unit.0).map_err(|_| failure)?;
                     self.instance.local_psql("hotspare")
                 })?;
-                self.session.insert(Session::open(psql, "\\echo {}")?)
+                self.prepared.clear();
+                self.session
+                    .insert(Session::open(psql, "\\echo {}", LOCAL_TIMEOUT)?)
             }
         };
         session
-            .query(sql)
+            .query(sql, || false)
             .inspect_err(|_| (self.session, self.confirmed) = (None, None))
     }
 
     /// Runs a query that is repeated several times a second. Planning it each time would slow down the applications.
     fn query_prepared(&mut self, name: &'static str, sql: &str) -> Result<String> {
-        if !self
-            .session
-            .as_ref()
-            .is_some_and(|session| session.prepared.contains(&name))
-        {
+        if self.session.is_none() || !self.prepared.contains(&name) {
             self.query(&format!("PREPARE {name} AS {sql};"))?;
-            self.session
-                .iter_mut()
-                .for_each(|session| session.prepared.push(name));
+            self.prepared.push(name);
         }
         self.query(&format!("EXECUTE {name};"))
     }
 
-    fn allow_replication(&mut self, cluster: &Cluster) -> Result<()> {
+    fn allow_replication(&mut self, cluster: &Cluster) -> Result {
         let path = self.query("SHOW hba_file;")?;
         if self.instance.allow_replication(cluster, Path::new(&path))? {
-            self.query("SELECT pg_reload_conf();")?;
+            self.reload()?;
         }
         Ok(())
     }
@@ -150,29 +150,38 @@ impl Postgresql {
     fn holds(&mut self, condition: &str) -> Result<bool> {
         Ok(self.query(&format!("SELECT {condition};"))? == "t")
     }
+
+    fn reload(&mut self) -> Result {
+        self.query("SELECT pg_reload_conf();").map(drop)
+    }
 }
 
 impl Adapter for Postgresql {
-    fn prepare_start(&mut self, gate_is_open: bool) -> Result<()> {
+    fn prepare_start(&mut self, gate_is_open: bool) -> Result {
         self.instance.directory().ensure_whole()?;
-        let [origin, signal] = [ORIGIN, "standby.signal"].map(|name| self.instance.data.join(name));
-        if !origin.exists() {
-            self.instance.owner.write(
-                &origin,
-                if signal.exists() {
+
+        if !self.instance.has(ORIGIN) {
+            self.instance.write(
+                ORIGIN,
+                if self.instance.has(STANDBY_SIGNAL) {
                     REPLICATED
                 } else {
                     STANDALONE
                 },
             )?;
         }
+
         self.instance
             .configure(&START_SETTINGS.map(|(name, value)| (name, Some(value))))?;
         // No commit is acknowledged until the adapter says otherwise, even after a manual promotion.
         let mut settings = vec![(overrides::NAMES, Some(wait::FOREVER))];
         overrides::store(&self.instance, &settings)?;
-        let limits = limits::for_start(&self.instance, gate_is_open && !signal.exists());
-        self.instance.owner.write(&signal, "")?;
+
+        let limits = limits::for_start(
+            &self.instance,
+            gate_is_open && !self.instance.has(STANDBY_SIGNAL),
+        );
+        self.instance.write(STANDBY_SIGNAL, "")?;
         let limits = limits?;
         settings.extend(
             limits
@@ -189,7 +198,7 @@ impl Adapter for Postgresql {
             .access(&self.instance.data.join(ORIGIN), Path::try_exists)
     }
 
-    fn release(&mut self) -> Result<()> {
+    fn release(&mut self) -> Result {
         self.instance
             .configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
         overrides::remove(&self.instance)?;
@@ -202,9 +211,8 @@ impl Adapter for Postgresql {
         for name in self.instance.owner.list(&slots)?.iter().filter(is_own) {
             self.instance.owner.remove(&slots.join(name))?;
         }
-        ["standby.signal", ORIGIN]
-            .iter()
-            .try_for_each(|name| self.instance.owner.remove(&self.instance.data.join(name)))
+        self.instance.remove(STANDBY_SIGNAL)?;
+        self.instance.remove(ORIGIN)
     }
 
     fn inspect(&mut self) -> Result<Inspection> {
@@ -226,21 +234,21 @@ impl Adapter for Postgresql {
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
-        let links = self.instance.data.join("pg_tblspc");
-        let tablespaces = self.instance.owner.list(&links)?.into_iter();
-        let tablespaces = tablespaces.filter_map(|name| links.join(name).canonicalize().ok());
-        Ok([self.instance.data.clone()]
-            .into_iter()
-            .chain(self.instance.wal_directory())
-            .chain(tablespaces)
-            .collect())
+        let tablespaces = self
+            .instance
+            .owner
+            .paths(&self.instance.data.join("pg_tblspc"))?;
+        let mut all = vec![self.instance.data.clone()];
+        all.extend(self.instance.wal_directory());
+        all.extend(tablespaces.iter().flat_map(|link| link.canonicalize()));
+        Ok(all)
     }
 
     fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
         audit::audit(self, cluster, role)
     }
 
-    fn publish(&mut self, settings: &Settings) -> Result<()> {
+    fn publish(&mut self, settings: &Settings) -> Result {
         inspect::publish(&self.instance, settings)
     }
 
@@ -274,23 +282,24 @@ impl Adapter for Postgresql {
             stamped,
             paused,
         ] = fields(&row)?;
+
         // The replay pauses when the primary has raised a limit, and resuming it would shut the server down.
         let needs_restart = paused == "t"
             && !limits::ControlFile::read(&self.instance)?
                 .above(|name| self.query(&format!("SHOW {name};")))?
                 .is_empty();
-        let stamp = if stamped == "t" {
-            self.query("SELECT generation, number FROM hotspare.stamp;")?
-        } else {
-            String::new()
-        };
-        let stamp = match stamp.split_once('|') {
-            Some((generation, text)) => Some(Stamp {
+        let mut stamp = None;
+        if stamped == "t"
+            && let Some((generation, text)) = self
+                .query("SELECT generation, number FROM hotspare.stamp;")?
+                .split_once('|')
+        {
+            stamp = Some(Stamp {
                 generation: generation.into(),
                 number: number(text)?,
-            }),
-            None => None,
-        };
+            });
+        }
+
         Ok(Observation {
             instance: instance.into(),
             writable: recovering == "f",
@@ -305,7 +314,7 @@ impl Adapter for Postgresql {
     }
 
     /// Ends a pause, and read-only queries if one of them blocks the replay.
-    fn resume_apply(&mut self) -> Result<()> {
+    fn resume_apply(&mut self) -> Result {
         self.query(
             "DO $$ BEGIN PERFORM pg_wal_replay_resume(); EXCEPTION WHEN object_not_in_prerequisite_state THEN END $$; \
              SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
@@ -325,14 +334,10 @@ impl Adapter for Postgresql {
         self.holds("NOT pg_is_in_recovery()")
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
-        self.instance
-            .owner
-            .write(&self.instance.data.join(ORIGIN), REPLICATED)?;
+    fn admit(&mut self, cluster: &Cluster) -> Result {
+        self.instance.write(ORIGIN, REPLICATED)?;
         // PostgreSQL leaves this file if standby.signal exists too.
-        self.instance
-            .owner
-            .remove(&self.instance.data.join(overrides::RECOVERY_SIGNAL))?;
+        self.instance.remove(overrides::RECOVERY_SIGNAL)?;
         self.query(&format!(
             include_str!("postgresql/admit.sql"),
             accounts = array(cluster.accounts.clone())
@@ -353,7 +358,7 @@ impl Adapter for Postgresql {
         self.maintain(cluster)
     }
 
-    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+    fn set_wait(&mut self, wait: &Wait) -> Result {
         self.confirm_wait(wait)
     }
 
@@ -384,16 +389,18 @@ impl Adapter for Postgresql {
              UNION ALL SELECT concat_ws('|', (SELECT application_name FROM pg_stat_get_activity(backup.pid)), '', 0, \
              coalesce(100 * backup_streamed / nullif(backup_total, 0), 0)) FROM pg_stat_progress_basebackup backup",
         )?;
+
         let mut rows = rows.lines();
         let [position, names] = fields(rows.next().unwrap_or_default())?;
         let is_stored = overrides::stored_names(&self.instance)?.as_deref() == Some(names);
         self.confirmed
             .take_if(|confirmed| confirmed != names || !is_stored);
-        if self.confirmed.is_none() {
-            return Err(error(
-                "another program has changed synchronous_standby_names",
-            ));
-        }
+        ensure!(
+            self.confirmed.is_some(),
+            No,
+            "another program has changed synchronous_standby_names"
+        );
+
         let mut replication = Replication {
             position: number(position)?,
             ..Replication::default()
@@ -406,9 +413,11 @@ impl Adapter for Postgresql {
             else {
                 continue;
             };
-            let (node, [_, name, stored, applied]) = (peer.name.clone(), fields(row)?);
+            let node = peer.name.clone();
+            let [_, name, stored, applied] = fields(row)?;
             if name == node {
-                let (stored, applied) = (number(stored)?, number(applied)?);
+                let stored = number(stored)?;
+                let applied = number(applied)?;
                 let lag_bytes = replication.position.saturating_sub(applied);
                 replication.connections.push(Connection {
                     node,
@@ -426,7 +435,7 @@ impl Adapter for Postgresql {
         Ok(replication)
     }
 
-    fn checkpoint(&mut self) -> Result<()> {
+    fn checkpoint(&mut self) -> Result {
         let mut psql = self.instance.local_psql("hotspare")?;
         process::output(psql.args(["-c", "SET statement_timeout = '60s'", "-c", "CHECKPOINT"]))
             .map(drop)
@@ -439,7 +448,7 @@ impl Adapter for Postgresql {
         }
     }
 
-    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+    fn maintain(&mut self, cluster: &Cluster) -> Result {
         let slots = array(cluster.peers.iter().map(|peer| slot(peer.id)));
         let retained_max = free_bytes(&self.instance.data.join("pg_wal"))? / FREE_SPACE_FACTOR;
         self.query(&format!(
@@ -447,10 +456,12 @@ impl Adapter for Postgresql {
             slots = slots,
             retained_max = retained_max
         ))?;
+
         if self.holds("current_setting('wal_keep_size') = '0'")? {
             self.instance.configure(&[("wal_keep_size", Some("1GB"))])?;
-            self.query("SELECT pg_reload_conf();")?;
+            self.reload()?;
         }
+
         overrides::tidy(&self.instance)?;
         // A value from `ALTER SYSTEM` stays in effect until a reload, although it has been removed from the file.
         if let Some(stored) = overrides::stored(&self.instance, overrides::SLOTS)?
@@ -460,18 +471,18 @@ impl Adapter for Postgresql {
                 literal(&stored)
             ))?
         {
-            self.query("SELECT pg_reload_conf();")?;
+            self.reload()?;
         }
         Ok(())
     }
 
-    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         self.link = Some(repair::probe(&mut self.instance, cluster, primary)?);
         Ok(())
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
-        if self.instance.owner.read(&self.instance.data.join(ORIGIN))? == STANDALONE {
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+        if self.instance.read(ORIGIN)? == STANDALONE {
             return Ok(());
         }
         let mut links = primary.links.clone();
@@ -504,7 +515,7 @@ impl Adapter for Postgresql {
         true
     }
 
-    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         self.session = None;
         repair::rewind(&self.instance, cluster, primary)
     }
@@ -514,7 +525,7 @@ impl Adapter for Postgresql {
         cluster: &Cluster,
         primary: &Peer,
         progress: &mut dyn FnMut(u8),
-    ) -> Result<()> {
+    ) -> Result {
         self.session = None;
         repair::clone(&self.instance, cluster, primary, progress)
     }

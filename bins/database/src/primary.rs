@@ -9,16 +9,18 @@ mod handover;
 mod members;
 
 use crate::adapter::{Adapter, Replication, Stamp, Wait, finding};
-use crate::cluster::{Cluster, LeaseClient, Reporter};
+use crate::cluster::{Cluster, LeaseClient, Peer, Reporter};
 use crate::data_directory::is_full;
 use crate::disk_probe::DiskProbe;
-use crate::{Result, error, select};
+use crate::{error, select};
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::{Failure, notify};
+use hotspare_daemon::notify;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{
-    PeerProgress, ReplicaAction, ReplicaError, ReplicaRecord, SyncState,
+    PeerProgress, ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord, SyncState,
 };
-use members::{Members, Step};
+use members::{Members, Progress, Step};
+use std::thread;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,13 +64,13 @@ enum Interruption {
 }
 
 impl From<Failure> for Interruption {
-    fn from(failure: Failure) -> Interruption {
-        Interruption::Error(failure)
+    fn from(failure: Failure) -> Self {
+        Self::Error(failure)
     }
 }
 
 /// Runs until systemd stops the service. An error makes the group fail over.
-pub fn run(cluster: Cluster) -> Result<()> {
+pub fn run(cluster: Cluster) -> Result {
     let mut primary = Primary {
         adapter: select::open_for(&cluster)?,
         leased: LeaseClient::new(&cluster.group),
@@ -81,6 +83,7 @@ pub fn run(cluster: Cluster) -> Result<()> {
         stamp_failed: false,
         cluster,
     };
+
     let mut logged = String::new();
     loop {
         let Err(interruption) = primary.serve();
@@ -89,23 +92,28 @@ pub fn run(cluster: Cluster) -> Result<()> {
             Interruption::Reconfigured => continue,
             Interruption::Error(failure) => failure,
         };
-        if logged != failure.message {
-            eprintln!("{}", failure.message);
-            notify::status(&failure.message);
-            logged.clone_from(&failure.message);
+
+        let text = failure.to_string();
+        if logged != text {
+            eprintln!("{text}");
+            notify::status(&text);
+            logged = text;
         }
         primary.share(Replication::default());
         let unit = &primary.cluster.unit;
         primary.outage.send(vec![Reason::new(
             Cause::UnitStopped,
-            format!("{} is not writable", unit.0),
+            format!("{unit} is not writable"),
         )]);
-        if unit.has_failed()? && !(primary.ready && unit.was_stopped()?) {
-            return Err(error(format!(
-                "{0} has failed\nFor the cause, run: journalctl -u {0}",
-                unit.0
-            )));
+
+        if unit.has_failed()? && !(primary.ready && unit.read()?.last_invocation().was_stopped()) {
+            fail!(
+                No,
+                "{unit} has failed",
+                help = "For the cause, run: journalctl -u {unit}"
+            );
         }
+
         // As for any unit of a group, a manual stop causes no failover.
         if primary.ready && unit.state()? != "active" {
             primary.alive = Instant::now();
@@ -115,21 +123,23 @@ pub fn run(cluster: Cluster) -> Result<()> {
             if primary.record.stamp == 0 || primary.cluster.has_successor() {
                 return Err(failure);
             }
-            std::thread::sleep(REPORT_INTERVAL);
+            thread::sleep(REPORT_INTERVAL);
         }
+
         notify::ping_watchdog();
-        std::thread::sleep(POLL_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 impl Primary {
-    fn serve(&mut self) -> std::result::Result<std::convert::Infallible, Interruption> {
+    fn serve(&mut self) -> Result<std::convert::Infallible, Interruption> {
         self.promote()?;
         self.adapter.set_wait(&self.wait(&[]))?;
         self.adapter.admit(&self.cluster)?;
         // The previous primary may have stored the next number without recording it.
         let (stamp, position) = self.write_stamp(2)?;
         self.record(&[], stamp)?;
+
         let mut members = Members::new(position, self.cluster.lease / 2, Instant::now());
         let mut reported = Instant::now();
         loop {
@@ -138,6 +148,7 @@ impl Primary {
             let replication = replication.inspect_err(|_| self.stamp_failed = had_pending_stamp)?;
             self.alive = Instant::now();
             notify::ping_watchdog();
+
             if let Some(step) = members.next(&replication, Instant::now()) {
                 self.perform(step, &mut members)?;
                 continue;
@@ -149,10 +160,16 @@ impl Primary {
                     .is_stamp_overdue(reported)
                     .then(|| members.awaited().join(" or "));
                 let text = overdue.map(|nodes| {
-                    format!("{nodes} has not confirmed the last stamp (check for locks, and that it applies its log)")
+                    format!(
+                        "{nodes} has not confirmed the last stamp (check for locks, and that \
+                         it applies its log)"
+                    )
                 });
                 let stalled = members.find_stalled(&replication, reported).map(|node| {
-                    format!("{node} does not apply its log (check for a pause, and for queries that block it)")
+                    format!(
+                        "{node} does not apply its log (check for a pause, and for queries \
+                         that block it)"
+                    )
                 });
                 self.outage.send(
                     text.or(stalled)
@@ -163,8 +180,9 @@ impl Primary {
                 );
                 self.reload()?;
             }
+
             self.share(replication);
-            std::thread::sleep(POLL_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -179,26 +197,25 @@ impl Primary {
     }
 
     /// U3: verifies the data, records this node alone, and only then makes the database writable.
-    fn promote(&mut self) -> std::result::Result<(), Interruption> {
+    fn promote(&mut self) -> Result<(), Interruption> {
         self.record = self.vote(|client| client.read(VOTE_TIMEOUT))?;
-        let mut progress = (0, Instant::now());
+        let mut progress = Progress::new(0, Instant::now());
         let mut recorded = false;
+
         loop {
             let seen = self.adapter.observe()?;
-            if seen.applied != progress.0 || seen.applying {
-                progress = (seen.applied, Instant::now());
+            if seen.applied != progress.position || seen.applying {
+                progress = Progress::new(seen.applied, Instant::now());
             }
             if let Some(damage) = &seen.damage {
-                return Err(Interruption::Fatal(error(format!(
-                    "cannot promote {}: {damage}",
-                    self.cluster.unit.0
-                ))));
+                return self.refuse_promotion(error(damage));
             }
             if seen.needs_restart {
                 self.cluster.unit.stop()?;
                 self.cluster.unit.start()?;
                 continue;
             }
+
             if !recorded && self.adapter.drain()? && seen.has_stamp(&self.record) {
                 if seen.writable && self.record.in_sync.len() > 1 {
                     self.ensure_writes_complete()?;
@@ -206,47 +223,53 @@ impl Primary {
                     self.ensure_room_after_restart()?;
                 }
                 self.record(&[], self.record.stamp)?;
-                (recorded, progress.1) = (true, Instant::now());
+                recorded = true;
+                progress.since = Instant::now();
             }
             if recorded && self.adapter.promote(&self.wait(&[]))? {
                 break;
             }
-            let stalled = progress.1.elapsed();
+
+            let stalled = progress.since.elapsed();
             if !recorded && !seen.backlog && stalled > STAMP_TIMEOUT {
-                return Err(Interruption::Fatal(error(format!(
-                    "cannot promote {}: its data is older than the last recorded write, so it was restored or emptied",
-                    self.cluster.unit.0
-                ))));
+                return self.refuse_promotion(error(
+                    "its data is older than the last recorded write, so it was restored or emptied",
+                ));
             }
             if !recorded && stalled > FAILURE_TIMEOUT && self.cluster.has_successor() {
-                let unit = &self.cluster.unit.0;
-                return Err(Interruption::Fatal(error(format!(
-                    "cannot promote {unit}: it does not apply its log"
-                ))));
+                return self.refuse_promotion(error("it does not apply its log"));
             }
             if seen.backlog && stalled > POLL_INTERVAL {
                 self.adapter.resume_apply()?;
             }
+
             self.alive = Instant::now();
             notify::ping_watchdog();
-            std::thread::sleep(PROMOTION_POLL_INTERVAL);
+            thread::sleep(PROMOTION_POLL_INTERVAL);
         }
+
         self.outage.send(Vec::new());
         eprintln!(
             "{} is writable in epoch {}",
-            self.cluster.unit.0, self.record.epoch
+            self.cluster.unit, self.record.epoch
         );
         notify::ready("no standby is in sync");
         if !std::mem::replace(&mut self.ready, true) {
             let cluster = self.cluster.clone();
             let standbys = self.standbys.clone();
-            std::thread::spawn(move || handover::serve(&cluster, &standbys));
+            thread::spawn(move || handover::serve(&cluster, &standbys));
         }
         Ok(())
     }
 
+    fn refuse_promotion(&self, cause: Failure) -> Result<(), Interruption> {
+        Err(Interruption::Fatal(
+            cause.prefix(format!("cannot promote {}", self.cluster.unit)),
+        ))
+    }
+
     /// Fails if the database, which is writable, cannot store a write.
-    fn ensure_writes_complete(&mut self) -> Result<()> {
+    fn ensure_writes_complete(&mut self) -> Result {
         notify::ping_watchdog();
         self.disk.check(self.adapter.directories()?, DISK_TIMEOUT)?;
         if self.stamp_failed && self.cluster.has_successor() {
@@ -258,27 +281,21 @@ impl Primary {
 
     /// Fails over if the database has restarted on a full disk. Valkey exits at its next write, and by then its standby
     /// would have left the in-sync set.
-    fn ensure_room_after_restart(&self) -> std::result::Result<(), Interruption> {
+    fn ensure_room_after_restart(&self) -> Result<(), Interruption> {
         for directory in self.adapter.directories()? {
             if is_full(&directory)? && self.cluster.has_successor() {
-                let text = format!(
-                    "the file system of {} is full\nMake room on it.",
-                    directory.display()
-                );
-                return Err(Interruption::Fatal(error(format!(
-                    "cannot promote {}: {text}",
-                    self.cluster.unit.0
-                ))));
+                return self.refuse_promotion(failure!(
+                    No,
+                    "the file system of {} is full",
+                    directory.display(),
+                    help = "Make room on it."
+                ));
             }
         }
         Ok(())
     }
 
-    fn perform(
-        &mut self,
-        step: Step,
-        members: &mut Members,
-    ) -> std::result::Result<(), Interruption> {
+    fn perform(&mut self, step: Step, members: &mut Members) -> Result<(), Interruption> {
         match step {
             Step::Drop { node, in_sync } => {
                 self.ensure_writes_complete()?;
@@ -319,11 +336,9 @@ impl Primary {
     }
 
     /// Records this node and `standbys` as the in-sync set.
-    fn record(&mut self, standbys: &[String], stamp: u64) -> std::result::Result<(), Interruption> {
-        let (set, epoch) = (
-            [std::slice::from_ref(&self.cluster.me), standbys].concat(),
-            self.record.epoch,
-        );
+    fn record(&mut self, standbys: &[String], stamp: u64) -> Result<(), Interruption> {
+        let set = [std::slice::from_ref(&self.cluster.me), standbys].concat();
+        let epoch = self.record.epoch;
         let record = self.vote(|client| client.record(epoch, &set, stamp, VOTE_TIMEOUT))?;
         if record.in_sync != self.record.in_sync {
             let text = format!("in sync: {}", record.in_sync.join(", "));
@@ -337,26 +352,24 @@ impl Primary {
     /// Repeats a request until the voters have settled it. If they cannot, the lease ends and the gate kills this process.
     fn vote(
         &mut self,
-        request: impl Fn(
-            &mut hotspare_local::replica::ReplicaClient,
-        ) -> std::result::Result<ReplicaRecord, ReplicaError>,
-    ) -> std::result::Result<ReplicaRecord, Interruption> {
+        request: impl Fn(&mut ReplicaClient) -> Result<ReplicaRecord, ReplicaError>,
+    ) -> Result<ReplicaRecord, Interruption> {
         loop {
             match self.leased.with(&request) {
                 Ok(record) if record.primary && record.settled => return Ok(record),
                 Ok(_) => return Err(error("this node is not the primary").into()),
                 Err(ReplicaError::Control(_) | ReplicaError::Unconfirmed) => {}
                 Err(refused) => {
-                    return Err(error(format!("cannot record the in-sync set: {refused}")).into());
+                    return Err(failure!(No, "cannot record the in-sync set: {refused}").into());
                 }
             }
             notify::ping_watchdog();
-            std::thread::sleep(PROMOTION_POLL_INTERVAL);
+            thread::sleep(PROMOTION_POLL_INTERVAL);
         }
     }
 
     /// Starts again if the candidates or the mode have changed.
-    fn reload(&mut self) -> std::result::Result<(), Interruption> {
+    fn reload(&mut self) -> Result<(), Interruption> {
         let changed = self
             .cluster
             .is_outdated()
@@ -374,11 +387,9 @@ impl Primary {
     }
 
     fn report(&mut self, replication: &Replication) {
-        let progress = |node: &String| {
-            let connection = replication
-                .connections
-                .iter()
-                .find(|connection| connection.node == *node);
+        let mut peers = Vec::new();
+        for Peer { name: node, .. } in &self.cluster.peers {
+            let connection = replication.connection(node);
             let clone_percent = replication
                 .clones
                 .iter()
@@ -391,19 +402,14 @@ impl Primary {
                 (None, None) => SyncState::Disconnected,
             };
             let lag_bytes = connection.map(|connection| connection.lag_bytes);
-            PeerProgress {
+            peers.push(PeerProgress {
                 node: node.clone(),
                 state,
                 lag_bytes,
                 clone_percent,
-            }
-        };
-        let peers = self
-            .cluster
-            .peers
-            .iter()
-            .map(|peer| progress(&peer.name))
-            .collect();
+            });
+        }
+
         let _ = self.leased.call(ReplicaAction::Progress { peers }); // the lease client may be restarting
     }
 }

@@ -1,47 +1,39 @@
 //! Runs programs and accesses files as the database's user.
 
-use crate::{Result, error};
-use hotspare_daemon::Exit;
-use hotspare_host::atomic_file;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, process};
 use nix::unistd::{Gid, Uid, User, fchown, setfsgid, setfsuid};
-use std::io::ErrorKind;
+use std::ffi::OsStr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::{fs, io};
 
-/// Runs a program and returns its trimmed output. The error contains its messages on one line.
+/// Returns a program's trimmed output. This command exits with `OsErr` if it cannot start a program.
 pub fn output(command: &mut Command) -> Result<String> {
-    let program = program_name(command);
-    let done = command
-        .stdin(Stdio::null())
-        .output()
-        .map_err(Exit::OsErr.context(format!("cannot run {program}")))?;
-    if done.status.success() {
-        return Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned());
-    }
-    Err(error(format!(
-        "{program} failed: {}",
-        one_line(&String::from_utf8_lossy(&done.stderr))
-    )))
+    command.read().annotate(|failure| {
+        if failure.exit != Exit::No {
+            failure.exit = Exit::OsErr;
+        }
+    })
 }
 
-pub fn program_name(command: &Command) -> String {
-    Path::new(command.get_program())
-        .file_name()
-        .unwrap_or_default()
-        .display()
-        .to_string()
+pub fn spawn(command: &mut Command) -> Result<Child> {
+    command
+        .spawn()
+        .cannot(Exit::OsErr, "run", process::name(command))
 }
 
-pub fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+/// Returns the directory that contains `path`. The root is its own parent.
+pub fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
 }
 
 /// Locks a directory until the result is dropped.
-pub fn lock(directory: &Path) -> Result<std::fs::File> {
-    let locked = std::fs::File::open(directory).and_then(|file| file.lock().map(|()| file));
-    locked.map_err(Exit::IoErr.context(format!("cannot lock {}", directory.display())))
+pub fn lock(directory: &Path) -> Result<fs::File> {
+    let locked = fs::File::open(directory).and_then(|file| file.lock().map(|()| file));
+    locked.cannot(Exit::IoErr, "lock", directory)
 }
 
 /// The user that owns the database.
@@ -49,57 +41,58 @@ pub fn lock(directory: &Path) -> Result<std::fs::File> {
 pub struct Owner(User);
 
 impl Owner {
-    pub fn named(name: &str) -> Result<Owner> {
+    pub fn named(name: &str) -> Result<Self> {
         let user = User::from_name(name)
-            .map_err(Exit::OsErr.context(format!("cannot look up the user {name}")))?;
-        user.map(Owner).ok_or_else(|| {
-            error(format!(
-                "the user {name} does not exist\nInstall the database first."
-            ))
+            .context(Exit::OsErr, format!("cannot look up the user {name}"))?;
+        user.map(Self).ok_or_else(|| {
+            failure!(
+                No,
+                "the user {name} does not exist",
+                help = "Install the database first."
+            )
         })
     }
 
     /// Returns the owner of the directory that contains `path`.
-    pub fn of_parent(path: &Path) -> Result<Owner> {
-        let parent = path.parent().unwrap_or(path);
-        let context =
-            || Exit::OsErr.context(format!("cannot look up the owner of {}", parent.display()));
-        let uid = std::fs::metadata(parent).map_err(context())?.uid();
-        let user = User::from_uid(uid.into())
-            .map_err(std::io::Error::from)
-            .map_err(context())?;
-        user.map(Owner)
-            .ok_or_else(|| error(format!("{} belongs to an unknown user", parent.display())))
+    pub fn of_parent(path: &Path) -> Result<Self> {
+        let parent = parent(path);
+        let verb = "look up the owner of";
+        let uid = parent.metadata().cannot(Exit::OsErr, verb, parent)?.uid();
+        let user = User::from_uid(uid.into()).map_err(io::Error::from).cannot(
+            Exit::OsErr,
+            verb,
+            parent,
+        )?;
+        user.map(Self)
+            .ok_or_else(|| failure!(No, "{} belongs to an unknown user", parent.display()))
     }
 
     /// Creates a directory for `other`, who must be this user unless this user is root.
-    pub fn create_directory_for(&self, other: &Owner, path: &Path) -> Result<()> {
+    pub fn create_directory_for(&self, other: &Self, path: &Path) -> Result {
         self.access(path, |path| {
-            std::fs::DirBuilder::new().mode(0o750).create(path)?;
+            fs::DirBuilder::new().mode(0o750).create(path)?;
             std::os::unix::fs::lchown(path, Some(other.0.uid.as_raw()), Some(other.0.gid.as_raw()))
         })
     }
 
     /// Makes the entries of a directory durable.
-    pub fn sync(&self, directory: &Path) -> Result<()> {
-        self.access(directory, |directory| {
-            std::fs::File::open(directory)?.sync_all()
-        })
+    pub fn sync(&self, directory: &Path) -> Result {
+        self.access(directory, |directory| fs::File::open(directory)?.sync_all())
     }
 
     /// Prepares a command that runs as this user, with a minimal environment.
-    pub fn command(&self, program: &Path) -> Command {
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = self.root_command(program);
         command.uid(self.0.uid.as_raw()).gid(self.0.gid.as_raw());
         command
     }
 
     /// Like [`Owner::command`], but with supplementary groups, which the standard library cannot set.
-    pub fn command_in_groups(&self, program: &Path, groups: &[&str]) -> Command {
+    pub fn command_in_groups(&self, program: &str, groups: &[&str]) -> Command {
         if groups.is_empty() {
             return self.command(program);
         }
-        let mut command = self.root_command(Path::new("setpriv"));
+        let mut command = self.root_command("setpriv");
         command.args([
             format!("--reuid={}", self.0.uid),
             format!("--regid={}", self.0.gid),
@@ -110,7 +103,7 @@ impl Owner {
         command
     }
 
-    fn root_command(&self, program: &Path) -> Command {
+    fn root_command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.current_dir("/").env_clear();
         command
@@ -124,35 +117,39 @@ impl Owner {
     pub fn access<T>(
         &self,
         path: &Path,
-        operation: impl FnOnce(&Path) -> std::io::Result<T>,
+        operation: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T> {
         setfsgid(self.0.gid);
         setfsuid(self.0.uid);
         let result = operation(path);
         setfsuid(Uid::effective());
         setfsgid(Gid::effective());
-        result.map_err(Exit::IoErr.context(format!("cannot access {}", path.display())))
+        result.cannot(Exit::IoErr, "access", path)
     }
 
-    /// Writes a file in one of root's directories that only this user can read.
-    pub fn write_secret(&self, path: &Path, text: &str) -> Result<()> {
+    /// Writes a file in one of root's directories that only this user can read, unless it is up to date.
+    pub fn write_secret(&self, path: &Path, text: &str) -> Result {
+        if fs::read_to_string(path).is_ok_and(|found| found == text) {
+            return Ok(());
+        }
+
         // Both services, and several threads, write the same files.
-        let _lock = lock(path.parent().unwrap_or(path))?;
+        let _lock = lock(parent(path))?;
         atomic_file::write_as(path, text.as_bytes(), |file| {
             Ok(fchown(file, Some(self.0.uid), Some(self.0.gid))?)
         })
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
+        .writing(path)
     }
 
     /// Reads a file; a missing one is empty.
     pub fn read(&self, path: &Path) -> Result<String> {
-        self.access(path, |path| unless_missing(std::fs::read_to_string(path)))
+        self.access(path, |path| unless_missing(fs::read_to_string(path)))
     }
 
     /// Returns the sorted names in a directory; a missing one is empty.
     pub fn list(&self, directory: &Path) -> Result<Vec<String>> {
-        let read = |directory: &Path| -> std::io::Result<Vec<String>> {
-            std::fs::read_dir(directory)?
+        let read = |directory: &Path| -> io::Result<Vec<String>> {
+            fs::read_dir(directory)?
                 .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
                 .collect()
         };
@@ -161,41 +158,44 @@ impl Owner {
         Ok(names)
     }
 
-    /// Replaces the file or link `path` with a symbolic link.
-    pub fn link(&self, path: &Path, target: &Path) -> Result<()> {
-        self.access(path, |path| {
-            unless_missing(std::fs::remove_file(path))?;
-            std::os::unix::fs::symlink(target, path)
-        })?;
-        self.sync(path.parent().unwrap_or(path))
+    /// Like [`Owner::list`], but returns whole paths.
+    pub fn paths(&self, directory: &Path) -> Result<Vec<PathBuf>> {
+        Ok(self
+            .list(directory)?
+            .iter()
+            .map(|name| directory.join(name))
+            .collect())
     }
 
-    pub fn write(&self, path: &Path, text: &str) -> Result<()> {
+    /// Replaces the file or link `path` with a symbolic link.
+    pub fn link(&self, path: &Path, target: &Path) -> Result {
         self.access(path, |path| {
-            let mode = std::fs::metadata(path).map_or(0o600, |found| found.mode() & 0o777);
+            files::remove(path)?;
+            std::os::unix::fs::symlink(target, path)
+        })?;
+        self.sync(parent(path))
+    }
+
+    pub fn write(&self, path: &Path, text: &str) -> Result {
+        self.access(path, |path| {
+            let mode = fs::metadata(path).map_or(0o600, |found| found.mode() & 0o777);
             atomic_file::write(path, text.as_bytes(), mode)
         })
     }
 
     /// Removes a file or a directory tree, if it exists.
-    pub fn remove(&self, path: &Path) -> Result<()> {
+    pub fn remove(&self, path: &Path) -> Result {
         let remove = |path: &Path| {
             if path.is_dir() {
-                std::fs::remove_dir_all(path)
+                fs::remove_dir_all(path)
             } else {
-                std::fs::remove_file(path)
+                fs::remove_file(path)
             }
         };
         self.access(path, |path| unless_missing(remove(path)))
     }
 }
 
-pub fn unless_missing<T: Default>(result: std::io::Result<T>) -> std::io::Result<T> {
-    result.or_else(|error| {
-        if error.kind() == ErrorKind::NotFound {
-            Ok(T::default())
-        } else {
-            Err(error)
-        }
-    })
+fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    Ok(files::if_exists(result)?.unwrap_or_default())
 }

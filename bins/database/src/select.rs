@@ -5,16 +5,22 @@ use crate::cluster::Cluster;
 use crate::mariadb::Mariadb;
 use crate::postgresql::Postgresql;
 use crate::valkey::Valkey;
-use crate::{Result, error};
+use hotspare_host::prelude::*;
 
 /// Returns the adapter for a unit, judging by its name.
 pub fn detect(unit: &str) -> Result<&'static str> {
     let names = hotspare_config::ADAPTERS.iter().map(|name| (*name, *name));
     let mut prefixes = names.chain([("mysql", "mariadb"), ("redis", "valkey")]);
-    prefixes.find_map(|(prefix, name)| unit.starts_with(prefix).then_some(name)).ok_or_else(|| {
-        let known = hotspare_config::ADAPTERS.join(", ");
-        error(format!("there is no adapter for {unit} (adapters: {known})\nUse --unit with --data for other services."))
-    })
+    prefixes
+        .find_map(|(prefix, name)| unit.starts_with(prefix).then_some(name))
+        .ok_or_else(|| {
+            let known = hotspare_config::ADAPTERS.join(", ");
+            failure!(
+                No,
+                "there is no adapter for {unit} (adapters: {known})",
+                help = "Use --unit with --data for other services."
+            )
+        })
 }
 
 pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
@@ -22,15 +28,12 @@ pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
         "postgresql" => Ok(Box::new(Postgresql::open(unit)?)),
         "mariadb" => Ok(Box::new(Mariadb::open(unit)?)),
         "valkey" => Ok(Box::new(Valkey::open(unit)?)),
-        _ => Err(error(format!(
-            "unknown adapter \"{name}\"\nUpgrade hotspare-database."
-        ))),
+        _ => Err(failure!(
+            No,
+            "unknown adapter \"{name}\"",
+            help = "Upgrade hotspare-database."
+        )),
     }
-}
-
-/// Returns whether the server accepts IPv4 on `::`. The others set `IPV6_V6ONLY`.
-pub fn is_dual_stack(name: &str) -> bool {
-    name == "mariadb"
 }
 
 pub fn open_for(cluster: &Cluster) -> Result<Box<dyn Adapter>> {

@@ -1,15 +1,14 @@
 //! A long-lived SQL client process, which runs a query in about a millisecond.
 
-use crate::process::{one_line, program_name};
-use crate::{Result, error};
-use hotspare_daemon::{Exit, Failure};
+use crate::{error, process};
+use hotspare_host::prelude::*;
+use hotspare_host::process::one_line;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The end of the line that follows the output of each query.
 const END: &str = "end of result";
@@ -22,55 +21,38 @@ pub struct Session {
     lines: Receiver<String>,
     /// Returns the last messages once the client has exited.
     errors: Option<JoinHandle<String>>,
-    /// The names of its prepared statements.
-    pub prepared: Vec<&'static str>,
 }
 
 impl Session {
-    pub fn open(mut command: Command, echo: &'static str) -> Result<Session> {
-        let client = command
+    pub fn open(mut command: Command, echo: &'static str, timeout: Duration) -> Result<Self> {
+        command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn();
-        let mut client = client
-            .map_err(Exit::OsErr.context(format!("cannot run {}", program_name(&command))))?;
-        let (stdout, stderr) = (
-            client.stdout.take().expect("piped"),
-            client.stderr.take().expect("piped"),
-        );
+            .stderr(Stdio::piped());
+        let mut client = process::spawn(&mut command)?;
+        let stdout = client.stdout.take().expect("piped");
+        let stderr = client.stderr.take().expect("piped");
+
         let (sender, lines) = channel();
         std::thread::spawn(move || text_lines(stdout).try_for_each(|line| sender.send(line)));
         let errors = std::thread::spawn(move || {
+            // A password prompt is not an error.
             let messages = text_lines(stderr).filter(|line| !line.starts_with("Enter "));
             one_line(&messages.take(20).collect::<Vec<_>>().join(" "))
         });
-        Ok(Session {
+
+        Ok(Self {
             client,
             echo,
-            timeout: TIMEOUT,
+            timeout,
             lines,
             errors: Some(errors),
-            prepared: Vec::new(),
         })
     }
 
-    pub fn with_timeout(mut self, timeout: Duration) -> Session {
-        self.timeout = timeout;
-        self
-    }
-
     /// Runs `input` and returns its output. The client exits after an error, so the session cannot be used again.
-    pub fn query(&mut self, input: &str) -> Result<String> {
-        self.query_patiently(input, &mut || false)
-    }
-
-    /// Like [`Session::query`], but keeps waiting after a timeout if the server `is_busy` rather than hung.
-    pub fn query_patiently(
-        &mut self,
-        input: &str,
-        is_busy: &mut dyn FnMut() -> bool,
-    ) -> Result<String> {
+    /// Keeps waiting after a timeout if the server `is_busy` rather than hung.
+    pub fn query(&mut self, input: &str, is_busy: impl Fn() -> bool) -> Result<String> {
         let mut rows = Vec::new();
         self.send(input);
         loop {
@@ -81,10 +63,11 @@ impl Session {
                     hotspare_daemon::notify::ping_watchdog()
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    return Err(error(format!(
+                    fail!(
+                        No,
                         "the server did not answer within {} s",
                         self.timeout.as_secs()
-                    )));
+                    );
                 }
                 Err(RecvTimeoutError::Disconnected) => return Err(self.failure()),
             }
@@ -93,10 +76,8 @@ impl Session {
 
     /// Starts `input` without waiting for it.
     pub fn send(&mut self, input: &str) {
-        let (stdin, end) = (
-            self.client.stdin.as_mut().expect("piped"),
-            self.echo.replace("{}", END),
-        );
+        let stdin = self.client.stdin.as_mut().expect("piped");
+        let end = self.echo.replace("{}", END);
         let _ = stdin.write_all(format!("{input}\n{end}\n").as_bytes()); // the reader notices an exit
     }
 

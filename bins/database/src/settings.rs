@@ -34,17 +34,8 @@ pub fn hidden_unless_simple(value: &str) -> String {
 }
 
 /// Returns the setting for a file with TLS certificates or keys. Its path may differ, but all nodes need the file.
-pub fn tls_file(name: &str, path: &str) -> Option<(String, String)> {
-    let patterns = [
-        "ssl_*_file",
-        "ssl_ca*",
-        "ssl_crl*",
-        "ssl_cert",
-        "ssl_key",
-        "tls-*-file",
-        "tls-*-dir",
-    ];
-    matches_any(name, patterns).then(|| {
+pub fn tls_file(patterns: &str, name: &str, path: &str) -> Option<(String, String)> {
+    matches_any(name, patterns.split(' ')).then(|| {
         (
             name.into(),
             if path.is_empty() { "empty" } else { "set" }.into(),
@@ -118,9 +109,17 @@ mod tests {
 
     #[test]
     fn a_tls_file_may_have_another_path_but_not_none() {
-        for name in ["ssl_ca_file", "ssl_crl", "ssl_cert", "tls-ca-cert-file"] {
-            assert_eq!(tls_file(name, "/a"), tls_file(name, "/b"));
-            assert_ne!(tls_file(name, "/a"), tls_file(name, ""));
+        for (patterns, name) in [
+            (crate::postgresql::TLS_FILES, "ssl_ca_file"),
+            (crate::mariadb::TLS_FILES, "ssl_crl"),
+            (crate::mariadb::TLS_FILES, "ssl_cert"),
+            (crate::valkey::TLS_FILES, "tls-ca-cert-file"),
+        ] {
+            assert_eq!(
+                tls_file(patterns, name, "/a"),
+                tls_file(patterns, name, "/b")
+            );
+            assert_ne!(tls_file(patterns, name, "/a"), tls_file(patterns, name, ""));
         }
     }
 

@@ -6,13 +6,13 @@ mod data_check;
 mod failed_clones;
 
 use crate::adapter::{Adapter, Observation};
-use crate::cluster::{Cluster, LeaseClient, Peer, RUNTIME};
+use crate::cluster::{Cluster, LeaseClient, Peer, runtime_file};
 use crate::data_directory::is_full;
-use crate::{Result, select};
-use hotspare_daemon::Exit;
+use crate::select;
 use hotspare_host::atomic_file;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// Returns the file that keeps the database from starting while it is being repaired.
 pub fn repair_file(group: &str) -> PathBuf {
-    Path::new(RUNTIME).join(format!("{group}.repair"))
+    runtime_file(group, "repair")
 }
 
 /// Why a replica needs a clone.
@@ -46,8 +46,8 @@ enum Symptom {
 
 impl Symptom {
     /// Returns whether another clone is pointless after one for `earlier` that has never been in sync.
-    fn survives_clone_for(self, earlier: Symptom) -> bool {
-        self == earlier || self == Symptom::DoesNotStart
+    fn survives_clone_for(self, earlier: Self) -> bool {
+        self == earlier || self == Self::DoesNotStart
     }
 }
 
@@ -70,36 +70,40 @@ struct Standby<'a> {
     obstacle: Option<String>,
     restarted_at: Option<Instant>,
     stopping_since: Option<Instant>,
-    /// The earliest time for another repair, and the delay after the next one.
-    next_repair: (Instant, Duration),
+    /// The earliest time for another repair.
+    next_repair: Instant,
+    /// The delay after the next repair.
+    repair_delay: Duration,
     maintained_at: Option<Instant>,
 }
 
 /// Runs until the configuration changes.
-pub fn run(cluster: Cluster) -> Result<()> {
+pub fn run(cluster: Cluster) -> Result {
     let mut standby = Standby {
         cluster: &cluster,
         adapter: select::open_for(&cluster)?,
         leased: LeaseClient::new(&cluster.group),
         consumers: consumers::ConsumerCheck::new(&cluster.group),
-        data_check: data_check::DataCheck::default(),
+        data_check: Default::default(),
         last: None,
         stuck_since: None,
         rewound: false,
         cloned_for: None,
-        failed_clones: failed_clones::FailedClones::default(),
+        failed_clones: Default::default(),
         obstacle: None,
         restarted_at: None,
         stopping_since: None,
-        next_repair: (Instant::now(), RETRY_INTERVAL),
+        next_repair: Instant::now(),
+        repair_delay: RETRY_INTERVAL,
         maintained_at: None,
     };
+
     if std::fs::remove_file(repair_file(&cluster.group)).is_ok() {
         cluster.unit.restart()?; // an interrupted repair left it stopped
     }
     while !cluster.is_outdated() {
         if let Err(failure) = standby.step() {
-            standby.note(Some(failure.message));
+            standby.note(failure.to_string());
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -107,7 +111,8 @@ pub fn run(cluster: Cluster) -> Result<()> {
 }
 
 impl Standby<'_> {
-    fn step(&mut self) -> Result<()> {
+    fn step(&mut self) -> Result {
+        let unit = &self.cluster.unit;
         let stopping_since = self.stopping_since.take();
         // The record is read first, so that its stamp is never newer than an up-to-date replica's.
         let record = self.leased.call(ReplicaAction::Read)?;
@@ -116,27 +121,21 @@ impl Standby<'_> {
             Some(Ok(seen)) => self
                 .data_check
                 .find_problem(seen, &record, &self.cluster.me),
-            Some(Err(failure)) => Some(format!(
-                "{} does not answer: {}",
-                self.cluster.unit.0, failure.message
-            )),
-            None => Some(format!(
-                "{} has not started as a replica",
-                self.cluster.unit.0
-            )),
+            Some(Err(failure)) => Some(format!("{unit} does not answer: {failure}")),
+            None => Some(format!("{unit} has not started as a replica")),
         };
         if let Some(Ok(seen)) = &seen {
             self.consumers
                 .update(self.adapter.as_mut(), self.cluster, &record, seen);
         }
+
         let outside = !record.in_sync.contains(&self.cluster.me) && !record.initial;
         let obstacle = self
             .obstacle
             .clone()
             .filter(|_| outside || problem.is_some());
-        self.leased.call(ReplicaAction::Fitness {
-            problem: obstacle.or(problem),
-        })?;
+        self.leased.report_fitness(obstacle.or(problem))?;
+
         let seen = seen.and_then(Result::ok);
         if seen.is_none() {
             self.maintained_at = None;
@@ -147,8 +146,9 @@ impl Standby<'_> {
             self.maintained_at = Some(Instant::now());
             self.adapter.maintain(self.cluster)?;
         }
+
         if self.cluster.gate_is_open() || record.holder.as_ref() == Some(&self.cluster.me) {
-            (self.stuck_since, self.obstacle) = (None, None);
+            self.clear_obstacle();
             let has_outsider = record.in_sync.len() <= self.cluster.peers.len();
             let is_writable = seen.is_some_and(|seen| seen.writable);
             return if has_outsider && is_writable {
@@ -157,20 +157,19 @@ impl Standby<'_> {
                 Ok(())
             };
         }
-        let primary = record
-            .holder
-            .as_deref()
-            .and_then(|holder| self.cluster.peer(holder));
+
+        let primary = self.cluster.primary(&record);
         if seen.as_ref().is_some_and(|seen| seen.writable) {
             return self.restart("is writable on a standby");
         }
         if seen.as_ref().is_some_and(|seen| seen.needs_restart) {
             return self.restart("needs the primary's higher limits");
         }
+
         // An existing database keeps running as it is until the cluster can promote one.
         if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
-            match self.cluster.unit.state()?.as_str() {
-                _ if self.cluster.unit.has_failed()? => self.restart("has failed")?,
+            match unit.state()?.as_str() {
+                _ if unit.has_failed()? => self.restart("has failed")?,
                 "deactivating" => {
                     return self.await_stop(stopping_since.unwrap_or_else(Instant::now));
                 }
@@ -178,15 +177,16 @@ impl Standby<'_> {
                 "active" => self.restart("was not started as a replica")?,
                 // An operator or a package upgrade has stopped it.
                 _ => {
-                    (self.stuck_since, self.obstacle) = (None, None);
+                    self.clear_obstacle();
                     return Ok(());
                 }
             }
         }
+
         match primary {
             Some(primary) => self.replicate(primary, &record, seen),
             None => {
-                (self.stuck_since, self.obstacle) = (None, None);
+                self.clear_obstacle();
                 // Without a primary, only the backlog can bring the stamp that makes this node eligible.
                 let needs_backlog = |seen: Observation| {
                     seen.backlog && seen.damage.is_none() && !seen.has_stamp(&record)
@@ -199,7 +199,7 @@ impl Standby<'_> {
         }
     }
 
-    fn restart(&mut self, why: &str) -> Result<()> {
+    fn restart(&mut self, why: &str) -> Result {
         // The gate may have opened since the last check.
         if self
             .restarted_at
@@ -209,13 +209,13 @@ impl Standby<'_> {
             return Ok(());
         }
         self.restarted_at = Some(Instant::now());
-        eprintln!("restarting {}, which {why}", self.cluster.unit.0);
+        eprintln!("restarting {}, which {why}", self.cluster.unit);
         self.cluster.unit.restart()
     }
 
     /// Ends a restart that hangs while it stops the server. An operator's stop is left alone, because a unit that is
     /// killed has failed, and would be started again.
-    fn await_stop(&mut self, since: Instant) -> Result<()> {
+    fn await_stop(&mut self, since: Instant) -> Result {
         self.stuck_since = None;
         if since.elapsed() < STOP_TIMEOUT {
             self.stopping_since = Some(since);
@@ -225,11 +225,16 @@ impl Standby<'_> {
         Ok(())
     }
 
-    fn note(&mut self, obstacle: Option<String>) {
-        if let Some(text) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
-            eprintln!("{text}");
+    fn note(&mut self, obstacle: String) {
+        if self.obstacle.as_ref() != Some(&obstacle) {
+            eprintln!("{obstacle}");
         }
-        self.obstacle = obstacle;
+        self.obstacle = Some(obstacle);
+    }
+
+    fn clear_obstacle(&mut self) {
+        self.stuck_since = None;
+        self.obstacle = None;
     }
 
     fn replicate(
@@ -237,12 +242,13 @@ impl Standby<'_> {
         primary: &Peer,
         record: &ReplicaRecord,
         seen: Option<Observation>,
-    ) -> Result<()> {
+    ) -> Result {
         let last = std::mem::replace(&mut self.last, seen.clone());
         // A server cannot replicate while it starts, so that time does not count against it.
         if seen.is_some() && last.is_none() {
             self.stuck_since = None;
         }
+
         let stamp = seen.as_ref().and_then(|seen| seen.stamp.as_ref());
         // Two generations can have different logs under the same name, so an abandoned one is never continued.
         let abandoned =
@@ -250,18 +256,21 @@ impl Standby<'_> {
         if !abandoned {
             self.adapter.follow(self.cluster, primary)?;
         }
+
         if let (Some(seen), Some(last), false) = (&seen, &last, abandoned) {
             // A connection that is about to fail can look healthy once.
             let streams = seen.stream.is_some() && seen.stream == last.stream;
             if streams && record.in_sync.contains(&self.cluster.me) {
-                (self.rewound, self.next_repair.1) = (false, RETRY_INTERVAL);
+                self.rewound = false;
+                self.repair_delay = RETRY_INTERVAL;
                 self.cloned_for = None;
             }
             if streams || seen.applying || seen.applied != last.applied {
-                (self.stuck_since, self.obstacle) = (None, None);
+                self.clear_obstacle();
                 return Ok(());
             }
         }
+
         if record.in_sync.contains(&self.cluster.me) || record.generation.is_none() {
             self.stuck_since = None;
             return Ok(());
@@ -274,22 +283,33 @@ impl Standby<'_> {
             .find(|path| is_full(path).unwrap_or(false))
         {
             self.stuck_since = None;
-            self.note(Some(format!(
+            self.note(format!(
                 "the file system of {} is full (make room)",
                 full.display()
-            )));
+            ));
             return Ok(());
         }
         if let Err(failure) = self.adapter.probe(self.cluster, primary) {
             self.stuck_since = None;
-            self.note(Some(format!(
-                "it cannot replicate from {}: {}",
-                primary.name, failure.message
-            )));
+            self.note(format!(
+                "it cannot replicate from {}: {failure}",
+                primary.name
+            ));
             return Ok(());
         }
         // Data without a stamp was never managed here, so it is set aside rather than rewound.
         let related = !abandoned && stamp.is_some();
+        self.repair_if_stuck(primary, record, seen, related)
+    }
+
+    /// Repairs a replica that has made no progress for too long, although the primary is reachable.
+    fn repair_if_stuck(
+        &mut self,
+        primary: &Peer,
+        record: &ReplicaRecord,
+        seen: Option<Observation>,
+        related: bool,
+    ) -> Result {
         let rewind = related && !self.rewound && self.adapter.can_rewind();
         let limit = match &seen {
             None if record.running => STARTUP_TIMEOUT,
@@ -299,10 +319,11 @@ impl Standby<'_> {
             _ => REWIND_AFTER,
         };
         if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit
-            || Instant::now() < self.next_repair.0
+            || Instant::now() < self.next_repair
         {
             return Ok(());
         }
+
         let unit = &self.cluster.unit;
         let is_starting = if seen.is_some() {
             unit.state()? == "activating"
@@ -313,6 +334,7 @@ impl Standby<'_> {
             self.stuck_since = None;
             return Ok(());
         }
+
         let symptom = match seen {
             None => Symptom::DoesNotStart,
             Some(_) if related => Symptom::DoesNotReplicate,
@@ -322,42 +344,41 @@ impl Standby<'_> {
             .cloned_for
             .is_some_and(|earlier| symptom.survives_clone_for(earlier))
         {
-            self.note(Some(format!(
-                "a clone did not repair {} (see its log; {CLONE_AGAIN})",
-                unit.0
-            )));
+            self.note(format!(
+                "a clone did not repair {unit} (see its log; {CLONE_AGAIN})"
+            ));
             return Ok(());
         }
         if let Some(cause) = self.failed_clones.persistent_cause(record.epoch) {
-            self.note(Some(format!("every clone fails ({CLONE_AGAIN}): {cause}")));
+            self.note(format!("every clone fails ({CLONE_AGAIN}): {cause}"));
             return Ok(());
         }
         self.repair(primary, rewind, symptom)
     }
 
     /// U8: stops the database, rewinds or clones it, and starts it again.
-    fn repair(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result<()> {
-        let (cluster, marker) = (self.cluster, repair_file(&self.cluster.group));
+    fn repair(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result {
+        let cluster = self.cluster;
+        let marker = repair_file(&self.cluster.group);
         // The probe may have taken long.
-        let record = self.leased.call(ReplicaAction::Fitness {
-            problem: Some("it is being repaired".into()),
-        })?;
+        let record = self
+            .leased
+            .report_fitness(Some("it is being repaired".into()))?;
         if record.in_sync.contains(&cluster.me) || record.holder.as_ref() != Some(&primary.name) {
             return Ok(());
         }
+
         atomic_file::write(&marker, b"", 0o644)
-            .map_err(Exit::CantCreate.context("cannot mark the repair"))?;
+            .context(Exit::CantCreate, "cannot mark the repair")?;
         let repaired = cluster
             .unit
             .stop_or_kill(STOP_TIMEOUT)
             .and_then(|()| self.rewind_or_clone(primary, rewind, symptom, record.epoch));
         let _ = std::fs::remove_file(&marker);
-        (
-            self.stuck_since,
-            self.last,
-            self.obstacle,
-            self.restarted_at,
-        ) = (None, None, None, Some(Instant::now()));
+
+        self.clear_obstacle();
+        self.last = None;
+        self.restarted_at = Some(Instant::now());
         cluster.unit.restart()?;
         repaired
     }
@@ -368,22 +389,21 @@ impl Standby<'_> {
         rewind: bool,
         symptom: Symptom,
         epoch: u64,
-    ) -> Result<()> {
-        let (cluster, name) = (self.cluster, &primary.name);
-        let mut report = |text: String| {
-            drop(self.leased.call(ReplicaAction::Fitness {
-                problem: Some(text),
-            }))
-        };
+    ) -> Result {
+        let cluster = self.cluster;
+        let name = &primary.name;
+        let mut report = |text: String| drop(self.leased.report_fitness(Some(text)));
+
         if rewind {
             eprintln!("rewinding to the history of {name}");
             report(format!("it is rewinding to the history of {name}"));
             self.rewound = true;
             match self.adapter.rewind(cluster, primary) {
                 Ok(()) => return Ok(()),
-                Err(failure) => eprintln!("cannot rewind: {}", failure.message),
+                Err(failure) => eprintln!("cannot rewind: {failure}"),
             }
         }
+
         eprintln!("cloning from {name}");
         let mut has_copied = false;
         let mut progress = |percent| {
@@ -392,21 +412,21 @@ impl Standby<'_> {
         };
         progress(0);
         let cloned = self.adapter.clone_from(cluster, primary, &mut progress);
+
         match &cloned {
             Ok(()) => {
                 self.cloned_for = Some(symptom);
-                self.failed_clones = failed_clones::FailedClones::default();
+                self.failed_clones = Default::default();
             }
             // An attempt that has copied nothing is cheap, and one that has lost the primary says nothing about the next.
             Err(failure) if has_copied && self.adapter.probe(cluster, primary).is_ok() => {
-                self.failed_clones.add(epoch, &failure.message);
+                self.failed_clones.add(epoch, &failure.to_string());
             }
             Err(_) => {}
         }
-        let delay = self.next_repair.1;
-        self.next_repair = (Instant::now() + delay, (delay * 2).min(RETRY_INTERVAL_MAX));
-        cloned.map_err(|failure| {
-            crate::error(format!("cannot clone from {name}: {}", failure.message))
-        })
+
+        self.next_repair = Instant::now() + self.repair_delay;
+        self.repair_delay = RETRY_INTERVAL_MAX.min(self.repair_delay * 2);
+        cloned.prefix(format!("cannot clone from {name}"))
     }
 }

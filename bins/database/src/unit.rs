@@ -1,9 +1,11 @@
 //! Controls the database's systemd unit.
 
-use crate::process::{self, Owner};
-use crate::{Result, error};
-use hotspare_host::invocation::LastInvocation;
-use std::process::Command;
+use crate::error;
+use crate::process::Owner;
+use hotspare_host::prelude::*;
+use hotspare_host::process::one_line;
+use hotspare_host::systemctl;
+use std::fmt;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -15,39 +17,64 @@ const BUSY_CPU_DIVISOR: u32 = 8;
 #[derive(Clone)]
 pub struct Unit(pub String);
 
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 impl Unit {
-    fn systemctl(&self, arguments: &[&str]) -> Result<String> {
-        process::output(
-            Command::new("systemctl")
-                .args(arguments)
-                .args(["--", &self.0]),
-        )
+    /// A failure can become a status line.
+    fn control(&self, verb: &str) -> Result {
+        systemctl::run(verb, &self.0).map_err(|failure| error(one_line(&failure.to_string())))
     }
 
+    pub fn read(&self) -> Result<hotspare_bus::Unit> {
+        hotspare_bus::Unit::read(&self.0).with_exit(Exit::No)
+    }
+
+    /// Returns a string property.
     pub fn property(&self, name: &str) -> Result<String> {
-        self.systemctl(&["show", "--value", "-p", name])
+        Ok(self.read()?.get(name).into())
     }
 
-    /// Returns the words of `ExecStart=`.
+    pub fn main_pid(&self) -> Result<u32> {
+        Ok(self.read()?.value("MainPID"))
+    }
+
+    /// Returns the words of the first `ExecStart=`, including those within a script for `sh -c`.
     pub fn command_line(&self) -> Result<Vec<String>> {
-        let start = self.property("ExecStart")?;
-        let line = start
-            .split_once("argv[]=")
-            .and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
-        Ok(line
-            .unwrap_or_default()
-            .split_whitespace()
-            .map(str::to_owned)
-            .collect())
+        let commands = self.read()?.commands(&["ExecStart"]);
+        let argv = commands.iter().take(1).flat_map(|command| &command.argv);
+        Ok(argv.flat_map(|argument| words(argument)).collect())
+    }
+
+    /// Returns whether the unit has failed and no job is about to restart it, or its start can no longer succeed.
+    ///
+    /// If the start of a forking service is killed, systemd can keep waiting for the PID file. Without a start timeout,
+    /// as in Debian's PostgreSQL unit, it would wait forever.
+    pub fn has_failed(&self) -> Result<bool> {
+        let unit = self.read()?;
+        let pids: [u32; 2] = [unit.value("MainPID"), unit.value("ControlPID")];
+        Ok((unit.state() == "failed" && !unit.has_job())
+            || (unit.get("SubState") == "start" && pids == [0, 0]))
+    }
+
+    /// Returns whether a job is stopping the unit and will not start it again.
+    pub fn has_stop_job(&self) -> Result<bool> {
+        let units = hotspare_bus::unit::list(&self.0.replace('\\', r"\\"))?;
+        Ok(units.iter().any(|unit| unit.job_type == "stop"))
+    }
+
+    /// Describes a server that `hotspare setup` cannot inspect.
+    pub fn stopped_problem(&self) -> String {
+        format!("{self} has data but is not running; run: systemctl start {self}")
     }
 
     /// Returns the user that the unit runs as.
     pub fn owner(&self) -> Result<Owner> {
         match self.property("User")?.as_str() {
-            "" => Err(error(format!(
-                "{} does not exist, or does not set User=",
-                self.0
-            ))),
+            "" => Err(failure!(No, "{self} does not exist, or does not set User=")),
             name => Owner::named(name),
         }
     }
@@ -56,40 +83,25 @@ impl Unit {
         self.property("ActiveState")
     }
 
-    /// Returns whether the unit has failed and no job is about to restart it, or its start can no longer succeed.
-    pub fn has_failed(&self) -> Result<bool> {
-        let properties =
-            self.systemctl(&["show", "-p", "ActiveState,SubState,Job,MainPID,ControlPID"])?;
-        Ok(is_failure(&properties))
-    }
-
-    /// Returns whether a unit that has failed was killed during a stop job.
-    pub fn was_stopped(&self) -> Result<bool> {
-        Ok(
-            LastInvocation::read(&self.systemctl(&["show", "-p", LastInvocation::PROPERTIES])?)
-                .was_stopped(),
-        )
-    }
-
     fn reset_start_limit(&self) {
-        let _ = self.systemctl(&["reset-failed"]); // fails if the unit is not loaded
+        let _ = self.control("reset-failed"); // fails if the unit is not loaded
     }
 
     /// Starts the unit, regardless of the start limit.
-    pub fn start(&self) -> Result<()> {
+    pub fn start(&self) -> Result {
         self.reset_start_limit();
-        self.systemctl(&["start"]).map(drop)
+        self.control("start")
     }
 
-    pub fn stop(&self) -> Result<()> {
-        self.systemctl(&["stop"]).map(drop)
+    pub fn stop(&self) -> Result {
+        self.control("stop")
     }
 
     /// Stops the unit, and kills it whenever it is neither stopped nor busy after `timeout`.
     ///
     /// systemd skips `ExecStop=` for a unit that is still starting, and signals all its processes. PostgreSQL can hang
     /// after that, and its unit has a stop timeout of an hour.
-    pub fn stop_or_kill(&self, timeout: Duration) -> Result<()> {
+    pub fn stop_or_kill(&self, timeout: Duration) -> Result {
         let (stopped, wait) = channel::<()>();
         std::thread::scope(|scope| {
             scope.spawn(move || {
@@ -106,18 +118,9 @@ impl Unit {
     /// Kills the unit if it is stopping and does nothing.
     pub fn kill_unless_busy(&self) {
         if !self.is_busy() && self.state().is_ok_and(|state| state == "deactivating") {
-            eprintln!("killing {}, which does not stop", self.0);
-            let _ = self.systemctl(&["kill", "--signal=KILL"]); // fails if it has just stopped
+            eprintln!("killing {self}, which does not stop");
+            let _ = self.control("kill --signal=KILL"); // fails if it has just stopped
         }
-    }
-
-    /// Returns whether a job is stopping the unit and will not start it again.
-    pub fn has_stop_job(&self) -> Result<bool> {
-        Ok(self
-            .systemctl(&["list-jobs", "--no-legend"])?
-            .split_whitespace()
-            .nth(2)
-            == Some("stop"))
     }
 
     /// Watches the unit for a moment, and returns whether it computes, or reads or writes more than a log would.
@@ -152,9 +155,9 @@ impl Unit {
     }
 
     /// Queues a restart, regardless of the start limit.
-    pub fn restart(&self) -> Result<()> {
+    pub fn restart(&self) -> Result {
         self.reset_start_limit();
-        self.systemctl(&["restart", "--no-block"]).map(drop)
+        self.control("restart --no-block")
     }
 }
 
@@ -169,10 +172,6 @@ fn counter(text: &str, label: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// If the start of a forking service is killed, systemd can keep waiting for the PID file.
-/// Debian's PostgreSQL unit has no start timeout, so it would wait forever.
-fn is_failure(properties: &str) -> bool {
-    let value = |name| hotspare_host::invocation::value(properties, name);
-    (value("ActiveState") == "failed" && matches!(value("Job"), "" | "0"))
-        || (value("SubState") == "start" && value("MainPID") == "0" && value("ControlPID") == "0")
+pub fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(String::from).collect()
 }

@@ -15,8 +15,9 @@ use crate::adapter::{
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::ensure_space;
 use crate::watcher::Watcher;
-use crate::{Result, error, settings};
+use crate::{error, settings};
 use hotspare_core::eligibility::Reason;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use instance::Instance;
 use resp::Fields;
@@ -38,6 +39,8 @@ propagation-error-behavior panic-on-replicas
 replica-ignore-disk-write-errors no
 replica-ignore-maxmemory yes
 ";
+/// The settings that name certificates or keys.
+pub const TLS_FILES: &str = "tls-*-file tls-*-dir";
 const RELEASE_SETTINGS: &str = "replicaof no one\nmin-replicas-to-write 0\n";
 const LAG_MAX: &str = "2";
 /// After this many seconds without the primary's ping, the replica tries another link. The server itself waits 60.
@@ -132,10 +135,9 @@ fn connect(peer: &Peer, link: IpAddr, port: u16) -> Result<resp::Connection> {
 }
 
 impl Valkey {
-    pub fn open(unit: &str) -> Result<Valkey> {
-        let instance = Instance::locate(unit)?;
-        Ok(Valkey {
-            instance,
+    pub fn open(unit: &str) -> Result<Self> {
+        Ok(Self {
+            instance: Instance::locate(unit)?,
             connection: None,
             min_replicas: None,
             confirmations: None,
@@ -154,12 +156,18 @@ impl Valkey {
             None => self.connection.insert(self.instance.connect()?),
         };
         request(connection).inspect_err(|_| {
-            (self.connection, self.min_replicas, self.confirmations) = (None, None, None)
+            self.connection = None;
+            self.min_replicas = None;
+            self.confirmations = None;
         })
     }
 
     fn call(&mut self, command: &[&str]) -> Result<Vec<String>> {
         self.with(|connection| connection.call(command))
+    }
+
+    fn port(&self) -> Result<u16> {
+        Ok(self.instance.settings()?.port())
     }
 
     /// Counts the replicas that have the last stamp in an append-only file, without waiting. `INFO` does not show which
@@ -180,27 +188,26 @@ impl Valkey {
 
     /// Returns a link on which `primary` is writable.
     fn find_link(&self, primary: &Peer) -> Result<IpAddr> {
-        let (port, mut failure) = (self.instance.settings()?.port(), error("it has no link"));
-        for link in &primary.links {
-            match connect(primary, *link, port)
-                .and_then(|mut connection| read_state(&mut connection))
-            {
-                Ok(state) if state.info.text("role") == "master" => return Ok(*link),
-                Ok(_) => return Err(error("it is not writable yet")),
-                Err(refused) => failure = refused,
-            }
-        }
-        Err(failure)
+        let port = self.port()?;
+        let (link, state) = primary.reach(|link| read_state(&mut connect(primary, link, port)?))?;
+        ensure!(
+            state.info.text("role") == "master",
+            No,
+            "it is not writable yet"
+        );
+        Ok(link)
     }
 }
 
 impl Adapter for Valkey {
-    fn prepare_start(&mut self, _: bool) -> Result<()> {
-        if self.instance.settings()?.get("appendonly", "no") != "yes" {
+    fn prepare_start(&mut self, _: bool) -> Result {
+        if !self.instance.settings()?.is_on("appendonly") {
             let file = self.instance.config.display();
-            return Err(error(format!(
-                "the append-only file is off\nSet `appendonly yes` in {file}."
-            )));
+            fail!(
+                No,
+                "the append-only file is off",
+                help = "Set `appendonly yes` in {file}."
+            );
         }
         self.instance.override_settings(START_SETTINGS)
     }
@@ -212,7 +219,7 @@ impl Adapter for Valkey {
         ))
     }
 
-    fn release(&mut self) -> Result<()> {
+    fn release(&mut self) -> Result {
         self.instance.override_settings(RELEASE_SETTINGS)
     }
 
@@ -227,7 +234,7 @@ impl Adapter for Valkey {
     fn log_in(&mut self) -> Result<u16> {
         self.connection = None;
         self.call(&["INFO", "server"])?;
-        Ok(self.instance.settings()?.port())
+        self.port()
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
@@ -257,9 +264,7 @@ impl Adapter for Valkey {
     fn observe(&mut self) -> Result<Observation> {
         self.is_empty = false;
         let State { info, stamp } = self.with(read_state)?;
-        if info.number("loading") == 1 {
-            return Err(error("it is loading its data"));
-        }
+        ensure!(info.number("loading") != 1, No, "it is loading its data");
         self.is_empty = stamp.is_none() && !info.has_keys();
         let streams =
             info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
@@ -274,7 +279,7 @@ impl Adapter for Valkey {
     }
 
     /// A replica applies each write as it arrives.
-    fn resume_apply(&mut self) -> Result<()> {
+    fn resume_apply(&mut self) -> Result {
         Ok(())
     }
 
@@ -283,9 +288,9 @@ impl Adapter for Valkey {
         self.call(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
     }
 
-    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
+    fn admit(&mut self, cluster: &Cluster) -> Result {
         self.maintain(cluster)?;
-        let port = self.instance.settings()?.port();
+        let port = self.port()?;
         self.standby = cluster.peers.first().map(|peer| {
             let standby = peer.clone();
             Watcher::start(
@@ -298,7 +303,7 @@ impl Adapter for Valkey {
         Ok(())
     }
 
-    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+    fn set_wait(&mut self, wait: &Wait) -> Result {
         self.call(&[
             "CONFIG",
             "SET",
@@ -315,11 +320,12 @@ impl Adapter for Valkey {
     fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
         let min_replicas = self
             .min_replicas
-            .ok_or_else(|| error("the connection to the server was lost"))?;
+            .context(Exit::No, "the connection to the server was lost")?;
         let library = format!(
             "#!lua name=hotspare\nredis.register_function('hotspare_stamp_{generation}_{number}', function() end)"
         );
         self.confirmations = Some(self.count_confirmations()?);
+
         self.with(|connection| {
             let memory = Fields::from_pairs(&connection.call(&["CONFIG", "GET", "maxmemory"])?);
             let replies = connection.pipeline(&[
@@ -334,8 +340,8 @@ impl Adapter for Valkey {
                     memory.text("maxmemory"),
                 ],
             ])?;
-            match replies.into_iter().find_map(std::result::Result::err) {
-                Some(message) => Err(error(format!("cannot store the stamp: {message}"))),
+            match replies.into_iter().find_map(Result::err) {
+                Some(message) => Err(failure!(No, "cannot store the stamp: {message}")),
                 None => Ok(read_state(connection)?.info.number("master_repl_offset")),
             }
         })
@@ -358,10 +364,12 @@ impl Adapter for Valkey {
         let limits =
             Fields::from_pairs(&self.call(&["CONFIG", "GET", MIN_REPLICAS, LAG_PARAMETER])?);
         if own.text("role") != "master" || !has_limits(&limits, self.min_replicas) {
-            return Err(error(format!(
+            fail!(
+                No,
                 "another program has changed the role, {MIN_REPLICAS} or {LAG_PARAMETER}"
-            )));
+            );
         }
+
         let mut replication = Replication {
             position: own.number("master_repl_offset"),
             ..Replication::default()
@@ -369,6 +377,7 @@ impl Adapter for Valkey {
         let Some((node, State { info, stamp })) = answer else {
             return Ok(replication);
         };
+
         if info.number("master_sync_in_progress") == 1 {
             let percent = (info.number("master_sync_read_bytes") * 100)
                 .checked_div(info.number("master_sync_total_bytes"));
@@ -401,42 +410,40 @@ impl Adapter for Valkey {
     }
 
     /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
-    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+    fn maintain(&mut self, cluster: &Cluster) -> Result {
         for Peer {
             account, password, ..
         } in &cluster.peers
         {
-            let rights = [
-                "+psync",
-                "+replconf",
-                "+ping",
-                "+info",
-                "+select",
-                "+function|list",
-            ];
-            let user = [
+            self.call(&[
                 "ACL",
                 "SETUSER",
                 account,
                 "on",
                 "resetpass",
                 &format!(">{password}"),
-            ];
-            self.call(&[&user[..], &rights].concat())?;
+                "+psync",
+                "+replconf",
+                "+ping",
+                "+info",
+                "+select",
+                "+function|list",
+            ])?;
         }
         Ok(())
     }
 
-    fn probe(&mut self, _: &Cluster, primary: &Peer) -> Result<()> {
+    fn probe(&mut self, _: &Cluster, primary: &Peer) -> Result {
         self.find_link(primary)?;
-        if self.is_empty {
-            Err(error("the server has not connected yet; see its log"))
-        } else {
-            Ok(())
-        }
+        ensure!(
+            !self.is_empty,
+            No,
+            "the server has not connected yet; see its log"
+        );
+        Ok(())
     }
 
-    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         if self.connection.is_none()
             || self
                 .connected_at
@@ -444,6 +451,7 @@ impl Adapter for Valkey {
         {
             return Ok(());
         }
+
         let State { info, stamp } = self.with(read_state)?;
         let streams = hears_primary(&info) || info.number("master_sync_in_progress") == 1;
         // A synchronization would overwrite data that was never managed here, so that is set aside first.
@@ -453,18 +461,15 @@ impl Adapter for Valkey {
         let Ok(link) = self.find_link(primary) else {
             return Ok(());
         };
+
         // A full synchronization stores a snapshot next to the old data.
-        let source = read_state(&mut connect(
-            primary,
-            link,
-            self.instance.settings()?.port(),
-        )?)?
-        .info;
+        let source = read_state(&mut connect(primary, link, self.port()?)?)?.info;
         if source.text("master_replid") != info.text("master_replid") {
-            self.directories()?
-                .iter()
-                .try_for_each(|path| ensure_space(&[(path, source.number("aof_base_size"))]))?;
+            for path in &self.directories()? {
+                ensure_space(&[(path, source.number("aof_base_size"))])?;
+            }
         }
+
         self.connected_at = Some(Instant::now());
         self.maintain(cluster)?;
         self.call(&[
@@ -475,16 +480,12 @@ impl Adapter for Valkey {
             "masterauth",
             &primary.password,
         ])?;
-        self.call(&[
-            "REPLICAOF",
-            &link.to_string(),
-            &self.instance.settings()?.port().to_string(),
-        ])
-        .map(drop)
+        self.call(&["REPLICAOF", &link.to_string(), &self.port()?.to_string()])
+            .map(drop)
     }
 
     /// The empty server then synchronizes by itself.
-    fn clone_from(&mut self, _: &Cluster, _: &Peer, _: &mut dyn FnMut(u8)) -> Result<()> {
+    fn clone_from(&mut self, _: &Cluster, _: &Peer, _: &mut dyn FnMut(u8)) -> Result {
         self.connection = None;
         self.instance.set_data_aside()
     }

@@ -1,9 +1,10 @@
 //! Polls a standby in the background, so that an unreachable one never delays the primary's decisions.
 
-use crate::Result;
 use crate::cluster::{Cluster, Peer};
+use hotspare_host::prelude::*;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
+use std::thread;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,9 +27,10 @@ impl<T: Clone + Send + 'static> Watcher<T> {
         connect: impl Fn(IpAddr) -> Result<C> + Send + 'static,
         ask: fn(&mut C) -> Result<T>,
     ) -> Watcher<T> {
-        let (latest, links) = (Arc::new(Mutex::new(None)), peer.links.clone());
+        let latest = Arc::new(Mutex::new(None));
+        let links = peer.links.clone();
         let shared = Arc::downgrade(&latest);
-        std::thread::spawn(move || {
+        thread::spawn(move || {
             for link in links
                 .into_iter()
                 .cycle()
@@ -36,10 +38,10 @@ impl<T: Clone + Send + 'static> Watcher<T> {
             {
                 if let Ok(mut connection) = connect(link) {
                     while publish(&shared, ask(&mut connection).ok()) {
-                        std::thread::sleep(POLL_INTERVAL);
+                        thread::sleep(POLL_INTERVAL);
                     }
                 }
-                std::thread::sleep(RETRY_INTERVAL);
+                thread::sleep(RETRY_INTERVAL);
             }
         });
         Watcher {

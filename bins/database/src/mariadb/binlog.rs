@@ -32,10 +32,7 @@ pub fn is_in_use(mut log: impl Read) -> bool {
 
 /// Returns the name of the oldest file that crash recovery can need, which precedes a binary log's first transaction.
 pub fn first_checkpoint(mut log: impl Read) -> Result<Option<String>> {
-    std::io::copy(
-        &mut log.by_ref().take(MAGIC.len() as u64),
-        &mut std::io::sink(),
-    )?;
+    skip_magic(&mut log)?;
     while let Some(event) = next_event(&mut log)? {
         match event[4] {
             FORMAT | GTID_LIST => {}
@@ -59,14 +56,8 @@ pub fn has_reused_gtid(
     mut kept: impl Read,
     applied: &Position,
 ) -> Result<bool> {
-    std::io::copy(
-        &mut saved.by_ref().take(MAGIC.len() as u64),
-        &mut std::io::sink(),
-    )?;
-    std::io::copy(
-        &mut kept.by_ref().take(MAGIC.len() as u64),
-        &mut std::io::sink(),
-    )?;
+    skip_magic(&mut saved)?;
+    skip_magic(&mut kept)?;
     while let Some(event) = next_event(&mut saved)? {
         let is_kept = next_event(&mut kept)?.is_some_and(|other| other == event);
         if event[4] == GTID
@@ -118,14 +109,12 @@ impl<W: Write> Extractor<W> {
 
     /// Processes the next file. Fails if a transaction is missing.
     pub fn read(&mut self, mut log: impl Read) -> Result<()> {
-        std::io::copy(
-            &mut log.by_ref().take(MAGIC.len() as u64),
-            &mut std::io::sink(),
-        )?;
+        skip_magic(&mut log)?;
         while let Some(event) = next_event(&mut log)? {
             match event[4] {
                 FORMAT if self.open.is_none() => {
-                    (self.format, self.format_is_written) = (event, false)
+                    self.format = event;
+                    self.format_is_written = false;
                 }
                 FORMAT | STOP | ROTATE | CHECKPOINT | GTID_LIST => {}
                 ENCRYPTION => return Err(Error::other("the log is encrypted")),
@@ -145,6 +134,7 @@ impl<W: Write> Extractor<W> {
         }
         open.has_statement |= matches!(event[4], QUERY | QUERY_COMPRESSED);
         open.splits |= event[4] == TABLE_MAP && open.is_ddl && open.has_statement;
+
         // The format description ends with the checksum algorithm and its own checksum.
         let checksum = if self.format.iter().rev().nth(4) == Some(&1) {
             4
@@ -167,6 +157,7 @@ impl<W: Write> Extractor<W> {
         else {
             return Ok(());
         };
+
         let last = self.position.sequence(gtid.domain);
         if gtid.sequence <= last {
             return Ok(());
@@ -178,6 +169,7 @@ impl<W: Write> Extractor<W> {
                 gtid.sequence - 1
             )));
         }
+
         if !std::mem::replace(&mut self.format_is_written, true) {
             self.output.write_all(&self.format)?;
         }
@@ -217,6 +209,10 @@ fn next_event(log: &mut impl Read) -> Result<Option<Vec<u8>>> {
         .take(length.saturating_sub(HEADER) as u64)
         .read_to_end(&mut event)?;
     Ok(Some(event).filter(|event| event.len() == length))
+}
+
+fn skip_magic(log: impl Read) -> Result<usize> {
+    log.take(MAGIC.len() as u64).read_to_end(&mut Vec::new())
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ fn read_record(socket: &mut TcpStream) -> Result<Vec<u8>> {
 }
 
 impl Sender {
-    pub fn open(mut socket: TcpStream, key: &Key, standby: &PublicKey) -> Result<Sender> {
+    pub fn open(mut socket: TcpStream, key: &Key, standby: &PublicKey) -> Result<Self> {
         socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
         socket.set_write_timeout(Some(SEND_TIMEOUT))?;
         let (initiator, hello) =
@@ -57,7 +57,7 @@ impl Sender {
         let (encryptor, ..) = initiator
             .finish(&read_record(&mut socket)?)
             .map_err(Error::other)?;
-        Ok(Sender(socket, encryptor))
+        Ok(Self(socket, encryptor))
     }
 
     pub fn send(&mut self, kind: Kind, body: &[u8]) -> Result<()> {
@@ -68,7 +68,7 @@ impl Sender {
 }
 
 impl Receiver {
-    pub fn open(mut socket: TcpStream, key: &Key, primary: &PublicKey) -> Result<Receiver> {
+    pub fn open(mut socket: TcpStream, key: &Key, primary: &PublicKey) -> Result<Self> {
         socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
         let mut header = [0; HEADER_BYTES];
         socket.read_exact(&mut header)?;
@@ -82,7 +82,7 @@ impl Receiver {
         socket.write_all(&reply)?;
         // A backup can wait for a schema change for any time.
         socket.set_read_timeout(None)?;
-        Ok(Receiver(socket, decryptor))
+        Ok(Self(socket, decryptor))
     }
 
     /// Returns a handle with which another thread can end the connection.

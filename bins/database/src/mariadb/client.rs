@@ -1,14 +1,13 @@
 //! Queries through the `mariadb` client, and the stamp table.
 
 use crate::adapter::Stamp;
+use crate::error;
 use crate::session::Session;
-use crate::{Result, error};
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
-pub const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes the adapter's local sessions independent of the user's defaults, and keeps their statements out of all logs.
@@ -37,8 +36,9 @@ const SELECT_BUSY_WORKERS: &str = "SELECT COUNT(*) AS busy_workers FROM informat
 pub struct Values(BTreeMap<String, String>);
 
 impl Values {
-    pub fn parse(text: &str) -> Values {
-        let (mut values, mut variable) = (BTreeMap::new(), "");
+    pub fn parse(text: &str) -> Self {
+        let mut values = BTreeMap::new();
+        let mut variable = "";
         for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
             match (name.trim(), value.trim()) {
                 ("Variable_name", name) => variable = name,
@@ -50,7 +50,7 @@ impl Values {
                 ),
             }
         }
-        Values(values)
+        Self(values)
     }
 
     /// Returns a value; a missing one and NULL are empty.
@@ -77,7 +77,7 @@ impl Values {
     }
 
     /// Adds the state of the parallel workers, if the column `workers` says that there are any.
-    pub fn with_workers(mut self, query: impl FnOnce(&str) -> Result<Values>) -> Result<Values> {
+    pub fn with_workers(mut self, query: impl FnOnce(&str) -> Result<Self>) -> Result<Self> {
         if self.number("workers") > 0 {
             self.0.extend(query(SELECT_BUSY_WORKERS)?.0);
         }
@@ -105,7 +105,7 @@ impl Values {
 pub struct Client(pub Session);
 
 impl Client {
-    pub fn open(mut command: Command, timeout: Duration) -> Result<Client> {
+    pub fn open(mut command: Command, timeout: Duration) -> Result<Self> {
         command.args([
             "--batch",
             "--vertical",
@@ -113,29 +113,25 @@ impl Client {
             "--skip-reconnect",
             "--column-names",
         ]);
-        Ok(Client(
-            Session::open(command, "SELECT '{}' AS marker;")?.with_timeout(timeout),
-        ))
+        Ok(Self(Session::open(
+            command,
+            "SELECT '{}' AS marker;",
+            timeout,
+        )?))
     }
 
     pub fn query(&mut self, sql: &str) -> Result<Values> {
-        self.query_patiently(sql, &mut || false)
+        self.query_patiently(sql, || false)
     }
 
-    pub fn query_patiently(
-        &mut self,
-        sql: &str,
-        is_busy: &mut dyn FnMut() -> bool,
-    ) -> Result<Values> {
-        self.0
-            .query_patiently(sql, is_busy)
-            .map(|text| Values::parse(&text))
-            .map_err(|failure| without_statement(&failure))
+    pub fn query_patiently(&mut self, sql: &str, is_busy: impl Fn() -> bool) -> Result<Values> {
+        let text = self.0.query(sql, is_busy).map_err(without_statement)?;
+        Ok(Values::parse(&text))
     }
 }
 
 /// Removes the client's echo of a failed statement, which may contain a password or the user's data.
-fn without_statement(failure: &Failure) -> Failure {
+fn without_statement(failure: Failure) -> Failure {
     let message = failure
         .message
         .rsplit("--------------")

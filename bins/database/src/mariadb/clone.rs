@@ -3,14 +3,15 @@
 //! The standby asks for it by taking a named lock on the primary, whose adapter then connects and sends it.
 
 use super::channel::{Kind, Receiver};
-use super::client::{Client, LOCAL_TIMEOUT};
+use super::client::Client;
 use super::donor::UPGRADE_MARKERS;
 use super::instance::{BINARY_LOG, Instance};
 use super::{ORIGIN, Origin, pipe};
+use crate::adapter::LOCAL_TIMEOUT;
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::ensure_space;
-use crate::{Result, error, process};
-use hotspare_daemon::Exit;
+use crate::{error, process};
+use hotspare_host::prelude::*;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener};
 use std::path::Path;
@@ -30,17 +31,19 @@ pub fn clone(
     primary: &Peer,
     link: IpAddr,
     progress: &mut dyn FnMut(u8),
-) -> Result<()> {
+) -> Result {
     instance
         .missing_backup_program()
         .map_or(Ok(()), |problem| Err(error(problem)))?;
+
     let credentials = instance.credentials(cluster, primary)?;
-    let mut session = Client::open(instance.remote(&credentials, link), LOCAL_TIMEOUT)?;
+    let mut session = instance.remote(&credentials, link, LOCAL_TIMEOUT)?;
     let fresh = instance.create_clone_directory()?;
     let receiver = request(instance, cluster, primary, link, &mut session)?;
     let socket = receiver
         .socket()
-        .map_err(Exit::OsErr.context("cannot duplicate a socket"))?;
+        .context(Exit::OsErr, "cannot duplicate a socket")?;
+
     let percent = AtomicU8::new(0);
     let coordinates = std::thread::scope(|scope| {
         let restored = scope.spawn(|| restore(instance, receiver, &fresh, &percent));
@@ -56,9 +59,10 @@ pub fn clone(
         }
         restored.join().expect("it does not panic")
     })?;
+
     // The GTID that the backup records omits transactions that were replayed from saved logs.
     let [file, offset, ..] = coordinates.split_whitespace().collect::<Vec<_>>()[..] else {
-        return Err(error("the backup has no log position"));
+        fail!(No, "the backup has no log position");
     };
     let found = session.query(&format!(
         "SELECT CONCAT('=', BINLOG_GTID_POS('{file}', {offset})) AS gtid;"
@@ -66,7 +70,8 @@ pub fn clone(
     let gtids = found
         .text("gtid")
         .strip_prefix('=')
-        .ok_or_else(|| error(format!("{file} has been purged")))?;
+        .ok_or_else(|| failure!(No, "{file} has been purged"))?;
+
     // A server without a binary log continues from this file.
     let state: String = gtids
         .split_terminator(',')
@@ -92,10 +97,10 @@ fn request(
     } else {
         Ipv6Addr::UNSPECIFIED.into()
     };
-    let listener =
-        TcpListener::bind((any, port)).and_then(|it| it.set_nonblocking(true).map(|()| it));
-    let listener =
-        listener.map_err(Exit::OsErr.context(format!("cannot listen on port {port}")))?;
+    let listener = TcpListener::bind((any, port))
+        .and_then(|it| it.set_nonblocking(true).map(|()| it))
+        .context(Exit::OsErr, format!("cannot listen on port {port}"))?;
+
     // After a power cut, the previous session still holds the lock.
     let stale = session.query(&format!(
         "SELECT CONCAT('KILL ', IS_USED_LOCK('{REQUEST}'), ';') AS stale;"
@@ -104,11 +109,14 @@ fn request(
         "{} DO GET_LOCK('{REQUEST}', 10);",
         stale.text("stale")
     ))?;
+
     let (accepted, receivers) = std::sync::mpsc::channel();
     let began = Instant::now();
     while began.elapsed() < ACCEPT_TIMEOUT {
         if let Ok((socket, _)) = listener.accept() {
-            let (accepted, key, peer) = (accepted.clone(), cluster.key.clone(), primary.key);
+            let accepted = accepted.clone();
+            let key = cluster.key.clone();
+            let peer = primary.key;
             std::thread::spawn(move || {
                 Receiver::open(socket, &key, &peer).map(|it| drop(accepted.send(it)))
             });
@@ -117,10 +125,12 @@ fn request(
             return Ok(receiver);
         }
     }
-    Err(error(format!(
+
+    Err(failure!(
+        No,
         "it did not connect to port {port} of this node; open that port, and upgrade hotspare-databases on {}",
         primary.name
-    )))
+    ))
 }
 
 /// Unpacks the backup and makes it consistent. Returns its log file and offset.
@@ -138,6 +148,7 @@ fn restore(
             .stdin(Stdio::piped()),
     )?;
     let mut input = unpacker.process.stdin.take().expect("piped");
+
     let mut total = 1;
     let mut received = 0;
     let unlocked = loop {
@@ -147,7 +158,7 @@ fn restore(
                 let (size, marker) = text.split_once(' ').unwrap_or_default();
                 total = size
                     .parse::<u64>()
-                    .map_err(Exit::Protocol.context("the size of the backup is invalid"))?
+                    .context(Exit::Protocol, "the size of the backup is invalid")?
                     .max(1);
                 ensure_space(&[(fresh, total)])?;
                 let name = UPGRADE_MARKERS[usize::from(marker.starts_with("10."))];
@@ -159,7 +170,7 @@ fn restore(
                 if let Err(cause) = input.write_all(&body) {
                     return unpacker
                         .finish()
-                        .and(Err(error(format!("cannot unpack the backup: {cause}"))));
+                        .and(Err(failure!(No, "cannot unpack the backup: {cause}")));
                 }
                 received += body.len() as u64;
                 percent.store((received * 100 / total).min(99) as u8, Ordering::Relaxed);
@@ -169,12 +180,13 @@ fn restore(
     };
     drop(input);
     unpacker.finish()?;
-    let recorded = METADATA.iter().map(|prefix| {
-        instance
+
+    let mut recorded = String::new();
+    for prefix in METADATA {
+        recorded += &instance
             .owner
-            .read(&fresh.join(format!("{prefix}binlog_info")))
-    });
-    let recorded: String = recorded.collect::<Result<_>>()?;
+            .read(&fresh.join(format!("{prefix}binlog_info")))?;
+    }
     let mut prepare = instance.program("mariadb-backup");
     prepare
         .args(["--prepare", "--open-files-limit=500000"])
@@ -183,35 +195,31 @@ fn restore(
     if unlocked.is_empty() {
         return Ok(recorded);
     }
+
     // The commits that were waiting for a standby are in doubt. They arrive again through the replication.
-    let recover = |options: &[&str]| {
-        let mut server = instance.server();
-        server.args(
-            ["--datadir", "--aria-log-dir-path"].map(|name| format!("{name}={}", fresh.display())),
-        );
-        server.stdin(Stdio::null());
-        pipe::spawn(
-            server
-                .args(["--bootstrap", "--skip-log-bin", "--skip-log-error"])
-                .args(options),
-        )?
-        .finish()
-    };
     // The first run reports an error even if it has worked. The second one fails if a commit is still in doubt.
-    recover(&["--tc-heuristic-recover=ROLLBACK"])
-        .or_else(|_| recover(&[]))
+    recover(instance, fresh, &["--tc-heuristic-recover=ROLLBACK"])
+        .or_else(|_| recover(instance, fresh, &[]))
         .map(|()| unlocked)
 }
 
+/// Runs the server's crash recovery on a restored backup.
+fn recover(instance: &Instance, fresh: &Path, options: &[&str]) -> Result {
+    let mut server = instance.server();
+    server
+        .args(
+            ["--datadir", "--aria-log-dir-path"].map(|name| format!("{name}={}", fresh.display())),
+        )
+        .args(["--bootstrap", "--skip-log-bin", "--skip-log-error"])
+        .args(options);
+    pipe::spawn(server.stdin(Stdio::null()))?.finish()
+}
+
 /// Makes a restored backup this node's data directory.
-fn adopt(instance: &Instance, fresh: &Path) -> Result<()> {
+fn adopt(instance: &Instance, fresh: &Path) -> Result {
     let owner = &instance.owner;
-    for name in owner
-        .list(fresh)?
-        .iter()
-        .filter(|name| METADATA.iter().any(|prefix| name.starts_with(prefix)))
-    {
-        if fresh.join(name).is_file() {
+    for name in &owner.list(fresh)? {
+        if METADATA.iter().any(|prefix| name.starts_with(prefix)) && fresh.join(name).is_file() {
             owner.remove(&fresh.join(name))?;
         }
     }
@@ -225,13 +233,9 @@ fn adopt(instance: &Instance, fresh: &Path) -> Result<()> {
             std::fs::copy(file, fresh.join(name))
         })?;
     }
+
     owner.write(&fresh.join(ORIGIN), Origin::Standby.as_str())?;
-    process::output(
-        owner
-            .command(Path::new("sync"))
-            .arg("--file-system")
-            .arg(fresh),
-    )?;
+    process::output(owner.command("sync").arg("--file-system").arg(fresh))?;
     let directory = instance.directory();
     directory.change(|| directory.swap_in_clone().map(drop))
 }

@@ -1,49 +1,52 @@
 //! Sends a physical backup of the primary to a standby that has asked for a clone.
 
 use super::channel::{HANDSHAKE_TIMEOUT, Kind, MESSAGE_MAX, Sender};
-use super::client::{Client, LOCAL_TIMEOUT};
+use super::client::Client;
 use super::instance::Instance;
 use super::pipe;
 use crate::cluster::{Cluster, Peer};
-use crate::{Result, error, process};
-use hotspare_daemon::Exit;
+use crate::error;
+use hotspare_host::prelude::*;
+use hotspare_host::process::{one_line, text};
 use std::io::Read;
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Without this file, `mariadb-upgrade` checks every table at the next start. MariaDB 11 has renamed it.
 pub const UPGRADE_MARKERS: [&str; 2] = ["mariadb_upgrade_info", "mysql_upgrade_info"];
 
-pub fn send(instance: &Instance, cluster: &Cluster, standby: &Peer) -> Result<()> {
+pub fn send(instance: &Instance, cluster: &Cluster, standby: &Peer) -> Result {
     let port = instance.port()?;
-    let mut sender = Err(std::io::Error::other("it has no link"));
-    for link in &standby.links {
-        let connect =
-            || TcpStream::connect_timeout(&SocketAddr::new(*link, port), HANDSHAKE_TIMEOUT);
-        sender = sender.or_else(|_| Sender::open(connect()?, &cluster.key, &standby.key));
-    }
-    let mut sender =
-        sender.map_err(Exit::Unavailable.context(format!("cannot connect to its port {port}")))?;
+    let connect = |link: IpAddr| {
+        let socket =
+            TcpStream::connect_timeout(&(link, port).into(), HANDSHAKE_TIMEOUT).map_err(error)?;
+        Sender::open(socket, &cluster.key, &standby.key).map_err(error)
+    };
+    let (_, mut sender) = standby.reach(connect).context(
+        Exit::Unavailable,
+        format!("cannot connect to its port {port}"),
+    )?;
     back_up(
         instance,
         &instance.credentials(cluster, standby)?,
         &mut sender,
     )
     .inspect_err(|failure| {
-        let _ = sender.send(Kind::Error, failure.message.as_bytes()); // the connection may be what has failed
+        let _ = sender.send(Kind::Error, failure.to_string().as_bytes()); // the connection may be what has failed
     })
 }
 
-fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Result<()> {
+fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Result {
     let mut send = |kind, body: &[u8]| {
         sender
             .send(kind, body)
-            .map_err(Exit::IoErr.context("cannot send the backup"))
+            .context(Exit::IoErr, "cannot send the backup")
     };
-    instance
-        .missing_backup_program()
-        .map_or(Ok(()), |problem| Err(error(format!("{problem} there"))))?;
+    if let Some(problem) = instance.missing_backup_program() {
+        fail!(No, "{problem} there");
+    }
+
     let mut markers = UPGRADE_MARKERS
         .iter()
         .filter_map(|name| instance.owner.read(&instance.data.join(name)).ok());
@@ -52,6 +55,7 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
         Kind::Start,
         format!("{} {marker}", size(instance)?).as_bytes(),
     )?;
+
     let mut backup = instance.program("mariadb-backup");
     // The system's option files can exclude tables from backups. The program asks the server for all that it needs,
     // and `--prepare` reads only the option file in the backup.
@@ -67,7 +71,8 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
         .arg(format!("--socket={}", instance.option("socket")))
         .arg("--target-dir")
         .arg(std::env::temp_dir());
-    let mut admin = Client::open(instance.admin_client(), LOCAL_TIMEOUT)?;
+
+    let mut admin = instance.connect()?;
     if !admin
         .query("SELECT @@rpl_semi_sync_master_enabled AS waits;")?
         .is_on("waits")
@@ -75,24 +80,25 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
         stream(backup, &mut send)?;
         return send(Kind::End, b"");
     }
+
     // In strict mode, commits wait for this clone, and the lock on commits would wait for them. None can complete, so
     // it is enough to block schema changes.
     admin
         .query("SET lock_wait_timeout = 10; BACKUP STAGE START; BACKUP STAGE BLOCK_DDL;")
         .map_err(|failure| {
-            error(format!(
-                "a schema change or a backup is waiting ({}); restart MariaDB on the primary",
-                failure.message
-            ))
+            failure!(
+                No,
+                "a schema change or a backup is waiting ({failure}); restart MariaDB on the primary"
+            )
         })?;
     let position = committed_position(&mut admin)?;
     backup.args(["--no-lock", "--binlog-info=OFF"]);
     stream(backup, &mut send)?;
-    if committed_position(&mut admin)? != position {
-        return Err(error(
-            "a transaction was committed without a standby during the backup",
-        ));
-    }
+    ensure!(
+        committed_position(&mut admin)? == position,
+        No,
+        "a transaction was committed without a standby during the backup"
+    );
     send(Kind::End, position.as_bytes())
 }
 
@@ -107,7 +113,7 @@ fn committed_position(admin: &mut Client) -> Result<String> {
 
 /// Returns the size of the data directory without the binary logs.
 fn size(instance: &Instance) -> Result<u64> {
-    let mut du = instance.owner.command(Path::new("du"));
+    let mut du = instance.owner.command("du");
     du.args([
         "--summarize",
         "--block-size=1",
@@ -115,25 +121,22 @@ fn size(instance: &Instance) -> Result<u64> {
         "--exclude=ibtmp*",
     ]);
     // The exit status only says that a file has vanished meanwhile.
-    let done = du
-        .arg(&instance.data)
-        .output()
-        .map_err(Exit::OsErr.context("cannot run du"))?;
-    let size = String::from_utf8_lossy(&done.stdout)
+    let done = du.arg(&instance.data).capture()?;
+    let size = text(&done.stdout)
         .split_whitespace()
         .next()
         .and_then(|size| size.parse().ok());
-    size.ok_or_else(|| error(process::one_line(&String::from_utf8_lossy(&done.stderr))))
+    size.ok_or_else(|| error(one_line(&text(&done.stderr))))
 }
 
-fn stream(mut backup: Command, send: &mut dyn FnMut(Kind, &[u8]) -> Result<()>) -> Result<()> {
+fn stream(mut backup: Command, send: &mut dyn FnMut(Kind, &[u8]) -> Result) -> Result {
     let mut child = pipe::spawn(backup.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let mut output = child.process.stdout.take().expect("piped");
     let mut buffer = vec![0; MESSAGE_MAX];
     loop {
         match output
             .read(&mut buffer)
-            .map_err(Exit::IoErr.context("cannot read the backup"))?
+            .context(Exit::IoErr, "cannot read the backup")?
         {
             0 => return child.finish(),
             length => send(Kind::Data, &buffer[..length])?,

@@ -3,12 +3,12 @@
 //! MariaDB notices such a transaction only in a replication domain that the primary writes to. A standby that stays
 //! disconnected leaves the in-sync set and is cloned.
 
-use super::client::{Client, REMOTE_TIMEOUT, SELECT_STAMP, Values};
+use super::client::{REMOTE_TIMEOUT, SELECT_STAMP, Values};
 use super::gtid::Position;
 use super::instance::password;
 use super::{Mariadb, Origin, applied, saved};
 use crate::cluster::{Cluster, Peer};
-use crate::{Result, error};
+use hotspare_host::prelude::*;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -62,27 +62,27 @@ impl Mariadb {
     /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
     /// Also returns the primary's position and stamp.
     pub(super) fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<(IpAddr, Values)> {
-        let (credentials, mut failure) = (
-            self.instance.credentials(cluster, primary)?,
-            error("it has no link"),
-        );
-        for link in &primary.links {
-            let mut client =
-                Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
-            match client.query(&format!(
-                "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
+        let credentials = self.instance.credentials(cluster, primary)?;
+        let sql = format!(
+            "SELECT @@read_only AS read_only, CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied; \
                  {SELECT_STAMP}"
-            )) {
-                Ok(state) if state.is_on("read_only") => return Err(error("it is not writable yet")),
-                Ok(state) if state.text("replicated") == "0" => return Ok((*link, state)),
-                Ok(_) => return Err(error("it has not removed this node from the in-sync set yet")),
-                Err(refused) => failure = refused,
-            }
-        }
-        Err(failure)
+        );
+        let (link, state) = primary.reach(|link| {
+            self.instance
+                .remote(&credentials, link, REMOTE_TIMEOUT)?
+                .query(&sql)
+        })?;
+
+        ensure!(!state.is_on("read_only"), No, "it is not writable yet");
+        ensure!(
+            state.text("replicated") == "0",
+            No,
+            "it has not removed this node from the in-sync set yet"
+        );
+        Ok((link, state))
     }
 
-    pub(super) fn replicate_from(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    pub(super) fn replicate_from(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
         let origin = self.origin()?;
         let is_recent = self
             .connected_at
@@ -93,6 +93,7 @@ impl Mariadb {
         {
             return Ok(());
         }
+
         let state = self.state()?;
         let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
         let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
@@ -102,6 +103,7 @@ impl Mariadb {
         {
             return Ok(());
         }
+
         let Ok((link, on_primary)) = self.find_link(cluster, primary) else {
             self.connected_at = Instant::now().checked_sub(CONNECT_INTERVAL * 3 / 4);
             return Ok(());
@@ -110,6 +112,7 @@ impl Mariadb {
         if !applied(&on_primary).covers(&applied(&state)) || self.mark_if_displaced(&state)? {
             return Ok(());
         }
+
         self.query("STOP SLAVE; RESET SLAVE ALL;")?;
         self.query(&void_later_stamp(&on_primary))?;
         saved::discard(&self.instance)?;
@@ -120,6 +123,7 @@ impl Mariadb {
         if state.text("logged").is_empty() && position.count() > 0 {
             self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
         }
+
         let tls = u8::from(self.instance.option("ssl") != "FALSE");
         self.query(&format!(
             "SET GLOBAL gtid_slave_pos = '{position}'; \

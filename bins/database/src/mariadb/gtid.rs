@@ -16,17 +16,16 @@ pub struct Position(BTreeMap<u32, Gtid>);
 
 impl Position {
     /// Parses a comma-separated list, which may name a domain more than once.
-    pub fn parse(text: &str) -> Position {
+    pub fn parse(text: &str) -> Self {
         let gtid = |word: &str| {
             let mut parts = word.trim().split('-');
-            let (domain, server) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
             Some(Gtid {
-                domain,
-                server,
+                domain: parts.next()?.parse().ok()?,
+                server: parts.next()?.parse().ok()?,
                 sequence: parts.next()?.parse().ok()?,
             })
         };
-        let mut position = Position::default();
+        let mut position = Self::default();
         text.split(',')
             .filter_map(gtid)
             .for_each(|gtid| position.advance(gtid));
@@ -43,7 +42,7 @@ impl Position {
         }
     }
 
-    pub fn covers(&self, other: &Position) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         other
             .0
             .values()

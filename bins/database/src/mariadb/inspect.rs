@@ -2,9 +2,9 @@
 
 use super::instance::{BINARY_LOG, Instance, filter_problem};
 use super::{FILTERED, Mariadb, ORIGIN, options, variables};
-use crate::Result;
 use crate::data_directory::ensure_space;
 use crate::unit::Unit;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use std::os::unix::fs::MetadataExt;
 
@@ -51,24 +51,51 @@ const PRIVILEGED_PROCEDURES: &str = "SELECT GROUP_CONCAT(db, '.', name SEPARATOR
     WHERE privilege_type = 'READ_ONLY ADMIN' UNION SELECT BINARY user FROM mysql.global_priv \
     WHERE host = '' AND CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) >> 33 & 1);";
 
+/// The facts that must be empty or off, each with its problem, in which `{}` stands for the value.
+const REFUSED: [(&str, &str); 6] = [
+    (
+        "unsafe_tables",
+        "{} would not survive a crash; run: ALTER TABLE ... ENGINE = InnoDB",
+    ),
+    (
+        "external_tables",
+        "{} cannot be cloned; create them without DATA DIRECTORY",
+    ),
+    (
+        "validators",
+        "{} would reject the adapter's generated password; set strict_password_validation = OFF",
+    ),
+    (
+        "admins",
+        "{} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {}",
+    ),
+    (
+        "procedures",
+        "{} could write to a standby; use SQL SECURITY INVOKER, or a DEFINER without READ_ONLY ADMIN",
+    ),
+    (
+        "events",
+        "events would also run on the standby; set event_scheduler = OFF, and use a timer",
+    ),
+];
+
 pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     let mut found = Inspection::default();
     server.instance = Instance::locate(&server.instance.unit.0)?; // the option files may have changed
     inspect_files(&server.instance, &mut found)?;
+
     let mut has_filter = false;
     match server.instance.check_options() {
         Ok(check) => {
             has_filter = check.has_filter;
             found.problems.extend(check.problems);
         }
-        Err(failure) => found.problems.push(failure.message.replace('\n', ". ")),
+        Err(failure) => found.problems.push(failure.to_string().replace('\n', ". ")),
     }
-    let unit = server.instance.unit.0.clone();
+
     if server.instance.unit.state()? != "active" {
         if server.instance.directory().has_database() {
-            found.problems.push(format!(
-                "{unit} has data but is not running; run: systemctl start {unit}"
-            ));
+            found.problems.push(server.instance.unit.stopped_problem());
         }
         return Ok(found);
     }
@@ -76,9 +103,10 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
         let fix = "let root log in with unix_socket, or put its password in /root/.my.cnf";
         found
             .problems
-            .push(format!("cannot query MariaDB ({}); {fix}", failure.message));
+            .push(format!("cannot query MariaDB ({failure}); {fix}"));
         return Ok(found);
     }
+
     let facts = server.query(&format!("{FACTS} {PRIVILEGED_PROCEDURES}"))?;
     if variables::version(&facts).as_slice() < VERSION_MIN.as_slice() {
         found
@@ -86,6 +114,7 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
             .push("MariaDB 10.11.9 or later is required".into());
         return Ok(found);
     }
+
     let globals = server.query(variables::SELECT)?;
     found.problems.extend(options::trigger_problem(&globals));
     let configured = std::mem::replace(&mut found.settings, variables::settings(&globals));
@@ -99,89 +128,76 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     } else if facts.is_on("Slave_IO_Running") && facts.is_on("Slave_SQL_Running") {
         found.identity = facts.text("Master_Server_Id").into();
     }
-    let mut refuse = |name: &str, problem: &dyn Fn(&str) -> String| {
-        found.problems.extend(
-            Some(facts.text(name))
-                .filter(|value| !matches!(*value, "" | "OFF" | "DISABLED"))
-                .map(problem),
-        );
-    };
-    refuse("unsafe_tables", &|tables| {
-        format!("{tables} would not survive a crash; run: ALTER TABLE ... ENGINE = InnoDB")
-    });
-    refuse("external_tables", &|tables| {
-        format!("{tables} cannot be cloned; create them without DATA DIRECTORY")
-    });
-    refuse("validators", &|plugins| {
-        format!(
-            "{plugins} would reject the adapter's generated password; set strict_password_validation = OFF"
-        )
-    });
-    refuse("admins", &|users| {
-        format!("{users} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {users}")
-    });
-    refuse("procedures", &|names| {
-        format!(
-            "{names} could write to a standby; use SQL SECURITY INVOKER, or a DEFINER without READ_ONLY ADMIN"
-        )
-    });
-    refuse("events", &|_| {
-        "events would also run on the standby; set event_scheduler = OFF, and use a timer".into()
-    });
+
+    for (fact, problem) in REFUSED {
+        let value = facts.text(fact);
+        if !matches!(value, "" | "OFF" | "DISABLED") {
+            found.problems.push(problem.replace("{}", value));
+        }
+    }
+
     found.problems.extend(options::replay_problems(
         &server.query(options::SELECT_REPLAY_SETTINGS)?,
     ));
     if !has_filter {
         // The option files may have changed since the start.
-        let running = server.query(&format!(
-            "SHOW MASTER STATUS; {}",
-            options::select_filters()
-        ))?;
-        let log_filter = [
-            ("Binlog_Do_DB", "binlog_do_db"),
-            ("Binlog_Ignore_DB", "binlog_ignore_db"),
-        ]
-        .into_iter()
-        .find_map(|(column, name)| (!running.text(column).is_empty()).then_some(name));
-        let filter = options::active_filter(&running).or(log_filter);
+        let filter = running_filter(server)?;
         has_filter = filter.is_some();
         found.problems.extend(filter.map(filter_problem));
     }
-    let Instance { owner, data, .. } = &server.instance;
+
+    let instance = &server.instance;
     found.problems.extend(options::named_connection_problem(
-        &owner.read(&data.join(NAMED_CONNECTIONS))?,
+        &instance.read(NAMED_CONNECTIONS)?,
     ));
-    if has_filter && is_replica && !data.join(ORIGIN).exists() {
-        owner.write(&data.join(FILTERED), "")?;
+    if has_filter && is_replica && !instance.has(ORIGIN) {
+        instance.write(FILTERED, "")?;
         found.problems.push(
             "this replica may lack writes, so it will be cloned once the filter is removed".into(),
         );
     }
-    if !data.join(ORIGIN).exists() {
+
+    if !instance.has(ORIGIN) {
         found.settings.remove(variables::PLUGINS); // a clone copies those from `INSTALL SONAME`
         if !found.has_data && !is_replica {
             found.settings.remove(variables::ACCOUNTS);
         }
         found.notes.push(
-            "The tables of an existing replica are not verified. Clone it again if it was made from a dump.".into(),
+            "The tables of an existing replica are not verified. Clone it again if it \
+             was made from a dump."
+                .into(),
         );
         inspect_binary_log(server, is_replica, &mut found)?;
     }
-    found
-        .notes
-        .push("Local administrators can write to a standby despite read_only. Such a standby is cloned again.".into());
+    found.notes.push(
+        "Local administrators can write to a standby despite read_only. Such a standby \
+             is cloned again."
+            .into(),
+    );
     Ok(found)
 }
 
+/// Returns a filter with which the running server leaves writes out of the replication.
+fn running_filter(server: &mut Mariadb) -> Result<Option<&'static str>> {
+    let running = server.query(&format!(
+        "SHOW MASTER STATUS; {}",
+        options::select_filters()
+    ))?;
+    let log_filter = [
+        ("Binlog_Do_DB", "binlog_do_db"),
+        ("Binlog_Ignore_DB", "binlog_ignore_db"),
+    ]
+    .into_iter()
+    .find_map(|(column, name)| (!running.text(column).is_empty()).then_some(name));
+    Ok(options::active_filter(&running).or(log_filter))
+}
+
 /// Announces that the first start moves the user's binary log, and checks that there is room for it.
-fn inspect_binary_log(
-    server: &mut Mariadb,
-    is_replica: bool,
-    found: &mut Inspection,
-) -> Result<()> {
+fn inspect_binary_log(server: &mut Mariadb, is_replica: bool, found: &mut Inspection) -> Result {
     let Some(logs) = server.instance.foreign_binary_log()? else {
         return Ok(());
     };
+
     let readers = server.query(
         "SELECT GROUP_CONCAT(user, '@', host SEPARATOR ', ') AS names FROM information_schema.processlist \
          WHERE command = 'Binlog Dump';",
@@ -192,11 +208,12 @@ fn inspect_binary_log(
         names => format!(" Connected now: {names}."),
     };
     found.notes.push(format!(
-        "The binary log moves from {} to {}. Adjust the jobs that archive it. Replicas and other readers must use \
-         GTIDs, because the file names change.{connected}",
+        "The binary log moves from {} to {}. Adjust the jobs that archive it. Replicas \
+         and other readers must use GTIDs, because the file names change.{connected}",
         server.instance.option("log-bin"),
         data.join(BINARY_LOG).display()
     ));
+
     // A replica's log is not imported, and files on the same file system are linked.
     let device = std::fs::metadata(data).map(|it| it.dev()).ok();
     let copied = logs
@@ -205,14 +222,13 @@ fn inspect_binary_log(
         .filter(|it| !is_replica && Some(it.dev()) != device);
     if let Err(failure) = ensure_space(&[(data, copied.map(|it| it.len()).sum())]) {
         found.problems.push(format!(
-            "cannot copy the binary log: {}, or run PURGE BINARY LOGS",
-            failure.message
+            "cannot copy the binary log: {failure}, or run PURGE BINARY LOGS"
         ));
     }
     Ok(())
 }
 
-fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
+fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result {
     found
         .settings
         .extend(EQUAL.map(|name| (name.replace('-', "_"), instance.option(name).into())));
@@ -221,18 +237,15 @@ fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
             .problems
             .push("MariaDB does not listen on the network; remove skip-networking".into());
     }
-    for socket in instance
-        .unit
-        .property("TriggeredBy")?
-        .split_whitespace()
-        .filter(|name| name.ends_with(".socket"))
-    {
-        if Unit(socket.into()).state()? == "active" {
+
+    for socket in instance.unit.read()?.list(&["TriggeredBy"]) {
+        if socket.ends_with(".socket") && Unit(socket.clone()).state()? == "active" {
             found.problems.push(format!(
                 "socket activation prevents a clone; run: systemctl disable --now {socket}"
             ));
         }
     }
+
     found.problems.extend(instance.missing_backup_program());
     let is_set = |name: &&str| !matches!(instance.option(name), "" | "FALSE" | "./");
     let has_external_log = instance.data.join(instance.option(ARIA_LOG)) != instance.data;
@@ -245,13 +258,14 @@ fn inspect_files(instance: &Instance, found: &mut Inspection) -> Result<()> {
             "{name} is not supported; remove it, or use --data with a volume"
         ));
     }
+
     found.problems.extend(instance.directory().clone_problem());
-    let entries = instance
+    for link in instance
         .owner
-        .list(&instance.data)?
-        .into_iter()
-        .map(|name| instance.data.join(name));
-    for link in entries.filter(|path| path.is_symlink() && path.is_dir()) {
+        .paths(&instance.data)?
+        .iter()
+        .filter(|path| path.is_symlink() && path.is_dir())
+    {
         found.problems.push(format!(
             "a clone cannot keep the link {}; move the database there",
             link.display()

@@ -1,20 +1,22 @@
 //! Locates a MariaDB server from its unit, and accesses its files and programs.
 
-use super::client::{LOCAL_OPTIONS, SESSION_OPTIONS};
+use super::client::{Client, LOCAL_OPTIONS, SESSION_OPTIONS};
 use super::options::{self, START_OPTIONS};
-use crate::adapter::LOGIN_TIMEOUT;
-use crate::cluster::{Cluster, Peer, RUNTIME};
+use crate::adapter::{LOCAL_TIMEOUT, LOGIN_TIMEOUT};
+use crate::cluster::{Cluster, Peer, runtime_file};
 use crate::data_directory::DataDirectory;
+use crate::error;
 use crate::process::{self, Owner};
-use crate::unit::Unit;
-use crate::{Result, error};
+use crate::unit::{Unit, words};
 use hotspare_core::id::fnv1a;
-use hotspare_daemon::Exit;
-use hotspare_host::atomic_file;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 pub const BINARY_LOG: &str = "hotspare-bin";
 pub const RELAY_LOG: &str = "hotspare-relay";
@@ -42,15 +44,18 @@ pub struct OptionCheck {
 }
 
 impl Instance {
-    pub fn locate(name: &str) -> Result<Instance> {
-        if name.contains('@') {
-            return Err(error(format!(
-                "cannot manage {name}: only the default MariaDB instance is supported"
-            )));
-        }
+    pub fn locate(name: &str) -> Result<Self> {
+        ensure!(
+            !name.contains('@'),
+            No,
+            "cannot manage {name}: only the default MariaDB instance is supported"
+        );
+
         let unit = Unit(name.into());
-        let invocation = unit.property("InvocationID")?;
-        let (owner, server) = (unit.owner()?, find_server(&unit)?);
+        let invocation = unit.read()?.invocation_id();
+        let owner = unit.owner()?;
+        let server = find_server(&unit)?;
+
         let help = process::output(owner.command(&server).args(["--help", "--verbose"]))?;
         let table = help
             .lines()
@@ -60,11 +65,12 @@ impl Instance {
         let options: BTreeMap<String, String> = table
             .map(|(name, text)| (name.into(), value(text)))
             .collect();
+
         let data = options
             .get("datadir")
-            .ok_or_else(|| error(format!("cannot find the data directory of {name}")))?;
+            .ok_or_else(|| failure!(No, "cannot find the data directory of {name}"))?;
         let data: PathBuf = Path::new(data).components().collect();
-        Ok(Instance {
+        Ok(Self {
             unit,
             owner,
             parent_owner: Owner::of_parent(&data)?,
@@ -76,9 +82,9 @@ impl Instance {
     }
 
     /// Reads the options again if the server may have restarted with another port, socket or data directory.
-    pub fn refresh(&mut self) -> Result<()> {
-        if self.unit.property("InvocationID")? != self.invocation {
-            *self = Instance::locate(&self.unit.0)?;
+    pub fn refresh(&mut self) -> Result {
+        if self.unit.read()?.invocation_id() != self.invocation {
+            *self = Self::locate(&self.unit.0)?;
         }
         Ok(())
     }
@@ -90,7 +96,7 @@ impl Instance {
     pub fn port(&self) -> Result<u16> {
         self.option("port")
             .parse()
-            .map_err(Exit::Config.context("the port of MariaDB is invalid"))
+            .context(Exit::Config, "the port of MariaDB is invalid")
     }
 
     pub fn missing_backup_program(&self) -> Option<String> {
@@ -104,8 +110,26 @@ impl Instance {
         DataDirectory {
             path: &self.data,
             parent_owner: &self.parent_owner,
-            witness: "mysql",
+            required_entry: "mysql",
         }
+    }
+
+    /// Returns whether the data directory has this entry.
+    pub fn has(&self, name: &str) -> bool {
+        self.data.join(name).exists()
+    }
+
+    /// Reads a file in the data directory; a missing one is empty.
+    pub fn read(&self, name: &str) -> Result<String> {
+        self.owner.read(&self.data.join(name))
+    }
+
+    pub fn write(&self, name: &str, text: &str) -> Result {
+        self.owner.write(&self.data.join(name), text)
+    }
+
+    pub fn remove(&self, name: &str) -> Result {
+        self.owner.remove(&self.data.join(name))
     }
 
     /// Returns the path of a program. Debian has the server in sbin, and the others in bin.
@@ -119,7 +143,7 @@ impl Instance {
     }
 
     pub fn program(&self, name: &str) -> Command {
-        self.owner.command(&self.path_of(name))
+        self.owner.command(self.path_of(name))
     }
 
     pub fn server(&self) -> Command {
@@ -127,7 +151,7 @@ impl Instance {
     }
 
     /// Prepares a client that logs in as root through a Unix socket.
-    pub fn local_client(&self) -> Command {
+    pub fn local_client(&self, options: &str) -> Command {
         let mut client = Command::new(self.path_of("mariadb"));
         client.env_clear().env("HOME", "/root").args([
             "--user=root",
@@ -139,33 +163,30 @@ impl Instance {
             "--socket",
             self.option("socket"),
             &format!("--connect-timeout={}", LOGIN_TIMEOUT.as_secs()),
+            options,
         ]);
         client
     }
 
-    /// Prepares a client whose statements are not replicated.
-    pub fn admin_client(&self) -> Command {
-        let mut client = self.local_client();
-        client.arg(LOCAL_OPTIONS);
-        client
+    /// Opens a local session whose statements are not replicated.
+    pub fn connect(&self) -> Result<Client> {
+        Client::open(self.local_client(LOCAL_OPTIONS), LOCAL_TIMEOUT)
     }
 
     /// Writes the option file with which programs log in to `peer`, and returns its path.
     pub fn credentials(&self, cluster: &Cluster, peer: &Peer) -> Result<PathBuf> {
-        let path = Path::new(RUNTIME).join(format!("{}.cnf", cluster.group));
+        let path = runtime_file(&cluster.group, "cnf");
         let text = format!(
             "[client]\nuser={}\npassword={}\n",
             peer.account,
             password(peer)
         );
-        if !std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
-            self.owner.write_secret(&path, &text)?;
-        }
+        self.owner.write_secret(&path, &text)?;
         Ok(path)
     }
 
-    /// Prepares a client that connects to another candidate.
-    pub fn remote(&self, credentials: &Path, link: IpAddr) -> Command {
+    /// Opens a session on another candidate.
+    pub fn remote(&self, credentials: &Path, link: IpAddr, timeout: Duration) -> Result<Client> {
         let mut command = self.program("mariadb");
         command.arg(format!("--defaults-file={}", credentials.display()));
         command.args([
@@ -179,27 +200,21 @@ impl Instance {
         ]);
         // Since MariaDB 11.4, a client insists on TLS by default.
         command.args((self.option("ssl") == "FALSE").then_some("--skip-ssl"));
-        command
+        Client::open(command, timeout)
     }
 
     /// Returns the numbered files of a log in order.
     pub fn logs(&self, name: &str) -> Result<Vec<PathBuf>> {
-        let numbered = |entry: std::io::Result<std::fs::DirEntry>| {
-            let path = entry.ok()?.path();
-            Some((
-                log_number(path.to_str()?)
-                    .filter(|_| path.file_stem().is_some_and(|stem| stem == name))?,
-                path,
-            ))
-        };
-        let entries = self
-            .owner
-            .access(&self.data, |data| std::fs::read_dir(data))?;
-        Ok(entries
-            .filter_map(numbered)
-            .collect::<BTreeMap<_, _>>()
-            .into_values()
-            .collect())
+        let entries = self.owner.access(&self.data, |data| fs::read_dir(data))?;
+        let mut logs = BTreeMap::new();
+        for path in entries.flatten().map(|entry| entry.path()) {
+            if path.file_stem() == Some(name.as_ref())
+                && let Some(number) = path.to_str().and_then(log_number)
+            {
+                logs.insert(number, path);
+            }
+        }
+        Ok(logs.into_values().collect())
     }
 
     /// Returns the files of the binary log that the user has configured, if any.
@@ -218,7 +233,7 @@ impl Instance {
     }
 
     /// Takes over the binary log of an existing primary, so that its replica can continue.
-    pub fn import_binary_log(&self) -> Result<()> {
+    pub fn import_binary_log(&self) -> Result {
         let Some(logs) = self.foreign_binary_log()? else {
             return Ok(());
         };
@@ -231,10 +246,10 @@ impl Instance {
             let copy = self.data.join(&name);
             self.owner.remove(&copy)?;
             self.owner.access(&log, |log| {
-                std::fs::hard_link(log, &copy).or_else(|_| std::fs::copy(log, &copy).map(drop))?;
-                std::fs::File::open(&copy)?.sync_all()
+                fs::hard_link(log, &copy).or_else(|_| fs::copy(log, &copy).map(drop))?;
+                fs::File::open(&copy)?.sync_all()
             })?;
-            names.push_str(&format!("./{name}\n"));
+            names += &format!("./{name}\n");
         }
         self.owner
             .write(&self.data.join(format!("{BINARY_LOG}.index")), &names)
@@ -245,20 +260,24 @@ impl Instance {
             .iter()
             .map(Path::new)
             .find(|directory| directory.is_dir());
-        directory.map(|directory| directory.join("zz-hotspare.cnf")).ok_or_else(|| {
-            error("cannot find a directory for option files\nCreate /etc/my.cnf.d, and name it with !includedir.")
-        })
+        directory
+            .map(|directory| directory.join("zz-hotspare.cnf"))
+            .ok_or_else(|| {
+                failure!(
+                    No,
+                    "cannot find a directory for option files",
+                    help = "Create /etc/my.cnf.d, and name it with !includedir."
+                )
+            })
     }
 
     /// Writes the options for the next start. With `truncate`, crash recovery discards the commits that are in doubt.
-    pub fn configure(&self, truncate: bool) -> Result<()> {
+    pub fn configure(&self, truncate: bool) -> Result {
         let id = server_id()?;
-        let (path, role) = (
-            Instance::option_file()?,
-            if truncate { "SLAVE" } else { "MASTER" },
-        );
+        let path = Self::option_file()?;
+        let role = if truncate { "SLAVE" } else { "MASTER" };
         let text = format!("{START_OPTIONS}server_id = {id}\ninit_rpl_role = {role}\n");
-        write_options(&path, &text)?;
+        files::write(&path, &text, 0o644)?;
         // The monitor reports the other problems. Refusing them here would stop both nodes.
         self.check_options()?
             .unsafe_start
@@ -267,20 +286,22 @@ impl Instance {
 
     /// Checks the option files and the command line against the start options.
     pub fn check_options(&self) -> Result<OptionCheck> {
-        let path = Instance::option_file()?;
+        let path = Self::option_file()?;
         let print = || process::output(self.server().arg("--print-defaults"));
         let (marker, printed) = if path.exists() {
             (format!("--server_id={}", server_id()?), print()?)
         } else {
             // Before the first start, an option without effect shows when the file will be read.
             let probe = path.with_file_name("zz-hotspare-probe.cnf");
-            write_options(&probe, "[mariadbd]\nloose-hotspare-probe\n")?;
+            files::write(&probe, "[mariadbd]\nloose-hotspare-probe\n", 0o644)?;
             let printed = print();
             Owner::of_parent(&probe)?.remove(&probe)?;
             ("--loose-hotspare-probe".into(), printed?)
         };
-        let mut arguments: Vec<String> = printed.split_whitespace().map(str::to_owned).collect();
+
+        let mut arguments = words(&printed);
         arguments.extend(self.command_line()?);
+
         let file = path.display();
         let describe = |name| {
             format!(
@@ -296,6 +317,7 @@ impl Instance {
                 let problem = format!("MariaDB does not read {file}; add !includedir to my.cnf");
                 (vec![problem.clone()], Some(problem))
             };
+
         let filters = options::filters(&arguments);
         problems.extend(filters.iter().map(|name| filter_problem(name)));
         Ok(OptionCheck {
@@ -307,10 +329,10 @@ impl Instance {
 
     /// Returns the arguments of the running server, or else those of its next start.
     fn command_line(&self) -> Result<Vec<String>> {
-        let pid = self.unit.property("MainPID")?;
-        if pid != "0" {
-            let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"))
-                .map_err(Exit::OsErr.context("cannot read the command line of MariaDB"))?;
+        let pid = self.unit.main_pid()?;
+        if pid != 0 {
+            let line = fs::read_to_string(format!("/proc/{pid}/cmdline"))
+                .context(Exit::OsErr, "cannot read the command line of MariaDB")?;
             return Ok(line.split(['\0', ' ']).map(str::to_owned).collect());
         }
         // In `ExecStartPre=`, this process has the unit's environment, such as Debian's `MYSQLD_OPTS`.
@@ -318,11 +340,11 @@ impl Instance {
             Some(name) => std::env::var(name.trim_matches(['{', '}'])).unwrap_or_default(),
             None => word,
         };
-        let words: Vec<String> = self.unit.command_line()?.into_iter().map(expand).collect();
-        Ok(words
-            .iter()
-            .flat_map(|word| word.split_whitespace())
-            .map(str::to_owned)
+        Ok(self
+            .unit
+            .command_line()?
+            .into_iter()
+            .flat_map(|word| words(&expand(word)))
             .collect())
     }
 
@@ -344,14 +366,8 @@ pub fn filter_problem(name: &str) -> String {
 }
 
 fn server_id() -> Result<u64> {
-    let host =
-        nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
+    let host = nix::unistd::gethostname().context(Exit::OsErr, "cannot read the host name")?;
     Ok((fnv1a(host.as_encoded_bytes()) % u64::from(u32::MAX)) + 1)
-}
-
-fn write_options(path: &Path, text: &str) -> Result<()> {
-    atomic_file::write(path, text.as_bytes(), 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }
 
 /// Returns the part of the password that `CHANGE MASTER` accepts in every version: 128 bits.
@@ -373,7 +389,7 @@ fn find_server(unit: &Unit) -> Result<PathBuf> {
         Some(path.with_file_name("mariadbd")).filter(|path| is_server && path.exists())
     };
     let in_script = || {
-        std::fs::read_to_string(words.first()?)
+        fs::read_to_string(words.first()?)
             .ok()?
             .split_whitespace()
             .find_map(server)
@@ -383,9 +399,10 @@ fn find_server(unit: &Unit) -> Result<PathBuf> {
         .find_map(|word| server(word))
         .or_else(in_script);
     found.ok_or_else(|| {
-        error(format!(
-            "{} does not run mariadbd\nMySQL is not supported; use --unit with --data.",
-            unit.0
-        ))
+        failure!(
+            No,
+            "{unit} does not run mariadbd",
+            help = "MySQL is not supported; use --unit with --data."
+        )
     })
 }

@@ -7,7 +7,7 @@
 use super::Mariadb;
 use super::client::Values;
 use super::gtid::Position;
-use crate::Result;
+use hotspare_host::prelude::*;
 
 /// Selects the statement that waits for its commit group, and then a position that includes this group.
 /// A killed statement would not wait for a second commit either, so only those that commit once are selected.
@@ -31,7 +31,7 @@ fn find_replicated_waiter(primary: &Values, standby: &Values) -> Option<u64> {
 impl Mariadb {
     /// Ends the wait of one commit group that the connected `standby` has applied. Later groups wait as usual, which
     /// they would not if semi-synchronous replication were turned off for a moment.
-    pub(super) fn complete_replicated_commit(&mut self, standby: &Values) -> Result<()> {
+    pub(super) fn complete_replicated_commit(&mut self, standby: &Values) -> Result {
         let Some(waiter) = find_replicated_waiter(&self.query(SELECT_WAITER)?, standby) else {
             return Ok(());
         };

@@ -19,10 +19,10 @@ pub enum Origin {
 impl Origin {
     pub fn as_str(self) -> &'static str {
         match self {
-            Origin::Standalone => "standalone\n",
-            Origin::Standby => "standby\n",
-            Origin::Primary => "primary\n",
-            Origin::Incomplete => "incomplete\n",
+            Self::Standalone => "standalone\n",
+            Self::Standby => "standby\n",
+            Self::Primary => "primary\n",
+            Self::Incomplete => "incomplete\n",
         }
     }
 }

@@ -1,11 +1,10 @@
 //! Runs MariaDB's programs with their input or output piped.
 
-use crate::process::{one_line, program_name};
 use crate::session::text_lines;
-use crate::{Result, error};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
+use hotspare_host::process::{name, one_line};
 use std::process::{Child, Command, Stdio};
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 
 /// A program that is killed if it is dropped.
 pub struct Running {
@@ -15,12 +14,10 @@ pub struct Running {
 }
 
 pub fn spawn(command: &mut Command) -> Result<Running> {
-    let name = program_name(command);
-    let mut process = command
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(Exit::OsErr.context(format!("cannot run {name}")))?;
+    let name = name(command);
+    let mut process = crate::process::spawn(command.stderr(Stdio::piped()))?;
     let lines = text_lines(process.stderr.take().expect("piped")).filter(|line| !line.is_empty());
+
     // The client's error follows an echo of the user's data. The other programs log more after their first error.
     let is_client = name == "mariadb";
     let is_cause = move |line: &str| {
@@ -29,7 +26,7 @@ pub fn spawn(command: &mut Command) -> Result<Running> {
                 .iter()
                 .any(|it| line.contains(it))
     };
-    let message = std::thread::spawn(move || {
+    let message = thread::spawn(move || {
         lines.fold(
             String::new(),
             |kept, line| if is_cause(&kept) { kept } else { line },
@@ -43,7 +40,7 @@ pub fn spawn(command: &mut Command) -> Result<Running> {
 }
 
 impl Running {
-    pub fn finish(mut self) -> Result<()> {
+    pub fn finish(mut self) -> Result {
         if self.process.wait().is_ok_and(|status| status.success()) {
             return Ok(());
         }
@@ -52,11 +49,7 @@ impl Running {
             .take()
             .and_then(|thread| thread.join().ok())
             .unwrap_or_default();
-        Err(error(format!(
-            "{} failed: {}",
-            self.name,
-            one_line(&message)
-        )))
+        Err(failure!(No, "{} failed: {}", self.name, one_line(&message)))
     }
 }
 
@@ -67,22 +60,22 @@ impl Drop for Running {
     }
 }
 
-/// Feeds the SQL that `source` prints to `client`, and fails if either does. Meanwhile it calls `pause` repeatedly.
-pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) -> Result<()> {
+/// Feeds the SQL that `source` prints to `client`, and fails if either does. Meanwhile it pings the watchdog.
+pub fn run(mut source: Command, mut client: Command) -> Result {
     // Comments are part of the text of a stored program.
     client.args(["--binary-mode", "--comments", "--max-allowed-packet=1G"]);
     let mut consumer = spawn(client.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut producer = spawn(source.stdin(Stdio::null()).stdout(Stdio::piped()))?;
-    let (mut from, mut to) = (
-        producer.process.stdout.take().expect("piped"),
-        consumer.process.stdin.take().expect("piped"),
-    );
-    std::thread::scope(|scope| {
+    let mut from = producer.process.stdout.take().expect("piped");
+    let mut to = consumer.process.stdin.take().expect("piped");
+
+    thread::scope(|scope| {
         let copied = scope.spawn(move || std::io::copy(&mut from, &mut to).map(drop));
         let produced = scope.spawn(|| producer.finish());
         let consumed = scope.spawn(|| consumer.finish());
         while !consumed.is_finished() {
-            pause();
+            hotspare_daemon::notify::ping_watchdog();
+            thread::sleep(std::time::Duration::from_millis(10));
         }
         let [produced, consumed] =
             [produced, consumed].map(|thread| thread.join().expect("it does not panic"));
@@ -90,9 +83,7 @@ pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) ->
         // The first program to fail takes the other one with it.
         match copied {
             Ok(()) => produced.and(consumed),
-            Err(cause) => consumed.and(Err(error(format!(
-                "cannot pass SQL to the client: {cause}"
-            )))),
+            Err(cause) => consumed.and(Err(failure!(No, "cannot pass SQL to the client: {cause}"))),
         }
     })
 }

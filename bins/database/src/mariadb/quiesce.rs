@@ -3,11 +3,10 @@
 //! One session waits for the standby on behalf of a whole group commit. A shutdown ends the sessions one by one, and if it
 //! reaches that session first, the others report success. No commit may therefore be in progress when the signal arrives.
 
-use super::client::{Client, LOCAL_TIMEOUT};
 use super::instance::Instance;
+use crate::cluster;
 use crate::unit::Unit;
-use crate::{Result, cluster, error};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -25,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const END_COMMITS: &str = include_str!("quiesce.sql");
 
 /// Ends the commits in progress, or else kills the server. Clients of a killed server get no acknowledgement.
-pub fn quiesce(group: &str, unit: &str) -> Result<()> {
+pub fn quiesce(group: &str, unit: &str) -> Result {
     // systemd omits the variable if the server has already exited.
     let server = std::env::var("MAINPID")
         .ok()
@@ -34,43 +33,46 @@ pub fn quiesce(group: &str, unit: &str) -> Result<()> {
     let Some(server) = server.filter(|_| cluster::may_be_writable(group)) else {
         return Ok(());
     };
+
     let (sender, outcome) = channel();
     let name = unit.to_owned();
     // Any step can hang on a stalled disk.
     std::thread::spawn(move || sender.send(end_commits(&name)).is_ok());
     let overdue = |_| {
-        Err(error(format!(
+        Err(failure!(
+            No,
             "its commits did not complete within {} s",
             TIMEOUT.as_secs()
-        )))
+        ))
     };
     let Err(failure) = outcome.recv_timeout(TIMEOUT).unwrap_or_else(overdue) else {
         return Ok(());
     };
+
     match kill(Pid::from_raw(server), Signal::SIGKILL) {
         Err(Errno::ESRCH) => return Ok(()),
-        killed => killed.map_err(Exit::OsErr.context(format!("cannot kill {unit}")))?,
+        killed => killed.context(Exit::OsErr, format!("cannot kill {unit}"))?,
     }
     eprintln!(
-        "killed {unit}, because a clean stop could acknowledge commits that the standby lacks: {}",
-        failure.message
+        "killed {unit}, because a clean stop could acknowledge commits that the standby lacks: {failure}"
     );
     Ok(())
 }
 
-fn end_commits(unit: &str) -> Result<()> {
-    let mut client = Client::open(Instance::locate(unit)?.admin_client(), LOCAL_TIMEOUT)?;
-    client.query(END_COMMITS).map(drop)
+fn end_commits(unit: &str) -> Result {
+    Instance::locate(unit)?
+        .connect()?
+        .query(END_COMMITS)
+        .map(drop)
 }
 
 /// Fails unless [`quiesce`] will run before the next SIGTERM, which a promotion requires. systemd skips `ExecStop=` for
 /// a unit that is still starting. A stop that begins after this check ends the caller's session.
-pub fn ensure_stop_is_covered(unit: &Unit) -> Result<()> {
+pub fn ensure_stop_is_covered(unit: &Unit) -> Result {
     match unit.state()?.as_str() {
-        state @ ("activating" | "deactivating") => Err(error(format!(
-            "cannot promote {} while it is {state}",
-            unit.0
-        ))),
+        state @ ("activating" | "deactivating") => {
+            Err(failure!(No, "cannot promote {unit} while it is {state}"))
+        }
         _ => Ok(()),
     }
 }

@@ -9,9 +9,9 @@ use super::client::SESSION_OPTIONS;
 use super::gtid::Position;
 use super::instance::{BINARY_LOG, Instance, RELAY_LOG, log_number};
 use super::pipe;
-use crate::process::unless_missing;
-use crate::{Result, error};
-use std::fs::{File, TryLockError};
+use hotspare_host::files::if_exists;
+use hotspare_host::prelude::*;
+use std::fs::{self, File, TryLockError};
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub fn list(instance: &Instance) -> Result<Vec<PathBuf>> {
 
 /// Saves the relay logs as hard links, because MariaDB only appends to them and deletes them. It reuses their names when
 /// replication restarts, so the links have numbers of their own.
-pub fn save_relay_logs(instance: &Instance) -> Result<()> {
+pub fn save_relay_logs(instance: &Instance) -> Result {
     let inode = |log: &PathBuf| log.metadata().map(|found| found.ino()).ok();
     let saved = instance.logs(&format!("{PREFIX}{RELAY_LOG}"))?;
     let known: Vec<_> = saved.iter().map(inode).collect();
@@ -59,7 +59,7 @@ pub fn save_relay_logs(instance: &Instance) -> Result<()> {
         // The SQL thread deletes a log that it has applied.
         instance
             .owner
-            .access(log, |log| unless_missing(std::fs::hard_link(log, link)))?;
+            .access(log, |log| if_exists(fs::hard_link(log, link)))?;
     }
     instance.owner.sync(&instance.data)
 }
@@ -88,15 +88,17 @@ fn at_risk<'a>(logs: &'a [PathBuf], checkpoint: Option<&str>) -> &'a [PathBuf] {
 /// Copies the end of the binary log after a crash, and returns whether recovery may truncate it. It may not if an
 /// earlier attempt has failed, because MariaDB refuses to start rather than truncate a non-transactional statement.
 pub fn save_binary_log(instance: &Instance) -> Result<bool> {
-    let (logs, owner) = (instance.logs(BINARY_LOG)?, &instance.owner);
+    let logs = instance.logs(BINARY_LOG)?;
+    let owner = &instance.owner;
     let Some(last) = logs.last().filter(|last| !saved_path(last).exists()) else {
         return Ok(false);
     };
     if !binlog::is_in_use(owner.access(last, |last| File::open(last))?) {
         return Ok(false);
     }
+
     if list(instance)?.is_empty() {
-        owner.remove(&instance.data.join(REPLAYING))?; // the last `discard` may have been interrupted
+        instance.remove(REPLAYING)?; // the last `discard` may have been interrupted
     }
     let partial = instance.data.join("hotspare.partial");
     let checkpoint = owner.access(last, |last| binlog::first_checkpoint(File::open(last)?))?;
@@ -105,9 +107,9 @@ pub fn save_binary_log(instance: &Instance) -> Result<bool> {
         .filter(|log| !saved_path(log).exists())
     {
         owner.access(log, |log| {
-            std::fs::copy(log, &partial)?;
+            fs::copy(log, &partial)?;
             File::open(&partial)?.sync_all()?;
-            std::fs::rename(&partial, saved_path(log))
+            fs::rename(&partial, saved_path(log))
         })?;
     }
     owner.sync(&instance.data).map(|()| true)
@@ -116,7 +118,7 @@ pub fn save_binary_log(instance: &Instance) -> Result<bool> {
 /// Returns whether a local statement has taken the GTID of a commit that crash recovery truncated. A replay would skip
 /// that commit, and so would the replication from a new primary. Once a replay has begun, it takes these GTIDs itself.
 pub fn has_displaced_commit(instance: &Instance, applied: &Position) -> Result<bool> {
-    if instance.data.join(REPLAYING).exists() {
+    if instance.has(REPLAYING) {
         return Ok(false);
     }
     let number = |log: &PathBuf| log_number(log.to_str()?);
@@ -144,8 +146,9 @@ pub fn has_displaced_commit(instance: &Instance, applied: &Position) -> Result<b
 }
 
 /// Applies the saved transactions after `applied`, which keep their GTIDs.
-pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
-    let (owner, path) = (&instance.owner, instance.data.join(REPLAY));
+pub fn replay(instance: &Instance, applied: Position) -> Result {
+    let owner = &instance.owner;
+    let path = instance.data.join(REPLAY);
     let mut output = BufWriter::new(owner.access(&path, |path| File::create(path))?);
     owner.access(&path, |_| output.write_all(binlog::MAGIC))?;
     let mut extractor = Extractor::new(applied.clone(), output);
@@ -153,15 +156,18 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
         owner.access(&log, |log| extractor.read(BufReader::new(File::open(log)?)))?;
     }
     owner.access(&path, |_| extractor.output.flush())?;
+
     // After a split, the next transaction would count as applied. The file remains for the operator.
-    if extractor.has_split {
-        return Err(error(
-            "cannot replay the saved logs: they contain CREATE TABLE ... SELECT\nStart the other node, or see \"Replay a \
-             saved log by hand\" in mariadb-replication.md.",
-        ));
-    }
+    ensure!(
+        !extractor.has_split,
+        No,
+        "cannot replay the saved logs: they contain CREATE TABLE ... SELECT",
+        help = "Start the other node, or see \"Replay a \
+             saved log by hand\" in mariadb-replication.md."
+    );
+
     if extractor.position != applied {
-        owner.write(&instance.data.join(REPLAYING), "")?;
+        instance.write(REPLAYING, "")?;
         owner.sync(&instance.data)?;
         eprintln!(
             "replaying {} transactions from saved logs",
@@ -171,22 +177,18 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
         decoder
             .args(["--no-defaults", "--verify-binlog-checksum"])
             .arg(&path);
-        let mut client = instance.local_client();
-        client.arg(SESSION_OPTIONS);
-        pipe::run(decoder, client, &mut || {
-            hotspare_daemon::notify::ping_watchdog();
-            std::thread::sleep(std::time::Duration::from_millis(10));
-        })?;
+        pipe::run(decoder, instance.local_client(SESSION_OPTIONS))?;
     }
     Ok(())
 }
 
-pub fn discard(instance: &Instance) -> Result<()> {
+pub fn discard(instance: &Instance) -> Result {
     let logs = list(instance)?;
-    logs.iter().try_for_each(|log| instance.owner.remove(log))?;
-    [REPLAYING, REPLAY]
-        .iter()
-        .try_for_each(|name| instance.owner.remove(&instance.data.join(name)))?;
+    for log in &logs {
+        instance.owner.remove(log)?;
+    }
+    instance.remove(REPLAYING)?;
+    instance.remove(REPLAY)?;
     if logs.is_empty() {
         Ok(())
     } else {

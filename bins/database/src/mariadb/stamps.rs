@@ -1,8 +1,9 @@
 //! The session for replicated stamps. They wait for the standby, so the adapter does not wait for them.
 
-use super::client::{Client, LOCAL_TIMEOUT, Values};
+use super::client::{Client, Values};
 use super::instance::{BINARY_LOG, Instance};
-use crate::{Result, error};
+use crate::adapter::LOCAL_TIMEOUT;
+use hotspare_host::prelude::*;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -30,10 +31,10 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    pub fn open(instance: &Instance) -> Result<Stamps> {
-        let client = Client::open(instance.admin_client(), LOCAL_TIMEOUT)?;
+    pub fn open(instance: &Instance) -> Result<Self> {
+        let client = instance.connect()?;
         let now = Instant::now();
-        let mut stamps = Stamps {
+        let mut stamps = Self {
             client,
             pending: 0,
             checked_at: now,
@@ -52,7 +53,7 @@ impl Stamps {
     }
 
     /// Notes the stamps that have completed. Fails if the server has refused one.
-    pub fn poll(&mut self) -> Result<()> {
+    pub fn poll(&mut self) -> Result {
         self.pending -= self.client.0.completed()?;
         Ok(())
     }
@@ -66,7 +67,7 @@ impl Stamps {
     }
 
     /// Fails if the stamp waits neither for the standby, nor for a backup's lock, nor for other writes to the log.
-    pub fn check_progress(&mut self, instance: &Instance, waits: &Values) -> Result<()> {
+    pub fn check_progress(&mut self, instance: &Instance, waits: &Values) -> Result {
         let size = |log: PathBuf| std::fs::metadata(&log).ok().map(|found| (log, found.len()));
         let log_end = instance.logs(BINARY_LOG)?.pop().and_then(size);
         self.checked_at = Instant::now();
@@ -78,10 +79,11 @@ impl Stamps {
         }
         self.log_end = log_end;
         if self.progress_at.elapsed() > LOCAL_TIMEOUT {
-            return Err(error(format!(
+            fail!(
+                No,
                 "MariaDB has not completed a write for {} s",
                 LOCAL_TIMEOUT.as_secs()
-            )));
+            );
         }
         Ok(())
     }

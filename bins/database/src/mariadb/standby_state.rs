@@ -1,17 +1,18 @@
 //! Asks the standby how far it has replicated, because a MariaDB primary does not report that.
 
-use super::client::{Client, REMOTE_TIMEOUT, SELECT_STAMP, Values};
+use super::client::{REMOTE_TIMEOUT, SELECT_STAMP, Values};
 use super::gtid::Position;
 use super::instance::{BINARY_LOG, Instance, log_number};
 use super::options::{self, SELECT_MISCONFIGURED};
-use crate::Result;
 use crate::adapter::Connection;
 use crate::cluster::{Cluster, Peer};
 use crate::watcher::Watcher;
+use hotspare_host::prelude::*;
 
 pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watcher<Values>> {
-    let (credentials, instance) = (instance.credentials(cluster, peer)?, instance.clone());
-    let connect = move |link| Client::open(instance.remote(&credentials, link), REMOTE_TIMEOUT);
+    let credentials = instance.credentials(cluster, peer)?;
+    let instance = instance.clone();
+    let connect = move |link| instance.remote(&credentials, link, REMOTE_TIMEOUT);
     Ok(Watcher::start(cluster, peer, connect, |client| {
         let state = client.query(&format!(
             "{SELECT_STAMP} SELECT @@gtid_slave_pos AS applied, @@sync_relay_log AS syncs, \

@@ -61,7 +61,7 @@ pub fn settings(variables: &Values) -> Settings {
     settings.extend(
         variables
             .iter()
-            .filter_map(|(name, path)| tls_file(name, path)),
+            .filter_map(|(name, path)| tls_file(super::TLS_FILES, name, path)),
     );
     let series: Vec<String> = version(variables)
         .iter()

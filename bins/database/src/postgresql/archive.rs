@@ -7,8 +7,9 @@
 use super::{Postgresql, archiver, fields, literal, padding};
 use crate::adapter::finding;
 use crate::cluster::{Cluster, Peer};
-use crate::{Result, process};
 use hotspare_core::eligibility::Reason;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,13 +93,13 @@ fn without_status<'a>(files: &'a [String], statuses: &[String]) -> Vec<&'a Strin
 }
 
 /// Does nothing if the server has changed or removed the status meanwhile.
-fn change_status(server: &Postgresql, name: &str, from: &str, to: &str) -> Result<()> {
+fn change_status(server: &Postgresql, name: &str, from: &str, to: &str) -> Result {
     let status = server
         .instance
         .data
         .join(format!("pg_wal/archive_status/{name}.{from}"));
     server.instance.owner.access(&status, |old| {
-        process::unless_missing(std::fs::rename(old, old.with_extension(to)))
+        files::if_exists(std::fs::rename(old, old.with_extension(to))).map(drop)
     })
 }
 
@@ -115,7 +116,7 @@ fn read_mark(server: &mut Postgresql) -> Result<Option<Mark>> {
     }))
 }
 
-fn write_mark(server: &mut Postgresql, Mark { file, segment }: &Mark) -> Result<()> {
+fn write_mark(server: &mut Postgresql, Mark { file, segment }: &Mark) -> Result {
     let values = format!("{SYSTEM}, {}, {}", literal(file), literal(segment));
     server
         .query(&format!(
@@ -172,7 +173,7 @@ fn duplicates<'a>(server: &Postgresql, template: &str, names: &'a [String]) -> V
 }
 
 /// The archiver otherwise polls once a minute.
-fn wake_archiver(server: &mut Postgresql) -> Result<()> {
+fn wake_archiver(server: &mut Postgresql) -> Result {
     let pid = server.query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';")?;
     server.instance.signal(&pid, Signal::SIGUSR1);
     Ok(())
@@ -187,23 +188,20 @@ fn take_over(
     queued: &mut Vec<String>,
 ) -> Result<bool> {
     let is_inherited = |name: &String| *name >= mark.file && name.as_str() < timeline;
+    let owner = &server.instance.owner;
     let wal = server.instance.data.join("pg_wal");
-    let files = server.instance.owner.list(&wal)?;
-    let statuses = server.instance.owner.list(&wal.join("archive_status"))?;
+    let files = owner.list(&wal)?;
+    let statuses = owner.list(&wal.join("archive_status"))?;
+
     // These are treated like any other file that was received.
     for name in without_status(&files, &statuses)
         .into_iter()
         .filter(|name| is_inherited(name))
     {
-        server
-            .instance
-            .owner
-            .access(&wal.join(name), padding::complete)?;
-        server
-            .instance
-            .owner
-            .write(&wal.join(format!("archive_status/{name}.done")), "")?;
+        owner.access(&wal.join(name), padding::complete)?;
+        owner.write(&wal.join(format!("archive_status/{name}.done")), "")?;
     }
+
     let mut left = with_status(server, "done")?;
     left.retain(is_inherited);
     let archived = duplicates(server, template, &left);
@@ -213,6 +211,7 @@ fn take_over(
         eprintln!("archiving {name} for the previous primary");
     }
     wake_archiver(server)?;
+
     // From now on, no checkpoint removes them.
     let kept = server.instance.owner.list(&wal)?;
     Ok(starts_after(kept.iter().map(String::as_str), &mark.segment))
@@ -257,7 +256,8 @@ fn is_refused(server: &mut Postgresql, name: &str, timeline: &str, template: &st
 pub fn failure(server: &mut Postgresql) -> Result<Option<Reason>> {
     Ok(failing_file(server)?.map(|name| {
         finding(format!(
-            "WAL archiving fails for {name} (see PostgreSQL's log, and the guide if the archive has that file)"
+            "WAL archiving fails for {name} (see PostgreSQL's log, and the guide if the \
+             archive has that file)"
         ))
     }))
 }
@@ -265,7 +265,8 @@ pub fn failure(server: &mut Postgresql) -> Result<Option<Reason>> {
 /// Returns whether this many segments are within `wal_keep_size`, so that a successor would still have them.
 fn fits_kept_wal(server: &mut Postgresql, segments: usize) -> Result<bool> {
     server.holds(&format!(
-        "{segments} * pg_size_bytes(current_setting('wal_segment_size')) <= pg_size_bytes(current_setting('wal_keep_size'))"
+        "{segments} * pg_size_bytes(current_setting('wal_segment_size')) <= \
+         pg_size_bytes(current_setting('wal_keep_size'))"
     ))
 }
 
@@ -283,6 +284,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
             .transpose()?;
         return Ok(None);
     }
+
     let timeline = &current[..TIMELINE_DIGITS];
     let promotion = format!("{started} {timeline}");
     let inherited = mark.as_ref().filter(|mark| mark.file.as_str() < timeline);
@@ -296,6 +298,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
         (Some(_), Some(takeover)) => takeover.has_gap,
         (Some(mark), None) => take_over(server, mark, timeline, template, &mut queued)?,
     };
+
     // The archive may have been unreachable during the takeover.
     if let Some(failing) = failing_file(server)? {
         for name in duplicates(server, template, &with_status(server, "ready")?) {
@@ -308,6 +311,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
         }
         wake_archiver(server)?;
     }
+
     server.takeover = Some(Takeover {
         promotion,
         has_gap,
@@ -318,6 +322,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
             "the WAL archive may lack {segment} ({GIVE_UP})"
         ))));
     }
+
     let waiting = with_status(server, "ready")?;
     let segment = waiting
         .iter()
@@ -333,6 +338,7 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
     if mark.as_ref() != Some(&oldest) {
         write_mark(server, &oldest)?;
     }
+
     // An archiver that is only slow does not count as failing.
     let is_kept = fits_kept_wal(
         server,
@@ -340,14 +346,15 @@ pub fn on_primary(server: &mut Postgresql) -> Result<Option<Reason>> {
     )?;
     Ok((!is_kept).then(|| {
         finding(
-            "the WAL archive is further behind than wal_keep_size, so a failover could leave a hole in it \
-             (speed up the archiving, or raise wal_keep_size on all candidates)",
+            "the WAL archive is further behind than wal_keep_size, so a failover could \
+             leave a hole in it (speed up the archiving, or raise wal_keep_size on all \
+             candidates)",
         )
     }))
 }
 
 /// Marks the files that a successor has archived, so that this server does not archive them again.
-pub fn on_standby(server: &mut Postgresql) -> Result<()> {
+pub fn on_standby(server: &mut Postgresql) -> Result {
     let archives = server.holds("current_setting('archive_mode') = 'always'")?;
     let Some(mark) = read_mark(server)?.filter(|_| !archives) else {
         return Ok(());
@@ -378,7 +385,8 @@ pub fn handover_obstacle(
     let lacks = files.is_ok_and(|files| starts_after(files.lines(), &waiting[0]));
     Ok((lacks || !is_kept).then(|| {
         format!(
-            "{} could not archive {}, because the WAL archive is too far behind\nLet the archive catch up first.",
+            "{} could not archive {}, because the WAL archive is too far behind\nLet the \
+             archive catch up first.",
             standby.name, waiting[0]
         )
     }))

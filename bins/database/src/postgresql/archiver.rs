@@ -1,11 +1,10 @@
 //! Runs a shell command as the server's archiver would: with its groups, its search path and its working directory.
 
 use super::instance::Instance;
-use crate::process::one_line;
-use crate::{Result, error};
-use hotspare_daemon::Exit;
+use crate::error;
+use hotspare_host::prelude::*;
+use hotspare_host::process::{one_line, text};
 use std::path::Path;
-use std::process::Stdio;
 
 /// Returns the supplementary groups in a process's `status` file.
 fn groups(status: &str) -> Vec<&str> {
@@ -19,11 +18,12 @@ fn groups(status: &str) -> Vec<&str> {
 
 /// Returns the trimmed output of `script`, which has five seconds, because a network file system can block for any time.
 pub fn run(instance: &Instance, script: &str, arguments: &[&Path]) -> Result<String> {
-    let server = Path::new("/proc").join(instance.unit.property("MainPID")?);
+    let server = Path::new("/proc").join(instance.unit.main_pid()?.to_string());
     let status = instance.owner.read(&server.join("status"))?;
     let mut command = instance
         .owner
-        .command_in_groups(Path::new("timeout"), &groups(&status));
+        .command_in_groups("timeout", &groups(&status));
+
     // The environment can set pgBackRest's options. Without it, a repository can only appear to be local.
     let environment = instance
         .owner
@@ -35,6 +35,7 @@ pub fn run(instance: &Instance, script: &str, arguments: &[&Path]) -> Result<Str
             .filter_map(|entry| entry.split_once('='))
     };
     command.envs(variables().filter(|(name, _)| name.starts_with("PGBACKREST_")));
+
     command.args(["--signal=KILL", "5", "env"]);
     // The server's search path applies only after root's privileges have been dropped.
     if let Some((_, path)) = variables().find(|(name, _)| *name == "PATH") {
@@ -46,12 +47,12 @@ pub fn run(instance: &Instance, script: &str, arguments: &[&Path]) -> Result<Str
     command
         .args(["/bin/sh", "-c", script, "sh"])
         .args(arguments)
-        .current_dir(&instance.data)
-        .stdin(Stdio::null());
+        .current_dir(&instance.data);
+
     let done = command
         .output()
-        .map_err(Exit::OsErr.context("cannot run a command as the server's user"))?;
-    let output = String::from_utf8_lossy(&done.stdout);
+        .context(Exit::OsErr, "cannot run a command as the server's user")?;
+    let output = text(&done.stdout);
     if done.status.success() {
         return Ok(output.trim().to_owned());
     }
@@ -59,7 +60,7 @@ pub fn run(instance: &Instance, script: &str, arguments: &[&Path]) -> Result<Str
     Err(error(one_line(&format!(
         "{}: {output} {}",
         done.status,
-        String::from_utf8_lossy(&done.stderr)
+        text(&done.stderr)
     ))))
 }
 

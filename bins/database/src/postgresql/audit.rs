@@ -1,10 +1,10 @@
 //! The checks and chores of a managed server that `hotspare setup` does not need.
 
 use super::{Postgresql, archive, array, consumers, inspect};
-use crate::Result;
-use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort};
+use crate::adapter::{LOGIN_TIMEOUT, Role, finding, last_resort, notice};
 use crate::cluster::Cluster;
-use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use hotspare_core::eligibility::Reason;
+use hotspare_host::prelude::*;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -28,20 +28,19 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
     if !locale.is_empty() {
         let text =
             format!("a database needs the locale {locale} (install it, and restart PostgreSQL)");
-        found.push(Reason {
-            effect: EligibilityImpact::LastResort,
-            ..finding(text)
-        });
+        found.push(last_resort(Role::Detached, text));
     } else if let Some(name) = server.query(OTHER_COLLATION)?.lines().next() {
         found.push(finding(format!(
-            "the database {name} was indexed with another collation version (use one C library on all nodes, and reindex)"
+            "the database {name} was indexed with another collation version (use one C \
+             library on all nodes, and reindex)"
         )));
     }
+
     if let Some(name) = server.query(PENDING)?.lines().next() {
         let text = format!(
             "the configured {name} is not in effect (restart PostgreSQL, on the primary first)"
         );
-        found.push(Reason::new(Cause::Notice, text));
+        found.push(notice(text));
     }
     found.extend(remove_apply_delay(server, role)?);
     found.extend(missing_tls(server)?);
@@ -50,17 +49,13 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
             "all connections are in use (close some, or raise max_connections)",
         ));
     }
-    found.extend(
-        server
-            .allow_replication(cluster)
-            .err()
-            .map(|failure| finding(failure.message)),
-    );
+    found.extend(server.allow_replication(cluster).err().map(finding));
     found.extend(
         inspect::capacity_problems(server, cluster.peers.len())?
             .into_iter()
             .map(finding),
     );
+
     match role {
         Role::Primary
             if server.holds(
@@ -69,23 +64,19 @@ pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<V
         {
             found.extend(namesakes(server, cluster)?);
             found.extend(consumers::on_primary(server)?);
-            found.extend(
-                inspect::unprotected_commits(server)?.map(|text| Reason::new(Cause::Notice, text)),
-            );
+            found.extend(inspect::unprotected_commits(server)?.map(notice));
             found.extend(archive::on_primary(server)?);
         }
         Role::InSync(primary) => {
             // Its restore is complete, and a promotion must not depend on the archive.
-            server
-                .instance
-                .owner
-                .remove(&server.instance.data.join(super::overrides::RECOVERY_SIGNAL))?;
+            server.instance.remove(super::overrides::RECOVERY_SIGNAL)?;
             found.extend(consumers::on_standby(server, cluster, primary)?);
             archive::on_standby(server)?;
         }
         Role::Detached => consumers::advance_copies(server, cluster)?,
         Role::Primary => {}
     }
+
     found.extend(archive::failure(server)?);
     Ok(found)
 }
@@ -100,7 +91,7 @@ fn remove_apply_delay(server: &mut Postgresql, role: Role) -> Result<Option<Reas
     if server.instance.configure(&[(NAME, Some("0"))])? {
         eprintln!("resetting {NAME}, which would delay a failover");
     }
-    server.query("SELECT pg_reload_conf();")?;
+    server.reload()?;
     Ok(Some(last_resort(
         role,
         format!("{NAME} would delay a failover (remove it from the server's command line)"),
@@ -141,6 +132,7 @@ fn missing_tls(server: &mut Postgresql) -> Result<Option<Reason>> {
     else {
         return Ok(None);
     };
+
     let mut answer = [0];
     let asked = TcpStream::connect(address).and_then(|mut socket| {
         socket.set_read_timeout(Some(LOGIN_TIMEOUT))?;

@@ -4,10 +4,10 @@
 //! that belong to the primary's role, so that those which a user has created on a standby are left alone.
 
 use super::{Postgresql, fields, number};
-use crate::Result;
-use crate::adapter::{Role, finding, last_resort};
+use crate::adapter::{Role, finding, last_resort, notice};
 use crate::cluster::{Cluster, Peer};
-use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::eligibility::Reason;
+use hotspare_host::prelude::*;
 
 const FILE: &str = "hotspare.slots";
 /// The columns `failover`, `synced` and `invalidation_reason` exist since PostgreSQL 17.
@@ -15,6 +15,7 @@ const SELECT: &str = "SELECT slot_name, slot_type = 'logical', active, restart_l
     (to_jsonb(slot) ->> 'failover')::bool, (to_jsonb(slot) ->> 'synced')::bool, to_jsonb(slot) ->> 'invalidation_reason' IS NOT NULL, \
     div(restart_lsn - '0/0', pg_size_bytes(current_setting('wal_segment_size'))) \
     FROM pg_replication_slots slot WHERE NOT temporary AND slot_name !~ '^hotspare_[0-9a-f]{16}$' ORDER BY 1;";
+const STREAMS: &str = "EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 const SYNCS: &str = "current_setting('sync_replication_slots', true) = 'on'";
 /// A slot stays marked as synchronized when the worker has stopped.
 const IS_SYNCING: &str = "current_setting('hot_standby_feedback') = 'on' \
@@ -33,36 +34,38 @@ struct Slot {
     segment: Option<u64>,
 }
 
-fn parse(rows: &str) -> Result<Vec<Slot>> {
-    let slot = |row| {
-        let [
-            name,
-            logical,
-            active,
-            position,
-            failover,
-            synced,
-            invalid,
-            segment,
-        ] = fields(row)?;
-        let segment = (!segment.is_empty()).then(|| number(segment)).transpose()?;
-        let [logical, active, failover, synced, invalid] =
-            [logical, active, failover, synced, invalid].map(|flag| flag == "t");
-        Ok(Slot {
-            name: name.into(),
-            logical,
-            active,
-            position: position.into(),
-            failover,
-            synced,
-            invalid,
-            segment,
-        })
-    };
-    rows.lines().map(slot).collect()
+fn parse_slot(row: &str) -> Result<Slot> {
+    let [
+        name,
+        logical,
+        active,
+        position,
+        failover,
+        synced,
+        invalid,
+        segment,
+    ] = fields(row)?;
+    Ok(Slot {
+        name: name.into(),
+        logical: logical == "t",
+        active: active == "t",
+        position: position.into(),
+        failover: failover == "t",
+        synced: synced == "t",
+        invalid: invalid == "t",
+        segment: (!segment.is_empty()).then(|| number(segment)).transpose()?,
+    })
 }
 
-fn remember<'a>(server: &Postgresql, slots: impl Iterator<Item = &'a Slot>) -> Result<()> {
+fn parse(rows: &str) -> Result<Vec<Slot>> {
+    rows.lines().map(parse_slot).collect()
+}
+
+fn local_slots(server: &mut Postgresql) -> Result<Vec<Slot>> {
+    parse(&server.query(SELECT)?)
+}
+
+fn remember<'a>(server: &Postgresql, slots: impl Iterator<Item = &'a Slot>) -> Result {
     let _lock = server.instance.lock()?;
     server.instance.write_private(
         FILE,
@@ -73,7 +76,7 @@ fn remember<'a>(server: &Postgresql, slots: impl Iterator<Item = &'a Slot>) -> R
 }
 
 /// Adds a slot to the list, so that [`on_standby`] drops it when the primary no longer has it.
-fn remember_copy(server: &Postgresql, name: &str) -> Result<()> {
+fn remember_copy(server: &Postgresql, name: &str) -> Result {
     let _lock = server.instance.lock()?;
     let known = server.instance.read_private(FILE)?;
     if known.lines().any(|line| line == name) {
@@ -86,7 +89,7 @@ fn remember_copy(server: &Postgresql, name: &str) -> Result<()> {
 
 /// Describes the logical slots that do not survive a failover.
 pub fn notes(server: &mut Postgresql) -> Result<Vec<String>> {
-    let lost = parse(&server.query(SELECT)?)?
+    let lost = local_slots(server)?
         .into_iter()
         .filter(|slot| slot.logical && !slot.failover);
     Ok(lost
@@ -100,16 +103,13 @@ pub fn notes(server: &mut Postgresql) -> Result<Vec<String>> {
 }
 
 pub fn on_primary(server: &mut Postgresql) -> Result<Vec<Reason>> {
-    let slots = parse(&server.query(SELECT)?)?;
+    let slots = local_slots(server)?;
     remember(server, slots.iter())?;
     // A standby's copy of a slot becomes usable only after the subscriber has passed such a record.
     if slots.iter().any(|slot| slot.failover) {
         server.query("SELECT pg_log_standby_snapshot();")?;
     }
-    Ok(notes(server)?
-        .into_iter()
-        .map(|text| Reason::new(Cause::Notice, text))
-        .collect())
+    Ok(notes(server)?.into_iter().map(notice).collect())
 }
 
 /// Returns whether the consumer of `slot` could continue with one of `copies`. A new copy starts at the standby's last
@@ -131,7 +131,7 @@ fn has_usable_copy(slot: &Slot, copies: &[Slot]) -> bool {
 
 /// Describes the physical slots of the primary that this standby could not continue.
 fn incomplete(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<Reason>> {
-    let own = parse(&server.query(SELECT)?)?;
+    let own = local_slots(server)?;
     let describe = |Slot { name, .. }: &Slot| {
         finding(format!(
             "it lacks WAL that the slot {name} needs (let its consumer catch up, or drop the slot)"
@@ -147,7 +147,7 @@ fn incomplete(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<Reason>> {
 /// Describes the failover slots of the primary that this standby could not continue.
 fn unsynchronized(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<String>> {
     let own = if server.holds(IS_SYNCING)? {
-        parse(&server.query(SELECT)?)?
+        local_slots(server)?
     } else {
         Vec::new()
     };
@@ -164,7 +164,7 @@ fn unsynchronized(server: &mut Postgresql, wanted: &[Slot]) -> Result<Vec<String
         .collect())
 }
 
-fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result<()> {
+fn mirror(server: &mut Postgresql, wanted: &[Slot]) -> Result {
     for Slot { name, position, .. } in wanted.iter().filter(|slot| !slot.logical) {
         remember_copy(server, name)?;
         server.query(&format!(
@@ -197,14 +197,16 @@ pub fn awaited_slot(
             None
         });
     };
+
     let wanted = parse(&rows)?;
     if wanted.iter().any(|slot| !slot.logical) {
         // Data that does not replicate may be about to be set aside.
-        if !server.holds("EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")? {
+        if !server.holds(STREAMS)? {
             return Ok(pending());
         }
         mirror(server, &wanted)?;
     }
+
     if server.holds(SYNCS)?
         && let Some(text) = unsynchronized(server, &wanted)?.into_iter().next()
     {
@@ -215,8 +217,8 @@ pub fn awaited_slot(
 }
 
 /// Keeps the copies of slots on a standby that is catching up from retaining its WAL.
-pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result<()> {
-    if server.holds("EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")?
+pub fn advance_copies(server: &mut Postgresql, cluster: &Cluster) -> Result {
+    if server.holds(STREAMS)?
         && let Some(rows) = cluster
             .peers
             .iter()
@@ -234,7 +236,7 @@ pub fn handover_obstacle(
     standby: &Peer,
 ) -> Result<Option<String>> {
     let syncs = server.holds(SYNCS)?;
-    let mut wanted = parse(&server.query(SELECT)?)?;
+    let mut wanted = local_slots(server)?;
     wanted.retain(|slot| !slot.invalid && (!slot.logical || (slot.failover && syncs)));
     if wanted.is_empty() {
         return Ok(None);
@@ -243,8 +245,8 @@ pub fn handover_obstacle(
     let missing = wanted.iter().find(|slot| !has_usable_copy(slot, &copies));
     Ok(missing.map(|Slot { name, .. }| {
         format!(
-            "{} lacks the replication slot {name} or its WAL\nLet its consumer catch up, upgrade hotspare there, or \
-             drop the slot.",
+            "{} lacks the replication slot {name} or its WAL\nLet its consumer catch up, \
+             upgrade hotspare there, or drop the slot.",
             standby.name
         )
     }))
@@ -274,9 +276,10 @@ pub fn on_standby(
         return Ok(Vec::new());
     };
     let wanted = parse(&rows)?;
-    let own = parse(&server.query(SELECT)?)?;
+    let own = local_slots(server)?;
     let known = server.instance.read_private(FILE)?;
     let syncs = server.holds(SYNCS)?;
+
     let is_stranded = |slot: &&Slot| {
         let is_kept = if slot.logical {
             slot.synced && syncs
@@ -307,6 +310,7 @@ pub fn on_standby(
             .filter(|slot| !is_stranded(slot))
             .filter_map(|slot| misplaced(slot, &wanted)),
     );
+
     let busy = own.iter().filter(is_stranded).filter(|slot| slot.active);
     remember(
         server,

@@ -2,11 +2,10 @@
 
 use super::instance::{Instance, PRIVATE};
 use super::{ORIGIN, Postgresql, consumers, fields, local_archive, number, parameters, repair};
-use crate::Result;
 use crate::adapter::Settings;
 use crate::cluster::{Cluster, Peer};
 use crate::settings::hidden;
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use std::path::Path;
 
@@ -20,7 +19,7 @@ const EXTENSIONS: &str = "SELECT concat_ws(' ', name, default_version) COLLATE \
     (SELECT pg_ls_dir(setting, true, false) FROM pg_config WHERE name = 'PKGLIBDIR') AS libraries (file) \
     WHERE file LIKE '%.so' ORDER BY 1;";
 
-pub fn publish(instance: &Instance, settings: &Settings) -> Result<()> {
+pub fn publish(instance: &Instance, settings: &Settings) -> Result {
     instance.write_private(
         PUBLISHED,
         &serde_json::to_string(settings).expect("serialization cannot fail"),
@@ -39,7 +38,7 @@ pub fn published(
     let text = Some(instance.ask(cluster, primary, &read)?).filter(|text| !text.is_empty());
     text.map(|text| serde_json::from_str(&text))
         .transpose()
-        .map_err(Exit::Protocol.context("its settings are invalid"))
+        .context(Exit::Protocol, "its settings are invalid")
 }
 
 /// Describes the databases, roles and subscriptions whose commits do not wait for a standby.
@@ -77,7 +76,7 @@ pub fn capacity_problems(server: &mut Postgresql, standbys: usize) -> Result<Vec
 
 pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     let is_active = server.instance.unit.state()? == "active";
-    let is_managed = server.instance.data.join(ORIGIN).exists();
+    let is_managed = server.instance.has(ORIGIN);
     let mut found = parameters::inspect(
         &server.instance,
         &mut server.parameters,
@@ -85,15 +84,14 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
         is_managed,
     )?;
     inspect_files(&server.instance, &mut found);
-    let unit = server.instance.unit.0.clone();
+
     if !is_active {
-        if server.instance.data.join("PG_VERSION").exists() {
-            found.problems.push(format!(
-                "{unit} has data but is not running; run: systemctl start {unit}"
-            ));
+        if server.instance.has("PG_VERSION") {
+            found.problems.push(server.instance.unit.stopped_problem());
         }
         return Ok(found);
     }
+
     let row = server.query(
         "SELECT NOT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()), \
          EXISTS (SELECT FROM pg_database WHERE oid >= 16384) OR EXISTS (SELECT FROM pg_class WHERE oid >= 16384), \
@@ -101,13 +99,16 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
          AND EXISTS (SELECT FROM pg_replication_slots WHERE database = 'postgres'));",
     )?;
     let [writable, identity, has_data, publication] = fields(&row)?;
-    (found.writable, found.identity, found.has_data) =
-        (writable == "t", identity.into(), has_data == "t");
+    found.writable = writable == "t";
+    found.identity = identity.into();
+    found.has_data = has_data == "t";
     if !publication.is_empty() {
         found.problems.push(format!(
-            "the publication {publication} includes hotspare's tables, which stops its subscribers; use FOR TABLES IN SCHEMA"
+            "the publication {publication} includes hotspare's tables, which stops its \
+             subscribers; use FOR TABLES IN SCHEMA"
         ));
     }
+
     found
         .problems
         .extend(local_archive::problem(&server.instance)?);
@@ -122,6 +123,7 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     found
         .settings
         .insert("the version of ICU's collations".into(), icu);
+
     // The audit repeats this with the number of standbys.
     if !is_managed {
         found.problems.extend(capacity_problems(server, 1)?);
@@ -132,41 +134,9 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
             );
         }
     }
-    let tablespaces = server.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace;")?;
-    let instance = &server.instance;
-    for path in tablespaces
-        .lines()
-        .map(Path::new)
-        .filter(|path| path.is_absolute())
-        .chain(instance.wal_directory().as_deref())
-    {
-        found
-            .problems
-            .extend(match path.starts_with(&instance.data) {
-                true => Some(format!(
-                    "{} cannot be cloned; move it out of the data directory",
-                    path.display()
-                )),
-                false => instance.external(path).clone_problem(),
-            });
-    }
-    let base = instance.data.join("base");
-    let databases = instance
-        .owner
-        .list(&base)?
-        .into_iter()
-        .map(|name| base.join(name));
-    for link in databases
-        .chain(repair::DATA.map(|name| instance.data.join(name)))
-        .filter(|path| path.is_symlink())
-    {
-        if !link.ends_with(PRIVATE) {
-            found.problems.push(format!(
-                "a clone would omit the link {}; use a tablespace",
-                link.display()
-            ));
-        }
-    }
+
+    inspect_layout(server, &mut found)?;
+
     found
         .notes
         .push("Unlogged tables are emptied whenever PostgreSQL restarts or fails over.".into());
@@ -180,7 +150,7 @@ pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
 }
 
 /// Lists the login rules as the server parses them, with included files. Only the adapter's own rules may differ.
-fn inspect_rules(server: &mut Postgresql, found: &mut Inspection) -> Result<()> {
+fn inspect_rules(server: &mut Postgresql, found: &mut Inspection) -> Result {
     let hba = "pg_hba_file_rules rule WHERE user_name IS DISTINCT FROM '{+hotspare}'";
     let ident = "pg_ident_file_mappings rule WHERE true";
     for (file, source, key) in [
@@ -211,4 +181,41 @@ fn inspect_files(instance: &Instance, found: &mut Inspection) {
             .insert(WAL_DIRECTORY.into(), path.display().to_string());
     }
     found.problems.extend(instance.directory().clone_problem());
+}
+
+/// Finds the directories and links that a clone could not reproduce.
+fn inspect_layout(server: &mut Postgresql, found: &mut Inspection) -> Result {
+    let tablespaces = server.query("SELECT pg_tablespace_location(oid) FROM pg_tablespace;")?;
+    let instance = &server.instance;
+    for path in tablespaces
+        .lines()
+        .map(Path::new)
+        .filter(|path| path.is_absolute())
+        .chain(instance.wal_directory().as_deref())
+    {
+        found
+            .problems
+            .extend(match path.starts_with(&instance.data) {
+                true => Some(format!(
+                    "{} cannot be cloned; move it out of the data directory",
+                    path.display()
+                )),
+                false => instance.external(path).clone_problem(),
+            });
+    }
+
+    let databases = instance.owner.paths(&instance.data.join("base"))?;
+    for link in databases
+        .into_iter()
+        .chain(repair::DATA.map(|name| instance.data.join(name)))
+        .filter(|path| path.is_symlink())
+    {
+        if !link.ends_with(PRIVATE) {
+            found.problems.push(format!(
+                "a clone would omit the link {}; use a tablespace",
+                link.display()
+            ));
+        }
+    }
+    Ok(())
 }

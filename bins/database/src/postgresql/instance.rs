@@ -2,13 +2,14 @@
 
 use super::conf;
 use crate::adapter::LOGIN_TIMEOUT;
-use crate::cluster::{Cluster, Peer, RUNTIME};
+use crate::cluster::{Cluster, Peer, runtime_file};
 use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
 use crate::unit::Unit;
-use crate::{Result, error};
+use hotspare_host::prelude::*;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -36,7 +37,7 @@ pub struct Instance {
 
 impl Instance {
     /// Understands Debian's `postgresql@VERSION-NAME.service`, and any unit that sets `PGDATA`.
-    pub fn locate(name: &str) -> Result<Instance> {
+    pub fn locate(name: &str) -> Result<Self> {
         let unit = Unit(name.into());
         let debian = name
             .strip_prefix("postgresql@")
@@ -48,8 +49,9 @@ impl Instance {
             ),
             None => from_environment(&unit)?,
         };
+
         let owner = Owner::named("postgres")?;
-        let mut instance = Instance {
+        let mut instance = Self {
             unit,
             owner,
             data: config.clone(),
@@ -67,12 +69,30 @@ impl Instance {
         DataDirectory {
             path: &self.data,
             parent_owner: &self.owner,
-            witness: "PG_VERSION",
+            required_entry: "PG_VERSION",
         }
     }
 
+    /// Returns whether the data directory has this entry.
+    pub fn has(&self, name: &str) -> bool {
+        self.data.join(name).exists()
+    }
+
+    /// Reads a file in the data directory; a missing one is empty.
+    pub fn read(&self, name: &str) -> Result<String> {
+        self.owner.read(&self.data.join(name))
+    }
+
+    pub fn write(&self, name: &str, text: &str) -> Result {
+        self.owner.write(&self.data.join(name), text)
+    }
+
+    pub fn remove(&self, name: &str) -> Result {
+        self.owner.remove(&self.data.join(name))
+    }
+
     pub fn program(&self, name: &str) -> Command {
-        self.owner.command(&self.programs.join(name))
+        self.owner.command(self.programs.join(name))
     }
 
     /// Reads a parameter from the configuration files. The server need not run.
@@ -87,8 +107,7 @@ impl Instance {
     /// Returns the lines of postmaster.pid.
     fn lock_file(&self) -> Result<Vec<String>> {
         Ok(self
-            .owner
-            .read(&self.data.join("postmaster.pid"))?
+            .read("postmaster.pid")?
             .lines()
             .map(str::to_owned)
             .collect())
@@ -98,7 +117,7 @@ impl Instance {
     pub fn local_psql(&self, application: &str) -> Result<Command> {
         let lines = self.lock_file()?;
         let [_, _, _, port, directory, ..] = lines.as_slice() else {
-            return Err(error("the server is not running"));
+            fail!(No, "the server is not running");
         };
         let mut psql = self.psql();
         psql.args([
@@ -112,7 +131,7 @@ impl Instance {
         Ok(psql)
     }
 
-    pub fn psql(&self) -> Command {
+    fn psql(&self) -> Command {
         let mut psql = self.program("psql");
         psql.args(["-XqAtw", "-v", "ON_ERROR_STOP=1"])
             .env("PGOPTIONS", self.options());
@@ -121,8 +140,7 @@ impl Instance {
 
     fn options(&self) -> String {
         let version = self
-            .owner
-            .read(&self.data.join("PG_VERSION"))
+            .read("PG_VERSION")
             .ok()
             .and_then(|it| it.trim().parse::<u32>().ok());
         format!(
@@ -137,12 +155,8 @@ impl Instance {
 
     /// Makes a running server reread its configuration, even if it accepts no connections yet.
     pub fn reload(&self) {
-        if let Some(pid) = self
-            .lock_file()
-            .ok()
-            .and_then(|lines| lines.into_iter().next())
-        {
-            self.signal(&pid, Signal::SIGHUP);
+        if let Ok([pid, ..]) = self.lock_file().as_deref() {
+            self.signal(pid, Signal::SIGHUP);
         }
     }
 
@@ -150,7 +164,7 @@ impl Instance {
     pub fn signal(&self, pid: &str, signal: Signal) {
         // The number can be stale, and the server's user can forge it.
         let is_server = |pid: &i32| {
-            std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
+            fs::read_to_string(format!("/proc/{pid}/cgroup"))
                 .is_ok_and(|path| path.contains(&self.unit.0))
         };
         if let Some(pid) = pid.parse().ok().filter(is_server) {
@@ -161,12 +175,11 @@ impl Instance {
     /// Returns a connection string for `primary`, which fails if that server is not writable. It names a file with the
     /// password.
     pub fn conninfo(&self, cluster: &Cluster, primary: &Peer, links: &[IpAddr]) -> Result<String> {
-        let passfile = Path::new(RUNTIME).join(format!("{}.pgpass", cluster.group));
+        let passfile = runtime_file(&cluster.group, "pgpass");
         let line = |peer: &Peer| format!("*:*:*:{}:{}\n", peer.account, peer.password);
         let passwords: String = cluster.peers.iter().map(line).collect();
-        if !std::fs::read_to_string(&passfile).is_ok_and(|text| text == passwords) {
-            self.owner.write_secret(&passfile, &passwords)?;
-        }
+        self.owner.write_secret(&passfile, &passwords)?;
+
         let hosts = links
             .iter()
             .map(IpAddr::to_string)
@@ -187,13 +200,14 @@ impl Instance {
         ))
     }
 
+    /// Runs SQL in a new session with the connection string `target`.
+    pub fn run_sql(&self, target: &str, sql: &str) -> Result<String> {
+        process::output(self.psql().args([target, "-c", sql]))
+    }
+
     /// Runs SQL on the primary in a new session.
     pub fn ask(&self, cluster: &Cluster, primary: &Peer, sql: &str) -> Result<String> {
-        process::output(self.psql().args([
-            &self.conninfo(cluster, primary, &primary.links)?,
-            "-c",
-            sql,
-        ]))
+        self.run_sql(&self.conninfo(cluster, primary, &primary.links)?, sql)
     }
 
     /// Runs SQL on a standby in a new session.
@@ -202,19 +216,19 @@ impl Instance {
             "{} target_session_attrs=standby",
             self.conninfo(cluster, standby, &standby.links)?
         );
-        process::output(self.psql().args([&target, "-c", sql]))
+        self.run_sql(&target, sql)
     }
 
     /// Keeps the adapter's other threads and processes from editing the configuration.
-    pub fn lock(&self) -> Result<std::fs::File> {
+    pub fn lock(&self) -> Result<fs::File> {
         process::lock(&self.data)
     }
 
     pub fn read_private(&self, name: &str) -> Result<String> {
-        self.owner.read(&self.data.join(PRIVATE).join(name))
+        self.read(&format!("{PRIVATE}/{name}"))
     }
 
-    pub fn write_private(&self, name: &str, text: &str) -> Result<()> {
+    pub fn write_private(&self, name: &str, text: &str) -> Result {
         let directory = self.data.join(PRIVATE);
         if !directory.exists() {
             self.owner.create_directory_for(&self.owner, &directory)?;
@@ -225,7 +239,7 @@ impl Instance {
     /// Returns the WAL directory if it is outside the data directory.
     pub fn wal_directory(&self) -> Option<PathBuf> {
         let link = self.data.join("pg_wal");
-        let target = std::fs::read_link(&link).ok()?;
+        let target = fs::read_link(&link).ok()?;
         Some(link.canonicalize().unwrap_or(target))
     }
 
@@ -234,13 +248,13 @@ impl Instance {
         DataDirectory {
             path,
             parent_owner: &self.owner,
-            witness: ".",
+            required_entry: ".",
         }
     }
 
     /// Changes postgresql.auto.conf, and returns whether it differed.
     pub fn configure(&self, settings: &[(&str, Option<&str>)]) -> Result<bool> {
-        if !self.data.join("PG_VERSION").exists() {
+        if !self.has("PG_VERSION") {
             return Ok(false);
         }
         let _lock = self.lock()?;
@@ -275,23 +289,22 @@ impl Instance {
 
 /// Returns the data directory and the directory of the programs, from a unit's `Environment=`.
 fn from_environment(unit: &Unit) -> Result<(PathBuf, PathBuf)> {
-    let environment = unit.property("Environment")?;
-    let variable = |name: &str| {
-        environment
-            .split_whitespace()
-            .find_map(|pair| pair.strip_prefix(name))
-    };
+    let properties = unit.read()?;
+    let environment = properties.list(&["Environment"]);
+    let variable = |name: &str| environment.iter().find_map(|pair| pair.strip_prefix(name));
     let data = variable("PGDATA=").ok_or_else(|| {
-        error(format!(
-            "cannot find the data directory of {}: the unit does not set PGDATA\nOn Debian, name the instance, such \
-             as postgresql@17-main.service.",
-            unit.0
-        ))
+        failure!(
+            No,
+            "cannot find the data directory of {unit}: the unit does not set PGDATA",
+            help = "On Debian, name the instance, such \
+             as postgresql@17-main.service."
+        )
     })?;
-    let start = unit.property("ExecStart")?;
+
+    let start = properties.commands(&["ExecStart"]);
     let server = start
-        .split_whitespace()
-        .find_map(|word| Path::new(word.strip_prefix("path=")?).parent());
+        .iter()
+        .find_map(|command| Path::new(&command.path).parent());
     let mut directories = server.into_iter().chain(
         variable("PATH=")
             .unwrap_or_default()
@@ -299,11 +312,7 @@ fn from_environment(unit: &Unit) -> Result<(PathBuf, PathBuf)> {
             .map(Path::new),
     );
     let programs = directories.find(|directory| directory.join("pg_rewind").exists());
-    let programs = programs.ok_or_else(|| {
-        error(format!(
-            "cannot find pg_rewind next to the server of {}",
-            unit.0
-        ))
-    })?;
+    let programs = programs
+        .ok_or_else(|| failure!(No, "cannot find pg_rewind next to the server of {unit}"))?;
     Ok((data.into(), programs.into()))
 }

@@ -4,7 +4,8 @@
 //! A standby therefore starts with the recorded value, and the primary records a lower one before it starts.
 
 use super::instance::Instance;
-use crate::{Result, error, process};
+use crate::process;
+use hotspare_host::prelude::*;
 use std::collections::BTreeMap;
 
 /// The parameters, and their names in the output of pg_controldata.
@@ -19,10 +20,10 @@ pub const LIMITS: [(&str, &str); 5] = [
 pub struct ControlFile(BTreeMap<String, String>);
 
 impl ControlFile {
-    pub fn read(instance: &Instance) -> Result<ControlFile> {
+    pub fn read(instance: &Instance) -> Result<Self> {
         let text = process::output(instance.program("pg_controldata").arg(&instance.data))?;
         let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Ok(ControlFile(
+        Ok(Self(
             fields
                 .map(|(name, value)| (name.replace(" setting", ""), value.trim().into()))
                 .collect(),
@@ -39,7 +40,7 @@ impl ControlFile {
             let recorded = self
                 .0
                 .get(label)
-                .ok_or_else(|| error(format!("pg_controldata does not show {label}")))?;
+                .ok_or_else(|| failure!(No, "pg_controldata does not show {label}"))?;
             if recorded.parse::<u64>().ok() > current(name)?.parse().ok() {
                 found.push((name, recorded.clone()));
             }
@@ -66,7 +67,7 @@ pub fn for_start(instance: &Instance, is_primary: bool) -> Result<Vec<(&'static 
                 .arg("postgres"),
         ) {
             Ok(_) => return Ok(Vec::new()),
-            Err(failure) => eprintln!("cannot record the lower limits: {}", failure.message),
+            Err(failure) => eprintln!("cannot record the lower limits: {failure}"),
         }
     }
     for (name, value) in &lowered {

@@ -2,7 +2,7 @@
 
 use super::instance::Instance;
 use super::{archiver, pgbackrest};
-use crate::Result;
+use hotspare_host::prelude::*;
 use std::path::Path;
 
 /// The programs that write only to the paths in their arguments. Any other one may send the file to another machine.
@@ -30,6 +30,7 @@ fn targets(template: &str) -> Vec<&str> {
     if template.contains([':', '$', '`', '~', '\\']) || template.split(' ').any(has_open_quote) {
         return Vec::new();
     }
+
     let mut found = Vec::new();
     for step in template
         .split("2>&1")
@@ -76,11 +77,11 @@ enum Location {
 
 impl Location {
     /// Interprets the output of [`PROBE`], which is `None` after a failure or a timeout.
-    fn parse(output: Option<&str>) -> Location {
+    fn parse(output: Option<&str>) -> Self {
         match output.unwrap_or_default().lines().collect::<Vec<_>>()[..] {
-            [name, ..] if LOCAL_FILE_SYSTEMS.contains(&name) => Location::Local,
-            [_] => Location::Shared,
-            _ => Location::Unusable,
+            [name, ..] if LOCAL_FILE_SYSTEMS.contains(&name) => Self::Local,
+            [_] => Self::Shared,
+            _ => Self::Unusable,
         }
     }
 }
@@ -99,12 +100,14 @@ fn describe(name: &str, directories: &[(&str, Location)]) -> Option<String> {
             "{name} cannot write to {path} on this node; check the mount, the permissions and the server's user ID"
         ));
     }
-    find(Location::Local).filter(|_| find(Location::Shared).is_none()).map(|path| {
-        format!(
-            "{name} writes to {path} on a local file system, so a failover would split the WAL archive; \
-             use a directory that all candidates share, and mount it"
-        )
-    })
+    find(Location::Local)
+        .filter(|_| find(Location::Shared).is_none())
+        .map(|path| {
+            format!(
+                "{name} writes to {path} on a local file system, so a failover would split \
+             the WAL archive; use a directory that all candidates share, and mount it"
+            )
+        })
 }
 
 /// Describes a command with which a failover would split the archive. `archive_mode = always` is no exception,
@@ -113,6 +116,7 @@ pub fn problem(instance: &Instance) -> Result<Option<String>> {
     if instance.setting("archive_mode")? == "off" {
         return Ok(None);
     }
+
     let is_module = Path::new(&instance.setting("archive_library")?)
         .file_stem()
         .is_some_and(|it| it == "basic_archive");
@@ -129,11 +133,11 @@ pub fn problem(instance: &Instance) -> Result<Option<String>> {
         Err(failure) => {
             let fix = "install it, and let the server's user read its configuration";
             return Ok(Some(format!(
-                "pgBackRest could not archive on this node ({}); {fix}",
-                failure.message
+                "pgBackRest could not archive on this node ({failure}); {fix}"
             )));
         }
     };
+
     let locate = |path: &str| {
         Location::parse(
             archiver::run(instance, PROBE, &[Path::new(path)])

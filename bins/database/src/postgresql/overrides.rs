@@ -6,7 +6,7 @@
 use super::conf;
 use super::instance::{AUTO_CONF, Instance, PRIVATE};
 use super::limits::LIMITS;
-use crate::Result;
+use hotspare_host::prelude::*;
 use std::time::Duration;
 
 pub const NAMES: &str = "synchronous_standby_names";
@@ -36,7 +36,7 @@ fn without_overrides(text: &str) -> String {
     })
 }
 
-fn include(instance: &Instance) -> Result<()> {
+fn include(instance: &Instance) -> Result {
     instance
         .edit(&instance.data.join(AUTO_CONF), |text| {
             without_overrides(text) + &include_line()
@@ -45,14 +45,10 @@ fn include(instance: &Instance) -> Result<()> {
 }
 
 /// Replaces all overrides. The server does not reload them.
-pub fn store(instance: &Instance, settings: &[(&str, Option<&str>)]) -> Result<()> {
+pub fn store(instance: &Instance, settings: &[(&str, Option<&str>)]) -> Result {
     let _lock = instance.lock()?;
     // A restore that the operator has requested needs the archive.
-    let kept = instance
-        .data
-        .join(RECOVERY_SIGNAL)
-        .exists()
-        .then_some("restore_command");
+    let kept = instance.has(RECOVERY_SIGNAL).then_some("restore_command");
     let commands = conf::with_settings(
         "",
         &RECOVERY_COMMANDS.map(|name| (name, (kept != Some(name)).then_some(""))),
@@ -68,12 +64,12 @@ pub fn stored_names(instance: &Instance) -> Result<Option<String>> {
 
 /// Returns the value that the next reload gives to one of the overrides.
 pub fn stored(instance: &Instance, name: &str) -> Result<Option<String>> {
-    let text = instance.owner.read(&instance.data.join(AUTO_CONF))?;
+    let text = instance.read(AUTO_CONF)?;
     Ok(conf::settings(&text.replace(&include_line(), &instance.read_private(FILE)?)).remove(name))
 }
 
 /// Removes the limits that only the start needed, and restores the include line.
-pub fn tidy(instance: &Instance) -> Result<()> {
+pub fn tidy(instance: &Instance) -> Result {
     let _lock = instance.lock()?;
     let text = conf::with_settings(
         &instance.read_private(FILE)?,
@@ -97,7 +93,7 @@ pub fn tidy(instance: &Instance) -> Result<()> {
     Ok(())
 }
 
-pub fn remove(instance: &Instance) -> Result<()> {
+pub fn remove(instance: &Instance) -> Result {
     instance.edit(&instance.data.join(AUTO_CONF), without_overrides)?;
-    instance.owner.remove(&instance.data.join(PRIVATE))
+    instance.remove(PRIVATE)
 }

@@ -6,9 +6,9 @@
 use super::instance::{AUTO_CONF, Instance};
 use super::limits::LIMITS;
 use super::{START_SETTINGS, conf, overrides};
+use crate::process;
 use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
-use crate::{Result, process};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
 use std::collections::BTreeMap;
 
@@ -65,15 +65,17 @@ const RECOVERY_TARGETS: [&str; 5] = [
     "recovery_target_xid",
 ];
 
-/// A parameter of the running server.
+/// A parameter of the running server. The fields are in the order of the array in parameters.sql.
+#[derive(serde::Deserialize)]
 struct Parameter {
     /// In the format of `postgres -C`. The server does not list every parameter.
     value: Option<String>,
-    /// The text in the configuration files.
-    text: String,
+
     unit: String,
     /// The files may have another value, or only another spelling of it.
     may_differ: bool,
+    /// The text in the configuration files.
+    text: String,
 }
 
 /// The result of the last inspection, with the server's answer on which it depends.
@@ -108,6 +110,7 @@ pub fn inspect(
     if !is_active {
         return inspect_configured(instance);
     }
+
     // The adapter's own session options would hide the server's values.
     let mut psql = instance.local_psql("hotspare")?;
     let answer = process::output(
@@ -119,9 +122,12 @@ pub fn inspect(
     if let Some((_, found)) = cache.0.as_ref().filter(|(earlier, _)| *earlier == key) {
         return Ok(found.clone());
     }
+
     let mut found = inspect_configured(instance)?;
     // A clone copies the values from `ALTER SYSTEM`, so `setup` need not find them on the other nodes.
-    let cloned = conf::settings(&instance.owner.read(&instance.data.join(AUTO_CONF))?);
+    let cloned = conf::settings(&instance.read(AUTO_CONF)?);
+    let parameters: BTreeMap<String, Parameter> = serde_json::from_str(&answer)
+        .context(Exit::Protocol, "PostgreSQL returned invalid parameters")?;
     let mut custom = Vec::new();
     for (
         name,
@@ -131,15 +137,17 @@ pub fn inspect(
             unit,
             may_differ,
         },
-    ) in parse(&answer)?
+    ) in parameters
     {
         if !is_managed && cloned.contains_key(&name.to_lowercase()) {
             continue;
         }
         if !is_compared(&name) {
-            found
-                .settings
-                .extend(tls_file(&name, value.as_ref().unwrap_or(&text)));
+            found.settings.extend(tls_file(
+                super::TLS_FILES,
+                &name,
+                value.as_ref().unwrap_or(&text),
+            ));
             continue;
         }
         if value.is_none() || name.contains('.') {
@@ -151,6 +159,7 @@ pub fn inspect(
             custom.extend(name.contains('.').then_some(name));
             continue;
         };
+
         // `inspect_configured` has checked the files.
         if UNSUITABLE
             .iter()
@@ -164,10 +173,11 @@ pub fn inspect(
             } else if is_managed {
                 found.problems.push(format!(
                     "{name} is still '{value}'; run: systemctl reload {}",
-                    instance.unit.0
+                    instance.unit
                 ));
             }
         }
+
         // `postgres -C` loads no extension, so it knows neither the default nor the spelling of their parameters.
         let configured = if may_differ && !name.contains('.') {
             instance.setting(&name)?
@@ -184,6 +194,7 @@ pub fn inspect(
         }
         found.settings.insert(name, shown);
     }
+
     // `setup` compares only the settings that all nodes list.
     if !is_managed {
         found.settings.insert(
@@ -192,26 +203,6 @@ pub fn inspect(
         );
     }
     Ok(cache.0.insert((key, found)).1.clone())
-}
-
-fn parse(answer: &str) -> Result<BTreeMap<String, Parameter>> {
-    type Row = (Option<String>, String, bool, String);
-    let rows: BTreeMap<String, Row> = serde_json::from_str(answer)
-        .map_err(Exit::Protocol.context("PostgreSQL returned invalid parameters"))?;
-    Ok(rows
-        .into_iter()
-        .map(|(name, (value, unit, may_differ, text))| {
-            (
-                name,
-                Parameter {
-                    value,
-                    text,
-                    unit,
-                    may_differ,
-                },
-            )
-        })
-        .collect())
 }
 
 fn inspect_configured(instance: &Instance) -> Result<Inspection> {
@@ -230,6 +221,7 @@ fn inspect_configured(instance: &Instance) -> Result<Inspection> {
     found
         .settings
         .insert(MAJOR_VERSION.into(), (version / 10_000).to_string());
+
     for name in EQUAL.into_iter().chain(LIMITS.map(|(name, _)| name)) {
         found.settings.insert(name.into(), instance.setting(name)?);
     }
@@ -241,6 +233,7 @@ fn inspect_configured(instance: &Instance) -> Result<Inspection> {
                 .push(format!("{name} is '{value}'; set it to '{good}' in {file}"));
         }
     }
+
     for (name, default) in RECOVERY_TARGETS
         .map(|name| (name, ""))
         .into_iter()

@@ -4,10 +4,11 @@ use super::instance::Instance;
 use super::{fields, inspect, number, slot};
 use crate::cluster::{Cluster, Peer};
 use crate::data_directory::{ensure_space, rename};
-use crate::process::{self, one_line};
+use crate::error;
+use crate::process::{self, parent};
 use crate::session::text_lines;
-use crate::{Result, error};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
+use hotspare_host::process::one_line;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -42,25 +43,12 @@ fn probe_links(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result
         "SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'",
         slot(cluster.id)
     );
-    let mut failure = error("it has no link");
-    for link in &primary.links {
-        let source = instance.conninfo(cluster, primary, &[*link])?;
-        let run = |more: &str, sql: &str| {
-            process::output(
-                instance
-                    .psql()
-                    .args([&format!("{source} {more}"), "-c", sql]),
-            )
-        };
-        match run("", &is_free) {
-            Ok(free) if free == "t" => {
-                return run("replication=true", "IDENTIFY_SYSTEM").map(|_| *link);
-            }
-            Ok(_) => return Err(error("its replication slot is not available yet")),
-            Err(refused) => failure = refused,
-        }
-    }
-    Err(failure)
+    let source = |link| instance.conninfo(cluster, primary, &[link]);
+    let (link, free) = primary.reach(|link| instance.run_sql(&source(link)?, &is_free))?;
+    ensure!(free == "t", No, "its replication slot is not available yet");
+
+    instance.run_sql(&(source(link)? + " replication=true"), "IDENTIFY_SYSTEM")?;
+    Ok(link)
 }
 
 /// Returns the names and targets of the links to files in the data directory, such as postgresql.conf on NixOS.
@@ -79,11 +67,12 @@ fn linked_files(instance: &Instance) -> Result<Vec<(String, PathBuf)>> {
         .collect())
 }
 
-pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<()> {
+pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result {
     instance.directory().ensure_whole()?;
     let source = instance.conninfo(cluster, primary, &primary.links)?;
     // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
-    process::output(instance.psql().args([&source, "-c", "CHECKPOINT"]))?;
+    instance.run_sql(&source, "CHECKPOINT")?;
+
     let config = instance
         .owner
         .access(&instance.config.join("postgresql.conf"), Path::canonicalize)?;
@@ -96,6 +85,7 @@ pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<
             .arg(&config);
         process::output(rewind.args(["--source-server", &source]).args(more))
     };
+
     // pg_rewind sees the primary's links as files, and refuses to replace a link with a file.
     let links = linked_files(instance)?;
     let unlinked = links
@@ -105,9 +95,9 @@ pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<
     let rewound = unlinked
         .and_then(|()| run(&["--dry-run"]))
         .and_then(|_| instance.directory().change(|| run(&[]).map(drop)));
-    links
-        .iter()
-        .try_for_each(|(name, target)| instance.owner.link(&instance.data.join(name), target))?;
+    for (name, target) in &links {
+        instance.owner.link(&instance.data.join(name), target)?;
+    }
     rewound
 }
 
@@ -138,6 +128,7 @@ fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64
             inside += number(bytes)?;
         }
     }
+
     let on_primary = inspect::published(instance, cluster, primary)?
         .and_then(|mut it| it.remove(inspect::WAL_DIRECTORY));
     match instance.wal_directory().or(on_primary
@@ -160,7 +151,7 @@ pub fn clone(
     cluster: &Cluster,
     primary: &Peer,
     progress: &mut dyn FnMut(u8),
-) -> Result<()> {
+) -> Result {
     let (bytes, externals) = layout(instance, cluster, primary)?;
     let fresh = instance.directory().clone_path()?;
     let slot = slot(cluster.id);
@@ -168,6 +159,7 @@ pub fn clone(
         "{} application_name={slot}",
         instance.conninfo(cluster, primary, &primary.links)?
     );
+
     let mut backup = instance.program("pg_basebackup");
     // The slot retains the WAL from the end of the backup until the server has started.
     backup.args([
@@ -181,7 +173,8 @@ pub fn clone(
         "--no-manifest",
     ]);
     backup.arg("-D").arg(&fresh);
-    let mut needs = vec![(fresh.parent().unwrap_or(&fresh), bytes)];
+
+    let mut needs = vec![(parent(&fresh), bytes)];
     for External { link, path, bytes } in &externals {
         instance
             .external(path)
@@ -193,61 +186,68 @@ pub fn clone(
             "pg_wal" => format!("--waldir={}", copy.display()),
             _ => format!("--tablespace-mapping={}={}", escaped(path), escaped(&copy)),
         });
-        needs.push((path.parent().unwrap_or(path), *bytes));
+        needs.push((parent(path), *bytes));
     }
     ensure_space(&needs)?;
+
     if let Err(failure) = run_backup(backup, progress) {
         // pg_basebackup leaves tablespaces behind, and everything after a checksum error. They could fill the disk,
         // which would prevent the next attempt.
         instance.directory().clone_path()?;
-        externals
-            .iter()
-            .try_for_each(|it| instance.external(&it.path).clone_path().map(drop))?;
+        for external in &externals {
+            instance.external(&external.path).clone_path()?;
+        }
         return Err(failure);
     }
-    linked_files(instance)?
-        .iter()
-        .try_for_each(|(name, target)| instance.owner.link(&fresh.join(name), target))?;
-    externals
-        .iter()
-        .try_for_each(|it| instance.owner.link(&fresh.join(&it.link), &it.path))?;
-    instance.directory().change(|| {
-        let old_data = instance.directory().swap_in_clone()?;
-        for External { link, path, .. } in &externals {
-            let old_link = old_data
-                .as_ref()
-                .map(|old| old.join(link))
-                .filter(|link| link.is_symlink());
-            let Some(old) = instance.external(path).swap_in_clone()? else {
-                continue;
-            };
-            old_link
-                .iter()
-                .try_for_each(|link| instance.owner.link(link, &old))?;
-            // Other major versions can have their directories in the same tablespace.
-            for name in instance.owner.list(&old)? {
-                if name.starts_with("PG_") && !path.join(&name).exists() {
-                    rename(&instance.owner, &old.join(&name), &path.join(&name))?;
-                }
-            }
-        }
-        Ok(())
-    })
+
+    for (name, target) in &linked_files(instance)? {
+        instance.owner.link(&fresh.join(name), target)?;
+    }
+    for External { link, path, .. } in &externals {
+        instance.owner.link(&fresh.join(link), path)?;
+    }
+
+    instance
+        .directory()
+        .change(|| swap_in(instance, &externals))
 }
 
-fn run_backup(mut backup: Command, progress: &mut dyn FnMut(u8)) -> Result<()> {
-    let backup = backup.stdin(Stdio::null()).stderr(Stdio::piped()).spawn();
-    let mut backup = backup.map_err(Exit::OsErr.context("cannot run pg_basebackup"))?;
+/// Replaces the data directory and the external ones with their clones.
+fn swap_in(instance: &Instance, externals: &[External]) -> Result {
+    let old_data = instance.directory().swap_in_clone()?;
+    for External { link, path, .. } in externals {
+        let old_link = old_data
+            .as_ref()
+            .map(|old| old.join(link))
+            .filter(|link| link.is_symlink());
+        let Some(old) = instance.external(path).swap_in_clone()? else {
+            continue;
+        };
+        if let Some(link) = old_link {
+            instance.owner.link(&link, &old)?;
+        }
+        // Other major versions can have their directories in the same tablespace.
+        for name in instance.owner.list(&old)? {
+            if name.starts_with("PG_") && !path.join(&name).exists() {
+                rename(&instance.owner, &old.join(&name), &path.join(&name))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn run_backup(mut backup: Command, progress: &mut dyn FnMut(u8)) -> Result {
+    let mut backup = process::spawn(backup.stdin(Stdio::null()).stderr(Stdio::piped()))?;
     let mut messages = String::new();
     for line in text_lines(backup.stderr.take().expect("piped")) {
         match percent(&line) {
             Some(percent) => progress(percent),
-            None => messages.push_str(&format!("{line} ")),
+            None => messages += &format!("{line} "),
         }
     }
     if !backup
         .wait()
-        .map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?
+        .context(Exit::OsErr, "cannot wait for pg_basebackup")?
         .success()
         || omits_data(&messages)
     {

@@ -5,15 +5,17 @@
 
 use super::{Postgresql, overrides, slot};
 use crate::adapter::Wait;
-use crate::{Result, error};
+use crate::error;
 use hotspare_core::NodeId;
-use hotspare_daemon::{Exit, notify};
+use hotspare_daemon::notify;
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// No node has this name, because host names contain no underscores.
 pub const FOREVER: &str = "hotspare_no_standby";
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The checkpointer does not reload while it syncs files.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -25,21 +27,24 @@ fn setting(wait: &Wait) -> String {
     }
 }
 
+fn nodes(wait: &Wait) -> &[String] {
+    match wait {
+        Wait::All(nodes) => nodes,
+        _ => &[],
+    }
+}
+
 impl Postgresql {
     /// Changes the setting, and returns when this session has the new value.
-    pub(super) fn request_wait(&mut self, wait: &Wait) -> Result<()> {
+    pub(super) fn request_wait(&mut self, wait: &Wait) -> Result {
         let names = setting(wait);
         let is_set = format!("current_setting('synchronous_standby_names') = '{names}'");
         if self.holds(&is_set)? && overrides::stored_names(&self.instance)?.as_ref() == Some(&names)
         {
             return Ok(());
         }
-        let nodes = if let Wait::All(nodes) = wait {
-            nodes.as_slice()
-        } else {
-            &[]
-        };
-        let slots = nodes
+
+        let slots = nodes(wait)
             .iter()
             .map(|node| slot(NodeId::from_name(node).0))
             .collect::<Vec<_>>()
@@ -47,6 +52,7 @@ impl Postgresql {
         let slots = self
             .holds("current_setting('server_version_num')::int >= 170000")?
             .then_some(slots);
+
         overrides::store(
             &self.instance,
             &[
@@ -54,25 +60,21 @@ impl Postgresql {
                 (overrides::SLOTS, slots.as_deref()),
             ],
         )?;
-        self.query("SELECT pg_reload_conf();")?;
+        self.reload()?;
         self.poll(|this| this.holds(&is_set))
     }
 
-    pub(super) fn confirm_wait(&mut self, wait: &Wait) -> Result<()> {
-        let (waited, waits) = (
-            self.confirmed.take().map(|names| !names.is_empty()),
-            *wait != Wait::None,
-        );
+    pub(super) fn confirm_wait(&mut self, wait: &Wait) -> Result {
+        let waited = self.confirmed.take().map(|names| !names.is_empty());
+        let waits = *wait != Wait::None;
         if waited != Some(waits) {
             self.request_wait(if waits { &Wait::Forever } else { wait })?;
             self.poll(|this| Ok(this.test_commit_waits()? == waits))?;
         }
         self.request_wait(wait)?;
+
         // A new standby is listed first, which changes every priority. A sender with priority 0 releases no commit.
-        let nodes = match wait {
-            Wait::All(nodes) => super::array(nodes.iter().map(|node| format!("\"{node}\""))),
-            _ => super::array([]),
-        };
+        let nodes = super::array(nodes(wait).iter().map(|node| format!("\"{node}\"")));
         let reloaded = format!(
             "NOT EXISTS (SELECT FROM pg_stat_replication \
              WHERE sync_priority NOT IN (0, coalesce(array_position({nodes}, application_name), 0)))"
@@ -91,12 +93,12 @@ impl Postgresql {
             "-c",
             "SELECT pg_logical_emit_message(true, 'hotspare', '')",
         ]);
-        let psql = psql
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let mut psql = psql.map_err(Exit::OsErr.context("cannot run psql"))?;
+        let mut psql = crate::process::spawn(
+            psql.stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null()),
+        )?;
+
         let waiting = "FROM pg_stat_activity WHERE application_name = 'hotspare_test' AND wait_event = 'SyncRep'";
         let mut waits = false;
         let polled = self.poll(|this| {
@@ -105,28 +107,27 @@ impl Postgresql {
                 .is_empty();
             match psql
                 .try_wait()
-                .map_err(Exit::OsErr.context("cannot wait for psql"))?
+                .context(Exit::OsErr, "cannot wait for psql")?
             {
                 Some(status) if !status.success() && !waits => Err(error("a test commit failed")),
                 status => Ok(status.is_some()),
             }
         });
+
         let _ = psql.kill();
         let _ = psql.wait();
         polled.map(|()| waits)
     }
 
-    fn poll(&mut self, mut condition: impl FnMut(&mut Postgresql) -> Result<bool>) -> Result<()> {
-        let began = Instant::now();
-        while !condition(self)? {
-            if began.elapsed() > TIMEOUT {
-                return Err(error(
-                    "PostgreSQL does not apply the new synchronous_standby_names",
-                ));
+    fn poll(&mut self, mut condition: impl FnMut(&mut Self) -> Result<bool>) -> Result {
+        for () in wait::attempts(TIMEOUT, 5) {
+            if condition(self)? {
+                return Ok(());
             }
             notify::ping_watchdog();
-            std::thread::sleep(POLL_INTERVAL);
         }
-        Ok(())
+        Err(error(
+            "PostgreSQL does not apply the new synchronous_standby_names",
+        ))
     }
 }

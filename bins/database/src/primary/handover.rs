@@ -2,9 +2,11 @@
 
 use crate::adapter::{Connection, Replication};
 use crate::cluster::Cluster;
-use crate::{Result, error, select};
+use crate::{error, select};
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,69 +34,57 @@ pub fn serve(cluster: &Cluster, standbys: &Standbys) {
             if let Err(failure) =
                 select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint())
             {
-                eprintln!(
-                    "cannot write a checkpoint before the switchover: {}",
-                    failure.message
-                );
+                eprintln!("cannot write a checkpoint before the switchover: {failure}");
             }
             let result = await_consumers(cluster, standbys).and_then(|()| await_standbys(standbys));
             flushed = Some(
                 result
-                    .inspect_err(|it| eprintln!("aborting the switchover: {}", it.message))
+                    .inspect_err(|it| eprintln!("aborting the switchover: {it}"))
                     .is_ok(),
             );
         }
-        std::thread::sleep(Duration::from_secs(1));
+        thread::sleep(Duration::from_secs(1));
     }
 }
 
 /// Waits until every standby could serve the other consumers of the log. A check that fails does not prevent a switchover.
-fn await_consumers(cluster: &Cluster, standbys: &Standbys) -> Result<()> {
+fn await_consumers(cluster: &Cluster, standbys: &Standbys) -> Result {
     let Ok(mut adapter) = select::open_for(cluster) else {
         return Ok(());
     };
     let began = Instant::now();
     loop {
-        let connections = standbys
-            .lock()
-            .expect("no thread panics with the lock")
+        let obstacle = read(standbys)
             .connections
-            .clone();
-        let obstacle = connections
             .iter()
             .filter_map(|standby| cluster.peer(&standby.node))
             .find_map(|standby| {
                 let checked = adapter.handover_obstacle(cluster, standby);
                 checked
-                    .inspect_err(|it| eprintln!("cannot check {}: {}", standby.name, it.message))
+                    .inspect_err(|it| eprintln!("cannot check {}: {it}", standby.name))
                     .ok()?
             });
         match obstacle {
             None => return Ok(()),
             Some(obstacle) if began.elapsed() > CONSUMER_TIMEOUT => return Err(error(obstacle)),
-            Some(_) => std::thread::sleep(Duration::from_secs(1)),
+            Some(_) => thread::sleep(Duration::from_secs(1)),
         }
     }
 }
 
 /// Waits for the standbys that are working through a backlog. One that is blocked is released by its promotion.
-fn await_standbys(standbys: &Standbys) -> Result<()> {
-    let read = || {
-        standbys
-            .lock()
-            .expect("no thread panics with the lock")
-            .clone()
-    };
+fn await_standbys(standbys: &Standbys) -> Result {
     let began = Instant::now();
     loop {
-        let before = read();
+        let before = read(standbys);
         let deadline = Instant::now() + LAG_MAX;
         let mut behind = before.connections.clone();
         while !behind.is_empty() && Instant::now() < deadline {
-            std::thread::sleep(POLL_INTERVAL);
-            behind = read().connections;
+            thread::sleep(POLL_INTERVAL);
+            behind = read(standbys).connections;
             behind.retain(|standby| standby.applied < before.position);
         }
+
         let has_moved = |now: &Connection| {
             before
                 .connections
@@ -108,10 +98,19 @@ fn await_standbys(standbys: &Standbys) -> Result<()> {
             return Ok(());
         };
         if began.elapsed() > CATCH_UP_TIMEOUT {
-            return Err(error(format!(
-                "{} is still applying its backlog\nTry again when it has caught up.",
-                busy.node
-            )));
+            fail!(
+                No,
+                "{} is still applying its backlog",
+                busy.node,
+                help = "Try again when it has caught up."
+            );
         }
     }
+}
+
+fn read(standbys: &Standbys) -> Replication {
+    standbys
+        .lock()
+        .expect("no thread panics with the lock")
+        .clone()
 }

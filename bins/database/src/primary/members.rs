@@ -1,6 +1,6 @@
 //! Decides when to add a standby to the in-sync set, drop it, or record a stamp. It does no I/O.
 
-use crate::adapter::Replication;
+use crate::adapter::{Connection, Replication};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,19 @@ pub enum Step {
     },
 }
 
+/// A log position, and when it was first seen.
+#[derive(Clone, Copy)]
+pub struct Progress {
+    pub position: u64,
+    pub since: Instant,
+}
+
+impl Progress {
+    pub fn new(position: u64, since: Instant) -> Self {
+        Self { position, since }
+    }
+}
+
 pub struct Members {
     /// The standbys that writes wait for, the newest first.
     awaited: Vec<String>,
@@ -39,24 +52,24 @@ pub struct Members {
     pending: Option<(u64, u64)>,
     stamped_at: Instant,
     /// The position that a standby must have applied to join, and when it was the end of the log.
-    target: (u64, Instant),
+    target: Progress,
     /// For each awaited standby that is behind: what it has stored, and since when.
-    behind: BTreeMap<String, (u64, Instant)>,
+    behind: BTreeMap<String, Progress>,
     /// For each awaited standby that is not working on its backlog: what it has applied, and since when.
-    stalled: BTreeMap<String, (u64, Instant)>,
+    stalled: BTreeMap<String, Progress>,
     /// How long writes wait for a standby that makes no progress.
     grace: Duration,
 }
 
 impl Members {
-    pub fn new(position: u64, grace: Duration, now: Instant) -> Members {
+    pub fn new(position: u64, grace: Duration, now: Instant) -> Self {
         let (awaited, in_sync, behind, stalled) = Default::default();
-        Members {
+        Self {
             awaited,
             in_sync,
             pending: None,
             stamped_at: now,
-            target: (position, now),
+            target: Progress::new(position, now),
             behind,
             stalled,
             grace,
@@ -68,11 +81,12 @@ impl Members {
     }
 
     pub fn stamped(&mut self, stamp: u64, position: u64, now: Instant) {
-        (self.pending, self.stamped_at) = (Some((stamp, position)), now);
+        self.pending = Some((stamp, position));
+        self.stamped_at = now;
     }
 
     pub fn is_stamp_overdue(&self, now: Instant) -> bool {
-        self.pending.is_some() && now.duration_since(self.stamped_at) > STAMP_DELAY_MAX
+        self.pending.is_some() && now - self.stamped_at > STAMP_DELAY_MAX
     }
 
     /// Returns an awaited standby that stores the log, but has stopped applying it. It loses no commit, but it may be
@@ -87,17 +101,17 @@ impl Members {
                 let unchanged = previous
                     .get(&standby.node)
                     .copied()
-                    .filter(|earlier| earlier.0 == standby.applied);
+                    .filter(|earlier| earlier.position == standby.applied);
                 self.stalled.insert(
                     standby.node.clone(),
-                    unchanged.unwrap_or((standby.applied, now)),
+                    unchanged.unwrap_or(Progress::new(standby.applied, now)),
                 );
             }
         }
         let overdue = self
             .stalled
             .iter()
-            .find(|(_, (_, since))| now.duration_since(*since) > APPLY_STALL_MAX);
+            .find(|(_, last)| now - last.since > APPLY_STALL_MAX);
         overdue.map(|(node, _)| node.clone())
     }
 
@@ -107,57 +121,60 @@ impl Members {
             self.awaited.retain(|other| *other != node);
             self.in_sync.retain(|other| *other != node);
             self.behind.remove(&node);
-            self.target = (replication.position, now);
+            self.target = Progress::new(replication.position, now);
             return Some(Step::Drop {
                 node,
                 in_sync: self.in_sync.clone(),
             });
         }
+
         if let Some((stamp, position)) = self.pending {
             let has_it = |node: &String| {
-                let standby = replication
-                    .connections
-                    .iter()
-                    .find(|standby| standby.node == *node);
-                standby.is_some_and(|standby| {
+                replication.connection(node).is_some_and(|standby| {
                     standby
                         .stamp
                         .map_or(standby.stored >= position, |has| has >= stamp)
                 })
             };
             return self.awaited.iter().all(has_it).then(|| {
-                (self.pending, self.in_sync) = (None, self.awaited.clone());
+                self.pending = None;
+                self.in_sync = self.awaited.clone();
                 Step::Record { stamp }
             });
         }
+
         let mut outside = replication
             .connections
             .iter()
             .filter(|standby| !self.awaited.contains(&standby.node));
-        if let Some(standby) = outside.find(|standby| standby.applied >= self.target.0) {
+        if let Some(standby) = outside.find(|standby| standby.applied >= self.target.position) {
             self.awaited.insert(0, standby.node.clone());
             return Some(Step::Add);
         }
-        if now.duration_since(self.target.1) >= JOIN_LAG {
-            self.target = (replication.position, now);
+
+        if now - self.target.since >= JOIN_LAG {
+            self.target = Progress::new(replication.position, now);
         }
-        (now.duration_since(self.stamped_at) >= STAMP_INTERVAL).then_some(Step::Stamp)
+        (now - self.stamped_at >= STAMP_INTERVAL).then_some(Step::Stamp)
     }
 
     /// Returns an awaited standby that has disconnected, or has been behind without progress for the grace period.
     fn find_lost(&mut self, replication: &Replication, now: Instant) -> Option<String> {
         for node in &self.awaited {
-            let Some(stored) = stored(replication, node) else {
+            let Some(&Connection { stored, .. }) = replication.connection(node) else {
                 return Some(node.clone());
             };
             if stored >= replication.position {
                 self.behind.remove(node);
                 continue;
             }
-            let since = self.behind.entry(node.clone()).or_insert((stored, now));
-            if since.0 != stored {
-                *since = (stored, now);
-            } else if now.duration_since(since.1) >= self.grace {
+            let last = self
+                .behind
+                .entry(node.clone())
+                .or_insert(Progress::new(stored, now));
+            if last.position != stored {
+                *last = Progress::new(stored, now);
+            } else if now - last.since >= self.grace {
                 return Some(node.clone());
             }
         }
@@ -165,18 +182,9 @@ impl Members {
     }
 }
 
-fn stored(replication: &Replication, node: &str) -> Option<u64> {
-    replication
-        .connections
-        .iter()
-        .find(|standby| standby.node == node)
-        .map(|standby| standby.stored)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapter::Connection;
 
     const GRACE: Duration = Duration::from_millis(900);
 

@@ -25,8 +25,8 @@ pub struct ConsumerCheck {
 }
 
 impl ConsumerCheck {
-    pub fn new(group: &str) -> ConsumerCheck {
-        ConsumerCheck {
+    pub fn new(group: &str) -> Self {
+        Self {
             reporter: Reporter::new(group),
             checked: None,
             retry_at: None,
@@ -42,14 +42,11 @@ impl ConsumerCheck {
         record: &ReplicaRecord,
         seen: &Observation,
     ) {
-        let Some(primary) = record
-            .holder
-            .as_deref()
-            .and_then(|holder| cluster.peer(holder))
-        else {
+        let Some(primary) = cluster.primary(record) else {
             self.checked = None;
             return self.reporter.send(Vec::new());
         };
+
         let subject = Some((seen.instance.clone(), primary.name.clone()));
         if self.checked != subject || !record.in_sync.contains(&cluster.me) {
             self.joined_at = Instant::now();
@@ -62,9 +59,10 @@ impl ConsumerCheck {
         {
             return;
         }
+
         let missing = adapter
             .missing_for_consumers(cluster, primary)
-            .unwrap_or_else(|failure| Some(last_resort(Role::Detached, failure.message)));
+            .unwrap_or_else(|failure| Some(last_resort(Role::Detached, failure)));
         let missing = missing.filter(|_| self.joined_at.elapsed() < RESTRICTION_MAX);
         self.checked = subject;
         self.stream.clone_from(&seen.stream);

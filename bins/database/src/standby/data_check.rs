@@ -26,6 +26,7 @@ impl DataCheck {
         if seen.damage.is_some() {
             return seen.damage.clone();
         }
+
         let identity = Some((seen.instance.clone(), record.generation.clone()));
         let has_stamp = seen.has_stamp(record);
         if record.stamp > 0 && has_stamp {
@@ -37,6 +38,7 @@ impl DataCheck {
         if record.initial || has_stamp {
             return None;
         }
+
         let is_in_sync = record.in_sync.iter().any(|node| node == me);
         if self.verified == identity {
             // A copy of the data directory has this node's connection settings, so the primary cannot tell them apart.
@@ -45,6 +47,7 @@ impl DataCheck {
                 "another server replicates in its place (stop any copy of its data)".into()
             });
         }
+
         let cause = if is_in_sync && !seen.backlog {
             ", so it was restored or emptied"
         } else {

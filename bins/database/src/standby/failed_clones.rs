@@ -14,16 +14,12 @@ pub struct FailedClones {
 
 impl FailedClones {
     pub fn add(&mut self, epoch: u64, cause: &str) {
-        let earlier = if epoch == self.epoch && is_same_problem(cause, &self.cause) {
-            self.count
-        } else {
-            0
-        };
-        *self = FailedClones {
-            epoch,
-            cause: cause.into(),
-            count: earlier + 1,
-        };
+        if epoch != self.epoch || !is_same_problem(cause, &self.cause) {
+            self.count = 0;
+        }
+        self.epoch = epoch;
+        self.cause = cause.into();
+        self.count += 1;
     }
 
     /// Returns why another attempt in this epoch is pointless.

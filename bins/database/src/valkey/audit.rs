@@ -2,9 +2,9 @@
 
 use super::resp::Fields;
 use super::{MIN_REPLICAS, Valkey, parameters};
-use crate::Result;
 use crate::adapter::{Role, finding, last_resort};
 use hotspare_core::eligibility::Reason;
+use hotspare_host::prelude::*;
 
 const FULL_SYNCS_MAX: u64 = 3;
 
@@ -35,7 +35,8 @@ impl Counters {
             .take_if(|earlier| has_standby || *earlier > syncs);
         if syncs - *self.full_syncs.get_or_insert(syncs) > FULL_SYNCS_MAX {
             found.push(finding(
-                "full synchronizations keep failing (see the logs, and raise client-output-buffer-limit)",
+                "full synchronizations keep failing (see the logs, and raise \
+                 client-output-buffer-limit)",
             ));
         }
         found
@@ -63,7 +64,7 @@ pub fn audit(server: &mut Valkey, role: Role) -> Result<Vec<Reason>> {
     if !has_free_connection(&info) {
         found.push(last_resort(
             role,
-            "all connections are in use (close some, or raise maxclients)".into(),
+            "all connections are in use (close some, or raise maxclients)",
         ));
     }
     let describe = |line| {

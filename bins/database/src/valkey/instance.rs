@@ -1,17 +1,16 @@
 //! Locates a Valkey or Redis server from its unit, and accesses its configuration and data files.
 
 use super::resp::Connection;
+use crate::adapter::LOCAL_TIMEOUT;
 use crate::data_directory::{place_for_old_data, rename};
 use crate::process::Owner;
 use crate::unit::Unit;
-use crate::{Result, error};
+use hotspare_host::prelude::*;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
 const INCLUDE_DEPTH_MAX: usize = 8;
 /// The entry of [`Settings`] for an `include` with a wildcard, whose files are not read.
 pub const WILDCARD_INCLUDE: &str = "include";
@@ -34,18 +33,16 @@ impl Settings {
         self.0.get(name).map_or(default, String::as_str)
     }
 
+    /// Returns whether a switch that is off by default is set.
+    pub fn is_on(&self, name: &str) -> bool {
+        self.get(name, "no") == "yes"
+    }
+
     pub fn port(&self) -> u16 {
         self.get("port", "6379").parse().unwrap_or_default()
     }
 
-    fn data_files(&self) -> [&str; 2] {
-        [
-            self.get("appenddirname", "appendonlydir"),
-            self.get("dbfilename", "dump.rdb"),
-        ]
-    }
-
-    fn read(&mut self, path: &Path, depth: usize) -> Result<()> {
+    fn read(&mut self, path: &Path, depth: usize) -> Result {
         for (name, value) in Owner::of_parent(path)?
             .read(path)?
             .lines()
@@ -95,7 +92,7 @@ fn directive(line: &str) -> Option<(String, String)> {
 }
 
 impl Instance {
-    pub fn locate(name: &str) -> Result<Instance> {
+    pub fn locate(name: &str) -> Result<Self> {
         let unit = Unit(name.into());
         let owner = unit.owner()?;
         let config = unit
@@ -103,8 +100,8 @@ impl Instance {
             .into_iter()
             .find(|word| word.starts_with('/') && word.ends_with(".conf"));
         let config = config
-            .ok_or_else(|| error(format!("ExecStart= of {name} names no configuration file")))?;
-        Ok(Instance {
+            .ok_or_else(|| failure!(No, "ExecStart= of {name} names no configuration file"))?;
+        Ok(Self {
             unit,
             owner,
             config: config.into(),
@@ -138,7 +135,7 @@ impl Instance {
     }
 
     /// Puts `text` into a file that the configuration includes last, so that it overrides everything else.
-    pub fn override_settings(&self, text: &str) -> Result<()> {
+    pub fn override_settings(&self, text: &str) -> Result {
         let owner = Owner::of_parent(&self.config)?;
         let path = self.override_file();
         owner.access(&path, |path| {
@@ -158,14 +155,16 @@ impl Instance {
     /// Returns the data files that exist.
     pub fn data_files(&self) -> Result<Vec<PathBuf>> {
         let settings = self.settings()?;
-        let files = settings
-            .data_files()
-            .map(|name| Path::new(settings.get("dir", "/")).join(name));
+        let files = [
+            settings.get("appenddirname", "appendonlydir"),
+            settings.get("dbfilename", "dump.rdb"),
+        ]
+        .map(|name| Path::new(settings.get("dir", "/")).join(name));
         Ok(files.into_iter().filter(|file| file.exists()).collect())
     }
 
     /// Moves the data files into a subdirectory, so that the server starts empty.
-    pub fn set_data_aside(&self) -> Result<()> {
+    pub fn set_data_aside(&self) -> Result {
         let files = self.data_files()?;
         let Some(directory) = files.first().and_then(|file| file.parent()) else {
             return Ok(());

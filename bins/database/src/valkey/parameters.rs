@@ -2,9 +2,9 @@
 
 use super::START_SETTINGS;
 use super::resp::Connection;
-use crate::Result;
 use crate::adapter::Settings;
 use crate::settings::{MAJOR_VERSION, hidden, hidden_unless_simple, matches_any, tls_file};
+use hotspare_host::prelude::*;
 
 pub const PASSWORD: &str = "requirepass";
 /// The parameters that may differ, by line: paths, names, logging, hardware, and those that the adapter sets.
@@ -26,7 +26,7 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
     let mut settings = Settings::new();
     for pair in connection.call(&["CONFIG", "GET", "*"])?.chunks_exact(2) {
         if !is_compared(&pair[0]) {
-            settings.extend(tls_file(&pair[0], &pair[1]));
+            settings.extend(tls_file(super::TLS_FILES, &pair[0], &pair[1]));
             continue;
         }
         let show = if pair[0] == PASSWORD {
@@ -36,6 +36,7 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
         };
         settings.insert(pair[0].clone(), show(&pair[1]));
     }
+
     let mut users = connection.call(&["ACL", "LIST"])?;
     users.retain(|user| !user.starts_with("user hotspare_"));
     // Whether this default flag is listed depends on how the user was created.
@@ -43,6 +44,7 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
         "the list of ACL users".into(),
         hidden(&users.join("\n").replace(" sanitize-payload", "")),
     );
+
     let info = connection.call(&["INFO", "server", "modules"])?.concat();
     let version = |label| {
         info.lines()
@@ -52,6 +54,7 @@ pub fn read(connection: &mut Connection) -> Result<Settings> {
         .or_else(|| version("redis_version:"))
         .unwrap_or_default();
     settings.insert(MAJOR_VERSION.into(), series.into());
+
     let mut modules: Vec<_> = info
         .lines()
         .filter_map(|line| line.strip_prefix("module:")?.split(',').next())

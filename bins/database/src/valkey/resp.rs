@@ -1,7 +1,6 @@
 //! A connection that speaks RESP2. It never reconnects, so a caller cannot continue with a restarted server unawares.
 
-use crate::{Result, error};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +10,7 @@ use std::time::Duration;
 const DEPTH_MAX: usize = 12;
 
 /// The strings and numbers of a reply in order, or the server's error message.
-pub type Reply = std::result::Result<Vec<String>, String>;
+pub type Reply = Result<Vec<String>, String>;
 
 pub struct Connection(BufReader<TcpStream>);
 
@@ -20,15 +19,14 @@ impl Connection {
         address: SocketAddr,
         login: Option<(&str, &str)>,
         timeout: Duration,
-    ) -> Result<Connection> {
+    ) -> Result<Self> {
         let stream = TcpStream::connect_timeout(&address, timeout).and_then(|stream| {
             stream.set_read_timeout(Some(timeout))?;
             stream.set_write_timeout(Some(timeout))?;
             stream.set_nodelay(true).map(|()| stream)
         });
-        let stream =
-            stream.map_err(Exit::Unavailable.context(format!("cannot connect to {address}")))?;
-        let mut connection = Connection(BufReader::new(stream));
+        let stream = stream.context(Exit::Unavailable, format!("cannot connect to {address}"))?;
+        let mut connection = Self(BufReader::new(stream));
         if let Some((user, password)) = login {
             connection.call(&["AUTH", user, password])?;
         }
@@ -39,7 +37,7 @@ impl Connection {
     pub fn pipeline(&mut self, commands: &[&[&str]]) -> Result<Vec<Reply>> {
         let mut request = String::new();
         for command in commands {
-            request.push_str(&format!("*{}\r\n", command.len()));
+            request += &format!("*{}\r\n", command.len());
             request.extend(
                 command
                     .iter()
@@ -53,13 +51,13 @@ impl Connection {
                 .map(|_| read_reply(&mut self.0, 0))
                 .collect()
         })
-        .map_err(Exit::Unavailable.context("the server does not answer"))
+        .context(Exit::Unavailable, "the server does not answer")
     }
 
     pub fn call(&mut self, command: &[&str]) -> Result<Vec<String>> {
         self.pipeline(&[command])?
             .remove(0)
-            .map_err(|message| error(format!("{} failed: {message}", command[0])))
+            .map_err(|message| failure!(No, "{} failed: {message}", command[0]))
     }
 }
 
@@ -87,7 +85,7 @@ fn read_reply(input: &mut impl BufRead, depth: usize) -> std::io::Result<Reply> 
                 .collect::<std::io::Result<Vec<_>>>()?;
             items
                 .into_iter()
-                .collect::<std::result::Result<Vec<_>, _>>()
+                .collect::<Result<Vec<_>, _>>()
                 .map(|items| items.concat())
         }
         _ => return Err(invalid()),
@@ -99,20 +97,20 @@ fn read_reply(input: &mut impl BufRead, depth: usize) -> std::io::Result<Reply> 
 pub struct Fields(BTreeMap<String, String>);
 
 impl Fields {
-    pub fn from_info(reply: &[String]) -> Fields {
+    pub fn from_info(reply: &[String]) -> Self {
         let fields = reply
             .iter()
             .flat_map(|text| text.lines())
             .filter_map(|line| line.split_once(':'));
-        Fields(
+        Self(
             fields
                 .map(|(name, value)| (name.into(), value.into()))
                 .collect(),
         )
     }
 
-    pub fn from_pairs(reply: &[String]) -> Fields {
-        Fields(
+    pub fn from_pairs(reply: &[String]) -> Self {
+        Self(
             reply
                 .chunks(2)
                 .filter_map(|pair| Some((pair[0].clone(), pair.get(1)?.clone())))
