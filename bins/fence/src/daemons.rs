@@ -5,9 +5,12 @@
 //! still sending.
 
 use hotspare_config::{Config, FenceProofKind};
+use hotspare_host::paths::HEARTBEAT;
+use hotspare_host::prelude::*;
 use hotspare_local::status::links::LinkStatus;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT, Trigger};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, Trigger};
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, Instant};
 
 /// An unresponsive daemon must not block fencing.
@@ -48,7 +51,7 @@ fn lease_traffic_continues(node: &str, interval: Duration, round: Duration) -> b
         if age >= round * 2 || beat.is_some_and(|beat| beat <= age + interval * MISSED_HEARTBEATS) {
             return false;
         }
-        std::thread::sleep(interval / 2);
+        thread::sleep(interval / 2);
     }
 }
 
@@ -61,7 +64,7 @@ pub fn live_link_quick(node: &str, interval: Duration) -> Option<String> {
             if since >= interval * MISSED_HEARTBEATS {
                 return None;
             }
-            std::thread::sleep(interval / 2);
+            thread::sleep(interval / 2);
             continue;
         };
         // Allow one interval for packets that were already in flight.
@@ -71,7 +74,7 @@ pub fn live_link_quick(node: &str, interval: Duration) -> Option<String> {
         if age >= interval * MISSED_HEARTBEATS {
             return None;
         }
-        std::thread::sleep(interval / 2);
+        thread::sleep(interval / 2);
     }
 }
 
@@ -87,9 +90,7 @@ fn latest_traffic(node: &str, lately: Duration) -> Option<Option<(String, Durati
 
 /// Returns the age of the latest message from `node` as a voter or candidate of any group.
 fn lease_traffic_age(node: &str) -> Option<Duration> {
-    let mut client = Client::leased().ok()?;
-    client.set_timeout(Some(DAEMON_TIMEOUT)).ok()?;
-    let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else {
+    let Ok((_, ControlReply::Status(status))) = call(&ControlRequest::Status) else {
         return None;
     };
     let voters = status
@@ -128,47 +129,45 @@ fn latest(links: impl Iterator<Item = String>, node: &str) -> Option<(String, Du
     of_node.min_by_key(|(_, age)| *age)
 }
 
+/// Sends a request to the lease client on a new connection.
+fn call(request: &ControlRequest) -> Result<(Client, ControlReply), ControlError> {
+    let mut client = Client::leased()?;
+    client.set_timeout(Some(DAEMON_TIMEOUT))?;
+    client.call(request).map(|reply| (client, reply))
+}
+
 /// A fence action in progress that the lease client has been notified of.
 pub struct FenceAction(Client);
 
 impl FenceAction {
     /// Notifies the lease client that `node` is about to be fenced.
-    ///
-    /// # Errors
-    /// Returns the reason if the lease client is unreachable or refuses.
-    pub fn begin(node: &str) -> Result<FenceAction, String> {
+    pub fn begin(node: &str) -> Result<Self> {
         // Clear the trigger file. If the lease client has died, the path unit would otherwise fence the node
         // repeatedly.
         Trigger::new(node, "fence").clear();
-        let begun = || -> Result<(Client, ControlReply), ControlError> {
-            let mut client = Client::leased()?;
-            client.set_timeout(Some(DAEMON_TIMEOUT))?;
-            let reply = client.call(&ControlRequest::Fence { node: node.into() })?;
-            Ok((client, reply))
-        };
-        match begun() {
-            Ok((client, ControlReply::Done { text })) => {
+        let reply = call(&ControlRequest::Fence { node: node.into() });
+        match reply.map_err(|error| Failure::new(Exit::Unavailable, error))? {
+            (client, ControlReply::Done { text }) => {
                 eprintln!("hotspare-fence: {text}");
-                Ok(FenceAction(client))
+                Ok(Self(client))
             }
-            Ok((_, ControlReply::Error { reason, .. })) => Err(reason),
-            Ok((_, other)) => Err(format!("unexpected reply from the lease client: {other:?}")),
-            Err(error) => Err(error.to_string()),
+            (_, ControlReply::Error { reason, .. }) => fail!(Unavailable, "{reason}"),
+            (_, other) => fail!(
+                Unavailable,
+                "unexpected reply from the lease client: {other:?}"
+            ),
         }
     }
 
     /// Reports the result to the lease client.
     pub fn end(mut self, proof: Option<FenceProofKind>) {
         let proof = proof.map(|proof| proof.as_str().to_owned());
-        match self.0.call(&ControlRequest::Fenced { proof }) {
-            Ok(ControlReply::Done { text }) => eprintln!("hotspare-fence: {text}"),
-            Ok(other) => {
-                eprintln!("hotspare-fence: unexpected reply from the lease client: {other:?}")
-            }
-            Err(error) => {
-                eprintln!("hotspare-fence: cannot report the result to the lease client: {error}")
-            }
-        }
+        let text = match self.0.call(&ControlRequest::Fenced { proof }) {
+            Ok(ControlReply::Done { text }) => text,
+            Ok(other) => format!("unexpected reply from the lease client: {other:?}"),
+            Err(error) => format!("cannot report the result to the lease client: {error}"),
+        };
+        eprintln!("hotspare-fence: {text}");
     }
 }
 

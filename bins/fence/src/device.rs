@@ -26,10 +26,10 @@ pub enum Action {
 impl Action {
     pub fn as_str(self) -> &'static str {
         match self {
-            Action::On => "on",
-            Action::Off => "off",
-            Action::Status => "status",
-            Action::Metadata => "metadata",
+            Self::On => "on",
+            Self::Off => "off",
+            Self::Status => "status",
+            Self::Metadata => "metadata",
         }
     }
 }
@@ -64,98 +64,19 @@ pub struct FenceDevice<'a> {
 }
 
 impl FenceDevice<'_> {
-    /// Returns a name for messages, such as "fence_ipmilan" or "/usr/local/sbin/power 3".
-    pub fn name(&self) -> String {
-        match &self.fence.kind {
-            FenceKind::Agent(program) => program.clone(),
-            FenceKind::Run(words) => words.join(" "),
-            FenceKind::Pill => "pill".into(),
-        }
-    }
-
-    /// Returns the kind of proof that this method provides.
-    pub fn proof(&self) -> FenceProofKind {
-        if self.fence.kind == FenceKind::Pill {
-            FenceProofKind::Reset
-        } else {
-            FenceProofKind::PowerOff
-        }
-    }
-
     fn pill_disk(&self) -> Option<&PillDisk> {
         self.pill_disk
             .as_ref()
             .filter(|_| self.fence.kind == FenceKind::Pill)
     }
 
-    /// Powers the node on or off.
-    ///
-    /// # Errors
-    /// Fails unless the device reports success. The variant indicates whether a later status query can be trusted.
-    pub fn set_power(&self, action: Action) -> Result<(), SwitchError> {
-        if let Some(pill_disk) = self.pill_disk() {
-            // A node that was reset boots by itself.
-            return if action == Action::Off {
-                pill_disk.write_pill().map_err(SwitchError::Failed)
-            } else {
-                Ok(())
-            };
-        }
-        if self.fence.is_fabric_fencing() {
-            return Err(SwitchError::NoProof(format!(
-                "{}: {}",
-                self.name(),
-                metadata::FABRIC_AGENT_ERROR
-            )));
-        }
-        // Query the metadata concurrently, so that it does not delay fencing.
-        let agent = matches!(self.fence.kind, FenceKind::Agent(_)) && action == Action::Off;
-        let metadata = agent.then(|| self.start(Action::Metadata).ok()).flatten();
-        let output = self.run(action).map_err(SwitchError::Failed);
-        let metadata = metadata.and_then(|running| running.wait(METADATA_TIMEOUT).ok());
-        if metadata.is_some_and(|output| metadata::is_fabric_agent(&output.out)) {
-            return Err(SwitchError::NoProof(format!(
-                "{}: {}",
-                self.name(),
-                metadata::FABRIC_AGENT_ERROR
-            )));
-        }
-        let output = output?;
-        match output.code {
-            Some(0) => Ok(()),
-            Some(STATUS_OFF) => Err(SwitchError::NoProof(self.describe_failure(action, &output))),
-            _ => Err(SwitchError::Failed(self.describe_failure(action, &output))),
-        }
+    /// Returns the node, the level and the name, as the commands list them.
+    pub fn label(&self) -> String {
+        format!("{}  level {}  {}", self.node, self.fence.level, self.name())
     }
 
-    /// Queries the power state.
-    ///
-    /// # Errors
-    /// Fails if the device gives no clear answer.
-    pub fn power(&self) -> Result<PowerState, String> {
-        if let Some(pill_disk) = self.pill_disk() {
-            return pill_disk.power();
-        }
-        if self.fence.is_fabric_fencing() {
-            return Err(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR));
-        }
-        let output = self.run(Action::Status)?;
-        match (output.code, reports_off(&output.out)) {
-            (Some(0), false) => Ok(PowerState::On),
-            (Some(STATUS_OFF), true) => Ok(PowerState::Off),
-            (Some(STATUS_OFF), false) => {
-                let help = "to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error";
-                Err(format!(
-                    "{} ({help})",
-                    self.describe_failure(Action::Status, &output)
-                ))
-            }
-            (Some(0), true) => Err(format!(
-                "{} (but status 0 means that the power is on)",
-                self.describe_failure(Action::Status, &output)
-            )),
-            _ => Err(self.describe_failure(Action::Status, &output)),
-        }
+    fn fabric_error(&self) -> String {
+        format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)
     }
 
     fn describe_failure(&self, action: Action, output: &AgentOutput) -> String {
@@ -205,9 +126,6 @@ impl FenceDevice<'_> {
     }
 
     /// Runs the agent and captures its output.
-    ///
-    /// # Errors
-    /// Fails if the agent cannot be started or times out.
     pub fn run(&self, action: Action) -> Result<AgentOutput, String> {
         self.start(action)?.wait(self.fence.timeout)
     }
@@ -223,19 +141,17 @@ impl FenceDevice<'_> {
         let mut child = command
             .spawn()
             .map_err(|error| format!("cannot run {name}: {error}"))?;
+
         let mut stdin = child.stdin.take().expect("stdin is piped");
-        let (out, err) = (
-            child.stdout.take().expect("stdout is piped"),
-            child.stderr.take().expect("stderr is piped"),
-        );
+
         // Use threads, so that an agent that ignores its input, floods its output or leaves children behind cannot
         // block fencing.
         std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
         Ok(RunningAgent {
             what: format!("{name} {}", action.as_str()),
+            out: capture(child.stdout.take().expect("piped")),
+            err: capture(child.stderr.take().expect("piped")),
             child,
-            out: capture(out),
-            err: capture(err),
         })
     }
 
@@ -245,13 +161,12 @@ impl FenceDevice<'_> {
             FenceKind::Agent(program) => {
                 let mut input = format!("action={}\n", action.as_str());
                 if action != Action::Metadata {
-                    input.push_str(&format!("nodename={}\n", self.node));
-                    self.fence
-                        .options
-                        .iter()
-                        .for_each(|(key, value)| input.push_str(&format!("{key}={value}\n")));
+                    input += &format!("nodename={}\n", self.node);
+                    for (key, value) in &self.fence.options {
+                        input += &format!("{key}={value}\n");
+                    }
                     for (key, credential) in &self.fence.secrets {
-                        input.push_str(&format!("{key}={}\n", secret(credential)?));
+                        input += &format!("{key}={}\n", secret(credential)?);
                     }
                 }
                 Ok((Command::new(program), input))
@@ -278,20 +193,79 @@ impl PowerSwitch for FenceDevice<'_> {
         self.fence.timeout
     }
 
+    /// Returns a name for messages, such as "fence_ipmilan" or "/usr/local/sbin/power 3".
     fn name(&self) -> String {
-        FenceDevice::name(self)
+        match &self.fence.kind {
+            FenceKind::Agent(program) => program.clone(),
+            FenceKind::Run(words) => words.join(" "),
+            FenceKind::Pill => "pill".into(),
+        }
     }
 
-    fn switch(&self, on: bool) -> Result<(), SwitchError> {
-        self.set_power(if on { Action::On } else { Action::Off })
-    }
-
-    fn power(&self) -> Result<PowerState, String> {
-        FenceDevice::power(self)
-    }
-
+    /// Returns the kind of proof that this method provides.
     fn proof(&self) -> FenceProofKind {
-        FenceDevice::proof(self)
+        if self.fence.kind == FenceKind::Pill {
+            FenceProofKind::Reset
+        } else {
+            FenceProofKind::PowerOff
+        }
+    }
+
+    /// Powers the node on or off.
+    ///
+    /// Fails unless the device reports success. The variant indicates whether a later status query can be trusted.
+    fn switch(&self, on: bool) -> Result<(), SwitchError> {
+        let action = if on { Action::On } else { Action::Off };
+        if let Some(pill_disk) = self.pill_disk() {
+            // A node that was reset boots by itself.
+            return if on {
+                Ok(())
+            } else {
+                pill_disk
+                    .write_pill()
+                    .map_err(|failure| SwitchError::Failed(failure.into()))
+            };
+        }
+        if self.fence.is_fabric_fencing() {
+            return Err(SwitchError::NoProof(self.fabric_error()));
+        }
+
+        // Query the metadata concurrently, so that it does not delay fencing.
+        let agent = matches!(self.fence.kind, FenceKind::Agent(_)) && !on;
+        let metadata = agent.then(|| self.start(Action::Metadata).ok()).flatten();
+        let output = self.run(action).map_err(SwitchError::Failed);
+        let metadata = metadata.and_then(|running| running.wait(METADATA_TIMEOUT).ok());
+        if metadata.is_some_and(|output| metadata::is_fabric_agent(&output.out)) {
+            return Err(SwitchError::NoProof(self.fabric_error()));
+        }
+
+        let output = output?;
+        match output.code {
+            Some(0) => Ok(()),
+            Some(STATUS_OFF) => Err(SwitchError::NoProof(self.describe_failure(action, &output))),
+            _ => Err(SwitchError::Failed(self.describe_failure(action, &output))),
+        }
+    }
+
+    /// Queries the power state.
+    fn power(&self) -> Result<PowerState, String> {
+        if let Some(pill_disk) = self.pill_disk() {
+            return Ok(pill_disk.power()?);
+        }
+        if self.fence.is_fabric_fencing() {
+            return Err(self.fabric_error());
+        }
+        let output = self.run(Action::Status)?;
+        let hint = match (output.code, reports_off(&output.out)) {
+            (Some(0), false) => return Ok(PowerState::On),
+            (Some(STATUS_OFF), true) => return Ok(PowerState::Off),
+            (Some(STATUS_OFF), false) => {
+                " (to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error)"
+            }
+            (Some(0), true) => " (but status 0 means that the power is on)",
+            _ => "",
+        };
+        Err(self.describe_failure(Action::Status, &output) + hint)
     }
 }
 
@@ -361,7 +335,6 @@ fn capture(pipe: impl Read + Send + 'static) -> Receiver<String> {
 
 /// Reads a systemd credential from the unit's credentials directory or from the credential store.
 ///
-/// # Errors
 /// Fails if the credential is missing or is not a single line.
 pub fn secret(name: &str) -> Result<String, String> {
     let given = std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from);
@@ -386,6 +359,7 @@ pub fn secret(name: &str) -> Result<String, String> {
             places.join(", ")
         ));
     };
+
     let line = text.trim_end_matches('\n');
     if line.is_empty() || line.chars().any(char::is_control) {
         return Err(format!(
@@ -394,17 +368,6 @@ pub fn secret(name: &str) -> Result<String, String> {
         ));
     }
     Ok(line.to_owned())
-}
-
-/// Resolves `program` through `PATH`.
-pub fn find(program: &str) -> Option<PathBuf> {
-    let path = Path::new(program);
-    if path.is_absolute() {
-        return path.is_file().then(|| path.to_owned());
-    }
-    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-        .map(|directory| directory.join(program))
-        .find(|place| place.is_file())
 }
 
 #[cfg(test)]

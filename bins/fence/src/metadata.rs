@@ -39,6 +39,7 @@ pub fn check_options(xml: &str, fence: &Fence) -> Vec<String> {
     if is_fabric_agent(xml) {
         return vec![FABRIC_AGENT_ERROR.to_owned()];
     }
+
     let given: Vec<&str> = fence
         .options
         .keys()
@@ -48,23 +49,12 @@ pub fn check_options(xml: &str, fence: &Fence) -> Vec<String> {
     let is = |parameter: &Parameter, name: &str| {
         parameter.name == name || parameter.obsoletes.as_deref() == Some(name)
     };
+
     let unknown = given
         .iter()
         .filter(|name| !parameters.iter().any(|parameter| is(parameter, name)))
-        .map(|name| {
-            let known: Vec<&str> = parameters
-                .iter()
-                .map(|parameter| parameter.name.as_str())
-                .collect();
-            let near = known.iter().max_by(|a, b| {
-                let near = |known: &str| strsim::jaro_winkler(known, name);
-                near(a).total_cmp(&near(b))
-            });
-            let near = near
-                .map(|near| format!("; did you mean `{near}`?"))
-                .unwrap_or_default();
-            format!("unknown option `{name}`{near}")
-        });
+        .map(|name| describe_unknown(name, &parameters));
+
     let missing = parameters
         .iter()
         .filter(|parameter| {
@@ -73,6 +63,15 @@ pub fn check_options(xml: &str, fence: &Fence) -> Vec<String> {
         .filter(|parameter| !given.iter().any(|name| is(parameter, name)))
         .map(|parameter| format!("missing required option `{}`", parameter.name));
     unknown.chain(missing).collect()
+}
+
+fn describe_unknown(name: &str, parameters: &[Parameter]) -> String {
+    let similarity = |known: &Parameter| strsim::jaro_winkler(&known.name, name);
+    let nearest = parameters
+        .iter()
+        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    let hint = nearest.map(|known| format!("; did you mean `{}`?", known.name));
+    format!("unknown option `{name}`{}", hint.unwrap_or_default())
 }
 
 /// Parameters that hotspare-fence supplies itself.

@@ -2,8 +2,8 @@
 //! for a node that is merely partitioned, so it proves nothing.
 
 use hotspare_config::{Fence, Node};
-use hotspare_host::atomic_file;
-use std::io::{self, ErrorKind};
+use hotspare_host::{atomic_file, files};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Returns the marker of a device. It depends on what the device addresses, so a corrected `fence` line has none.
@@ -20,13 +20,7 @@ pub fn record(directory: &Path, node: &str, fence: &Fence, is_miswired: bool) ->
         return atomic_file::create_directory(directory)
             .and_then(|()| atomic_file::write(&path, b"", 0o644));
     }
-    std::fs::remove_file(path).or_else(|error| {
-        if error.kind() == ErrorKind::NotFound {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    files::remove(path)
 }
 
 pub fn is_marked(directory: &Path, node: &str, fence: &Fence) -> bool {

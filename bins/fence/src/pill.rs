@@ -6,6 +6,7 @@ use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
+use hotspare_host::prelude::*;
 use hotspare_wire::disk::{
     DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill,
 };
@@ -32,53 +33,53 @@ pub struct PillDisk {
 
 impl PillDisk {
     /// Returns `None` if the cluster has no heartbeat disk.
-    pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<PillDisk> {
-        let (path, interval) = (config.disk.clone()?, config.heartbeat.interval);
-        Some(PillDisk {
-            path,
+    pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<Self> {
+        Some(Self {
+            path: config.disk.clone()?,
             cluster: config.disk_id(),
             me,
             node: node.id,
-            interval,
+            interval: config.heartbeat.interval,
             target_boot: Cell::new(None),
             stopped_at: Cell::new(None),
         })
     }
 
     /// Opens the disk and returns it with the target's heartbeat block.
-    fn open(&self) -> Result<(SharedDisk, u64), String> {
-        let failed = |why: String| format!("{}: {why}", self.path.display());
-        let disk = SharedDisk::open(&self.path).map_err(|error| failed(error.to_string()))?;
-        let first = disk.read(0).map_err(|error| failed(error.to_string()))?;
-        let help = "hotspare-heartbeat format";
-        let places = decode_slot_table(self.cluster, &first)
-            .map_err(|why| failed(format!("{why} (run: {help})")))?;
-        let place = places.iter().position(|node| *node == self.node);
-        Ok((
-            disk,
-            beat_block(place.ok_or_else(|| {
-                failed(format!(
-                    "the node has no slot on the heartbeat disk (run: {help} --again)"
-                ))
-            })?),
-        ))
+    fn open(&self) -> Result<(SharedDisk, u64)> {
+        let shown = self.path.display();
+        let disk = SharedDisk::open(&self.path).context(Exit::No, &shown)?;
+        let first = disk.read(0).context(Exit::No, &shown)?;
+
+        let fix = "run: hotspare-heartbeat format";
+        let slots = decode_slot_table(self.cluster, &first)
+            .map_err(|why| failure!(No, "{shown}: {why} ({fix})"))?;
+        match slots.iter().position(|node| *node == self.node) {
+            Some(slot) => Ok((disk, beat_block(slot))),
+            None => fail!(
+                No,
+                "{shown}: the node has no slot on the heartbeat disk ({fix} --again)"
+            ),
+        }
     }
 
-    fn beat(&self) -> Result<DiskHeartbeat, String> {
+    fn beat(&self) -> Result<DiskHeartbeat> {
         let (disk, block) = self.open()?;
-        let bytes = disk
-            .read(block)
-            .map_err(|error| format!("{}: {error}", self.path.display()))?;
-        decode_disk_beat(self.cluster, &bytes)
-            .map_err(|why| format!("no heartbeat of the node on {}: {why}", self.path.display()))
+        let bytes = disk.read(block).context(Exit::No, self.path.display())?;
+        decode_disk_beat(self.cluster, &bytes).map_err(|why| {
+            failure!(
+                No,
+                "no heartbeat of the node on {}: {why}",
+                self.path.display()
+            )
+        })
     }
 
     /// Writes the pill, addressed to the target's current boot. With a stale boot ID, a different ID later would prove
     /// nothing (F1).
     ///
-    /// # Errors
     /// Fails if the target is not writing heartbeats, or on an I/O error.
-    pub fn write_pill(&self) -> Result<(), String> {
+    pub fn write_pill(&self) -> Result {
         let boot = self.current_boot()?;
         let (disk, block) = self.open()?;
         let pill = encode_pill(
@@ -90,25 +91,27 @@ impl PillDisk {
             },
         );
         disk.write(block + 1, &pill)
-            .map_err(|error| format!("{}: {error}", self.path.display()))?;
+            .context(Exit::No, self.path.display())?;
         self.target_boot.set(Some(boot));
         self.stopped_at.set(None);
         Ok(())
     }
 
     /// Returns the target's boot ID after verifying that its heartbeat advances.
-    fn current_boot(&self) -> Result<u64, String> {
+    fn current_boot(&self) -> Result<u64> {
         let first = self.beat()?;
         std::thread::sleep(self.interval * MISSED_HEARTBEATS); // A shared disk has no change notification.
         let next = self.beat()?;
-        let moves = next.boot == first.boot && next.sequence != first.sequence;
-        moves
-            .then_some(next.boot)
-            .ok_or_else(|| "the node is not writing heartbeats to the disk".into())
+        ensure!(
+            next.boot == first.boot && next.sequence != first.sequence,
+            No,
+            "the node is not writing heartbeats to the disk"
+        );
+        Ok(next.boot)
     }
 
     /// Watches the target's slot briefly, and returns its last heartbeat if no machine writes to it.
-    fn await_silence(&self) -> Result<Option<DiskHeartbeat>, String> {
+    fn await_silence(&self) -> Result<Option<DiskHeartbeat>> {
         let silence = self.interval * MISSED_HEARTBEATS;
         let end = Instant::now() + silence;
         let mut last = self.beat()?;
@@ -130,10 +133,9 @@ impl PillDisk {
     /// Returns `Off` once the target has rebooted after the pill. Before a pill is written, returns `On` if its
     /// heartbeat advances.
     ///
-    /// # Errors
     /// Fails if the target has no current heartbeat, or if the boot ID changes without an interruption. A booted copy
     /// of the node writes to the same slot, and may have taken the pill in its place.
-    pub fn power(&self) -> Result<PowerState, String> {
+    pub fn power(&self) -> Result<PowerState> {
         let Some(boot) = self.target_boot.get() else {
             return self.current_boot().map(|_| PowerState::On);
         };
@@ -155,7 +157,10 @@ impl PillDisk {
         } else if self.stopped_at.get().is_some() {
             Ok(PowerState::Off)
         } else {
-            Err("the disk heartbeats have another boot ID but never stopped; a copy of the node may be running".into())
+            Err(failure!(
+                No,
+                "the disk heartbeats have another boot ID but never stopped; a copy of the node may be running"
+            ))
         }
     }
 }
@@ -248,14 +253,22 @@ mod tests {
     fn only_a_new_boot_id_proves_the_reset() {
         let (file, mut pill_disk) = blank_disk(Duration::from_millis(20));
         assert!(
-            pill_disk.write_pill().unwrap_err().contains("format"),
+            pill_disk
+                .write_pill()
+                .unwrap_err()
+                .to_string()
+                .contains("format"),
             "the disk is not formatted"
         );
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)]))
             .unwrap();
         assert!(
-            pill_disk.write_pill().unwrap_err().contains("no heartbeat"),
+            pill_disk
+                .write_pill()
+                .unwrap_err()
+                .to_string()
+                .contains("no heartbeat"),
             "the boot ID is unknown"
         );
         let write_beat = |beat: &DiskHeartbeat| {

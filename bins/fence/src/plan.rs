@@ -21,7 +21,6 @@ pub fn levels<S: PowerSwitch>(devices: &[S]) -> Vec<u8> {
 
 /// Powers a node off, and returns the first level that succeeded with its proof.
 ///
-/// # Errors
 /// Returns the errors of all levels if none succeeds.
 pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<String>> {
     let mut errors = Vec::new();
@@ -30,6 +29,7 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<St
             .iter()
             .filter(|device| device.level() == level)
             .collect();
+
         // Switch all devices before querying any, so that redundant supplies are verified to be off at the same time.
         let refused: Vec<Option<SwitchError>> = of_level
             .iter()
@@ -54,6 +54,7 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<St
                     .expect("a level has devices"),
             ));
         }
+
         errors.extend(
             refused
                 .into_iter()
@@ -68,7 +69,6 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<St
 
 /// Powers a node on through all devices, because any of them may have powered it off.
 ///
-/// # Errors
 /// Returns the errors of the devices that failed.
 pub fn on<S: PowerSwitch>(devices: &[S]) -> Result<(), Vec<String>> {
     let refused: Vec<Option<String>> = devices

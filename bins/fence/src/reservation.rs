@@ -9,6 +9,7 @@ pub mod disk;
 pub mod paths;
 
 use hotspare_core::id::fnv1a;
+use hotspare_host::prelude::*;
 use std::collections::BTreeSet;
 
 /// A key that is never registered.
@@ -27,14 +28,14 @@ pub enum ReservationStatus {
     Conflict,
 }
 
-/// The reservation commands of a disk. Each returns an error message if the disk cannot execute it.
+/// The reservation commands of a disk. Each fails if the disk cannot execute it.
 pub trait Reservations {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String>;
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String>;
+    fn register(&mut self, key: u64) -> Result<ReservationStatus>;
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus>;
     /// Removes the key `other` and any reservation that it holds, and aborts its pending commands.
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String>;
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus>;
     /// Whether this initiator is registered with `key`. Changes nothing.
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String>;
+    fn is_registered_with(&mut self, key: u64) -> Result<bool>;
     /// Returns the registered keys, or nothing before Linux 7.0.
     fn keys(&mut self) -> Vec<u64>;
 }
@@ -50,45 +51,37 @@ pub struct ClaimResult<'a> {
 
 /// Verifies that the disk can tell this node from the others. Cloned machines share an iSCSI initiator name or NVMe
 /// host ID, and preempting one would then leave the other with write access.
-///
-/// # Errors
-/// Fails if this initiator is registered with another node's key, or if the query fails.
-pub fn check_unique_initiator(
-    disk: &mut impl Reservations,
-    others: &[(&str, u64)],
-) -> Result<(), String> {
+pub fn check_unique_initiator(disk: &mut impl Reservations, others: &[(&str, u64)]) -> Result {
     for (name, key) in others {
-        if disk.is_registered_with(*key)? {
-            return Err(format!(
-                "this initiator is registered with the key of {name}\n\
-                 Give each node its own initiator name (/etc/iscsi/initiatorname.iscsi) or NVMe host ID (/etc/nvme/hostid, \
+        ensure!(
+            !disk.is_registered_with(*key)?,
+            No,
+            "this initiator is registered with the key of {name}",
+            help = "Give each node its own initiator name (/etc/iscsi/initiatorname.iscsi) or NVMe host ID (/etc/nvme/hostid, \
                  hostnqn). If this node was renamed from {name}, unregister the old key with \
                  sg_persist --out --register-ignore --param-sark=0 (NVMe: nvme resv-register --iekey --rrega=1)."
-            ));
-        }
+        );
     }
     Ok(())
 }
 
 /// Preempts the keys of all other `nodes` and reserves the disk with `own`.
-///
-/// # Errors
-/// Returns the reason if exclusive access could not be established.
 pub fn claim<'a>(
     disk: &mut impl Reservations,
     own: u64,
     nodes: &[(&'a str, u64)],
-) -> Result<ClaimResult<'a>, String> {
-    let others: Vec<(&str, u64)> = nodes
-        .iter()
-        .copied()
-        .filter(|(_, other)| *other != own)
-        .collect();
+) -> Result<ClaimResult<'a>> {
+    let mut others = nodes.to_vec();
+    others.retain(|(_, other)| *other != own);
     check_unique_initiator(disk, &others)?;
+
     // Register first. Otherwise, a conflict on preempt would not prove that the other key is absent.
-    if disk.register(own)? != ReservationStatus::Done {
-        return Err("the disk refused to register this node's key".into());
-    }
+    ensure!(
+        disk.register(own)? == ReservationStatus::Done,
+        No,
+        "the disk refused to register this node's key"
+    );
+
     let mut preempted = Vec::new();
     for (name, other) in others {
         if disk.preempt(own, other)? == ReservationStatus::Done {
@@ -96,11 +89,13 @@ pub fn claim<'a>(
         }
         // Verify the result: a second preempt only succeeds if the key is still registered.
         if disk.preempt(own, other)? == ReservationStatus::Done {
-            return Err(format!(
+            fail!(
+                No,
                 "the key of {name} reappeared; another node may be reserving the disk at the same time"
-            ));
+            );
         }
     }
+
     let mut reserved = disk.reserve(own)?;
     if reserved == ReservationStatus::Conflict {
         // This node may hold the reservation through a path or adapter that no longer exists. Preempting its own key
@@ -109,46 +104,46 @@ pub fn claim<'a>(
         disk.register(own)?;
         reserved = disk.reserve(own)?;
     }
-    match reserved {
-        ReservationStatus::Done => {
-            let foreign_keys: BTreeSet<u64> = disk.keys().into_iter().filter(|key| *key != own).collect();
-            Ok(ClaimResult { preempted, foreign_keys })
-        }
-        ReservationStatus::Conflict => Err("the disk is reserved by an initiator outside this cluster\n\
-                 Show its key with `sg_persist -r` (NVMe: `nvme resv-report`), and clear the reservation with \
+    ensure!(
+        reserved == ReservationStatus::Done,
+        No,
+        "the disk is reserved by an initiator outside this cluster",
+        help = "Show its key with `sg_persist -r` (NVMe: `nvme resv-report`), and clear the reservation with \
                  `sg_persist --out --clear` (NVMe: `nvme resv-release --rrela=1`)."
-            .into()),
-    }
+    );
+
+    let foreign_keys = disk.keys().into_iter().filter(|key| *key != own).collect();
+    Ok(ClaimResult {
+        preempted,
+        foreign_keys,
+    })
 }
 
 /// Checks the lease before each modifying command. If this process stalls past the lease, it must not preempt the new
 /// primary.
-pub struct LeaseGuarded<D, H>(pub D, pub H);
+pub struct LeaseGuarded<'a, D, H>(pub &'a mut D, pub H);
 
-impl<D: Reservations, H: FnMut() -> bool> LeaseGuarded<D, H> {
-    fn disk(&mut self) -> Result<&mut D, String> {
-        if (self.1)() {
-            Ok(&mut self.0)
-        } else {
-            Err("the lease was lost; reservation aborted".into())
-        }
+impl<D: Reservations, H: FnMut() -> bool> LeaseGuarded<'_, D, H> {
+    fn disk(&mut self) -> Result<&mut D> {
+        ensure!((self.1)(), No, "the lease was lost; reservation aborted");
+        Ok(self.0)
     }
 }
 
-impl<D: Reservations, H: FnMut() -> bool> Reservations for LeaseGuarded<D, H> {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
+impl<D: Reservations, H: FnMut() -> bool> Reservations for LeaseGuarded<'_, D, H> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus> {
         self.disk()?.register(key)
     }
 
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus> {
         self.disk()?.reserve(key)
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus> {
         self.disk()?.preempt(key, other)
     }
 
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+    fn is_registered_with(&mut self, key: u64) -> Result<bool> {
         self.0.is_registered_with(key) // Read-only.
     }
 

@@ -21,7 +21,7 @@ pub enum SwitchError {
 
 impl SwitchError {
     pub fn into_message(self) -> String {
-        let (SwitchError::Failed(why) | SwitchError::NoProof(why)) = self;
+        let (Self::Failed(why) | Self::NoProof(why)) = self;
         why
     }
 }
@@ -31,11 +31,7 @@ pub trait PowerSwitch {
     fn level(&self) -> u8;
     fn timeout(&self) -> Duration;
     fn name(&self) -> String;
-    /// # Errors
-    /// Fails unless the device reports success.
     fn switch(&self, on: bool) -> Result<(), SwitchError>;
-    /// # Errors
-    /// Fails if the device gives no clear answer.
     fn power(&self) -> Result<PowerState, String>;
     /// Returns the kind of proof that the device provides.
     fn proof(&self) -> FenceProofKind;

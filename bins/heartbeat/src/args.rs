@@ -10,7 +10,7 @@ pub struct Args {
     #[command(subcommand)]
     pub command: Option<Command>,
     /// Path of the configuration file.
-    #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH)]
     pub config: PathBuf,
     /// Name of this node in the configuration [default: the host name].
     #[arg(long, value_name = "NAME")]

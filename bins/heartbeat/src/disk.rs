@@ -7,7 +7,7 @@
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
 use hotspare_wire::disk::{
     BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat,
     decode_pill, decode_slot_table, encode_disk_beat, encode_slot_table,
@@ -42,25 +42,35 @@ pub struct DiskRound {
 
 impl HeartbeatDisk {
     /// Takes the disk that systemd opened for this daemon (`OpenFile=`).
-    ///
-    /// # Errors
-    /// Fails if the disk is missing or has no slot for this node.
-    pub fn from_systemd(config: &Config, me: NodeId) -> Result<HeartbeatDisk, String> {
+    pub fn from_systemd(config: &Config, me: NodeId) -> Result<Self> {
         let shown = config.disk.as_deref().unwrap_or(Path::new("?")).display();
-        let disk = SharedDisk::passed("disk");
-        let disk = disk.ok_or_else(|| {
-            format!("cannot open {shown}; it will be used when it appears\nTo retry now: systemctl restart hotspare-heartbeat")
+        let disk = SharedDisk::passed("disk").ok_or_else(|| {
+            failure!(
+                No,
+                "cannot open {shown}; it will be used when it appears",
+                help = "To retry now: systemctl restart hotspare-heartbeat"
+            )
         })?;
+
         let cluster = config.disk_id();
-        let first = disk.read(0).map_err(|error| format!("{shown}: {error}"))?;
-        let help = "hotspare-heartbeat format";
-        let slots = decode_slot_table(cluster, &first)
-            .map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
+        let first = disk.read(0).context(Exit::IoErr, &shown)?;
+
+        let slots = decode_slot_table(cluster, &first).map_err(|why| {
+            failure!(
+                No,
+                "{shown}: {why}",
+                help = "Initialise it with: hotspare-heartbeat format"
+            )
+        })?;
         let mine = slots.iter().position(|node| *node == me);
         let me = mine.ok_or_else(|| {
-            format!("{shown} has no slot for this node\nReinitialise it with: {help} --again")
+            failure!(
+                No,
+                "{shown} has no slot for this node",
+                help = "Reinitialise it with: hotspare-heartbeat format --again"
+            )
         })?;
-        Ok(HeartbeatDisk {
+        Ok(Self {
             disk,
             cluster,
             slots,
@@ -114,16 +124,16 @@ impl HeartbeatDisk {
 
 /// Implements `hotspare-heartbeat format`.
 ///
-/// # Errors
 /// Fails if the disk is missing, or contains data and `again` is not set.
-pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
+pub fn format(config: &Config, again: bool) -> Result<Exit> {
     let Some(path) = &config.disk else {
-        let help = "heartbeat { disk \"/dev/disk/by-id/...\"; }";
-        return Err(Failure::new(
-            Exit::Config,
-            format!("no heartbeat disk is configured\nAdd this to the configuration: {help}"),
-        ));
+        fail!(
+            Config,
+            "no heartbeat disk is configured",
+            help = "Add this to the configuration: heartbeat {{ disk \"/dev/disk/by-id/...\"; }}"
+        );
     };
+
     let shown = path.display();
     let failed = |what: &str| Exit::IoErr.context(format!("cannot {what} {shown}"));
     // O_EXCL fails if the device is in use on this machine, for example by a mount.
@@ -134,12 +144,12 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
         .map_err(failed("get exclusive access to"))?;
     let disk = SharedDisk::open(path).map_err(failed("open"))?;
     let first = disk.read(0).map_err(failed("read"))?;
+
     let refused = |what: String| {
-        Failure::new(
-            Exit::No,
-            format!(
-                "cannot format {shown}: {what}; nothing was written\nUse --again to overwrite it."
-            ),
+        failure!(
+            No,
+            "cannot format {shown}: {what}; nothing was written",
+            help = "Use --again to overwrite it."
         )
     };
     if !again {
@@ -168,6 +178,7 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
             }
         }
     }
+
     let nodes: Vec<NodeId> = config.nodes.iter().map(|node| node.id).collect();
     assert!(
         nodes.len() <= SLOTS_MAX,
@@ -178,6 +189,7 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
     }
     disk.write(0, &encode_slot_table(config.disk_id(), &nodes))
         .map_err(failed("write"))?;
+
     say!(
         "Formatted {shown} with {} slots. Run on each node: systemctl restart hotspare-heartbeat",
         nodes.len()
@@ -199,7 +211,7 @@ mod tests {
         config.disk = Some(file.path().into());
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(16, &[1; BLOCK]).unwrap(); // where btrfs has its superblock
-        let message = format(&config, false).unwrap_err().message;
+        let message = format(&config, false).unwrap_err().to_string();
         assert!(message.contains("at byte offset 65536"), "{message}");
         assert_eq!(disk.read(16).unwrap(), [1; BLOCK]);
         format(&config, true).unwrap();
@@ -210,7 +222,7 @@ mod tests {
                 .len(),
             3
         );
-        let message = format(&config, false).unwrap_err().message;
+        let message = format(&config, false).unwrap_err().to_string();
         assert!(
             message.contains("already has slots for 3 nodes"),
             "{message}"

@@ -8,6 +8,7 @@
 extern crate hotspare_daemon;
 
 mod args;
+mod control;
 mod disk;
 mod peers;
 mod pill;
@@ -20,18 +21,13 @@ use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
-use hotspare_daemon::{
-    Exit, Failure, clock, identity, journal, notify, resolver, run, say, try_print,
-};
-use hotspare_local::listener::{ControlConnection, ControlListener};
-use hotspare_local::status::links::LinkStatus;
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
+use hotspare_daemon::{clock, identity, journal, notify, resolver, run};
+use hotspare_host::prelude::*;
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
 use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
 use peers::{LOSS_REPORT, Peers, SETTINGS_REPORT};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
@@ -41,17 +37,15 @@ use tokio::sync::mpsc::{Receiver, channel};
 
 /// Number of events buffered for a slow listener. Beyond that, the listener receives a count of missed events.
 const BACKLOG: usize = 256;
-const LISTENERS_MAX: usize = 32;
-/// How long `listen --once` waits for the daemon.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `hotspare-heartbeat`.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Some(Command::Listen { json, once }) = args.command {
-            return listen(json, once);
+            return control::listen(json, once);
         }
+
         let load = if args.check {
             hotspare_config::load
         } else {
@@ -61,6 +55,7 @@ pub fn main() -> ExitCode {
         if let Some(Command::Format { again }) = args.command {
             return disk::format(&config, again);
         }
+
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
         let key = identity::load_key(&config, &me)?;
         if args.check {
@@ -72,6 +67,7 @@ pub fn main() -> ExitCode {
             );
             return Ok(Exit::Done);
         }
+
         journal::init();
         let endpoint = identity::endpoint(
             &config,
@@ -83,36 +79,40 @@ pub fn main() -> ExitCode {
             .enable_all()
             .build();
         runtime
-            .map_err(Exit::OsErr.context("cannot start the async runtime"))?
+            .context(Exit::OsErr, "cannot start the async runtime")?
             .block_on(serve(&config, &me, endpoint))
     })
 }
 
-async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exit, Failure> {
+async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exit> {
     let port = Port::Heartbeat.number(config);
-    let socket = UdpSockets::bind(port, config);
-    let mut socket =
-        socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
+    let mut socket = UdpSockets::bind(port, config).context(
+        Exit::Unavailable,
+        format!("cannot listen on UDP port {port}"),
+    )?;
+
     let mut routes = Routes::new(config, me, Port::Heartbeat);
     let mut disk_link = DiskLink::open(config, me);
     let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
     let (events, _) = broadcast::channel::<String>(BACKLOG);
-    let mut requests = accept();
-    let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot ID"))?;
+    let mut requests = control::accept();
+    let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot ID")?;
     let (bus, updates) = channel(16);
     tokio::spawn(publish(peers.bus_objects(), updates));
+
     let mut terminate =
-        signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
+        signal(SignalKind::terminate()).context(Exit::OsErr, "cannot handle signals")?;
+    let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
     let mut next_beat = clock::now();
     notify::ready("listening");
+
     loop {
         let mut buffer = [0; 2048];
         let mut changed = Vec::new();
         tokio::select! {
             biased;
             received = socket.receive(&mut buffer) => {
-                let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
+                let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
                 let now = clock::now();
                 let classify = |node| routes.classify(node, source);
                 let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
@@ -128,7 +128,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 }
             }
             expired = alarm.until(next_beat.boot) => {
-                expired.map_err(Exit::OsErr.context("the timer failed"))?;
+                expired.context(Exit::OsErr, "the timer failed")?;
                 let now = clock::now();
                 next_beat = now.plus(peers.interval());
                 changed = peers.tick(now);
@@ -152,9 +152,10 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                     pill::trigger_reset(config, pill);
                 }
             }
-            Some((once, connection)) = requests.recv() => stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
+            Some((once, connection)) = requests.recv() => control::stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
             _ = terminate.recv() => return Ok(Exit::Done),
         }
+
         if !changed.is_empty() {
             for event in changed {
                 let _ = events.send(json!(event).to_string()); // Fails only if there are no listeners.
@@ -176,7 +177,7 @@ struct DiskLink {
 }
 
 impl DiskLink {
-    fn open(config: &Config, me: &Node) -> DiskLink {
+    fn open(config: &Config, me: &Node) -> Self {
         let disk = config
             .disk
             .as_ref()
@@ -185,7 +186,7 @@ impl DiskLink {
             disk.inspect_err(|why| tracing::warn!("disk heartbeats are disabled: {why}"))
                 .ok()
         });
-        DiskLink {
+        Self {
             thread: disk.map(disk::HeartbeatDisk::serve),
             late: config.heartbeat.late,
             since: None,
@@ -233,81 +234,6 @@ impl DiskLink {
     }
 }
 
-/// Accepts control connections and yields those with a valid request. The flag is true for a one-off status request.
-fn accept() -> Receiver<(bool, ControlConnection)> {
-    let (sender, receiver) = channel(LISTENERS_MAX);
-    let path = Path::new(HEARTBEAT);
-    let mut control_listener = match ControlListener::open(path, 0o666) {
-        Ok(control_listener) => control_listener,
-        Err(error) => {
-            tracing::warn!("cannot open the control socket {}: {error}", path.display());
-            return receiver;
-        }
-    };
-    tokio::spawn(async move {
-        loop {
-            let (mut connection, sender) = (control_listener.accept().await, sender.clone());
-            tokio::spawn(async move {
-                let once = match connection.first_line().await {
-                    Ok(None) => return,
-                    Ok(Some(line)) => match serde_json::from_slice(&line) {
-                        Ok(ControlRequest::Status) => Ok(true),
-                        Ok(ControlRequest::Listen) => Ok(false),
-                        Ok(_) => {
-                            Err("hotspare-heartbeat supports only the \"status\" and \"listen\" requests".to_owned())
-                        }
-                        Err(error) => Err(format!("not a request: {error}")),
-                    },
-                    Err(error) => Err(error.to_string()),
-                };
-                match once {
-                    Ok(once) => drop(sender.send((once, connection)).await),
-                    Err(reason) => {
-                        let reply = serde_json::to_string(&ControlReply::Error {
-                            reason,
-                            denied: false,
-                        })
-                        .expect("plain data");
-                        let _ = connection.answer(format!("{reply}\n").as_bytes()).await;
-                    }
-                }
-            });
-        }
-    });
-    receiver
-}
-
-fn stream_events(
-    mut connection: ControlConnection,
-    once: bool,
-    state: Vec<LinkStatus>,
-    mut events: broadcast::Receiver<String>,
-) {
-    tokio::spawn(async move {
-        let mut text: String = state
-            .iter()
-            .map(|line| format!("{}\n", json!(line)))
-            .collect();
-        loop {
-            // Writes have no timeout. A slow listener receives a count of the events it missed.
-            if connection.send(text.as_bytes()).await.is_err() || once {
-                return;
-            }
-            let event = tokio::select! {
-                event = events.recv() => event,
-                () = connection.left() => return,
-            };
-            text = match event {
-                Ok(event) => format!("{event}\n"),
-                Err(broadcast::error::RecvError::Lagged(missed)) => {
-                    format!("{{\"missed\":{missed}}}\n")
-                }
-                Err(broadcast::error::RecvError::Closed) => return,
-            };
-        }
-    });
-}
-
 /// The D-Bus object of each peer, by node name.
 type BusObjects = Vec<(String, Heartbeat1)>;
 
@@ -338,6 +264,7 @@ async fn publish_once(
             .at(heartbeat1::path(name), peer.clone())
             .await?;
     }
+
     let refused = |error: &zbus::Error| {
         tracing::warn!(
             "cannot acquire the D-Bus name {} yet: {error}",
@@ -349,6 +276,7 @@ async fn publish_once(
         heartbeat1::NAME.into(),
         refused,
     ));
+
     while let Some(newer) = updates.recv().await {
         for (name, peer) in &newer {
             let interface = connection
@@ -364,76 +292,4 @@ async fn publish_once(
         *state = newer;
     }
     Ok(())
-}
-
-/// Implements `hotspare-heartbeat listen`.
-fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
-    let failed = |error: ControlError| match &error {
-        ControlError::Denied { .. } => Failure::new(Exit::NoPerm, error),
-        _ if error.is_transient() => Failure::new(Exit::TempFail, error),
-        _ => Failure::new(Exit::Unavailable, error),
-    };
-    let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").map_err(failed)?;
-    let sent = client.send(if once {
-        &ControlRequest::Status
-    } else {
-        &ControlRequest::Listen
-    });
-    if once {
-        client
-            .wait(REPLY_TIMEOUT, || {
-                eprintln!(
-                    "hotspare-heartbeat: waiting up to {} s for the daemon",
-                    REPLY_TIMEOUT.as_secs()
-                )
-            })
-            .map_err(failed)?;
-    }
-    loop {
-        let line = match client.line() {
-            Ok(line) => line,
-            Err(ControlError::HungUp) if once => return Ok(Exit::Done),
-            Err(error) => return Err(failed(sent.err().unwrap_or(error))),
-        };
-        if let Ok(ControlReply::Refused { reason, .. }) = serde_json::from_str(&line) {
-            return Err(Failure::new(Exit::TempFail, format!("refused: {reason}")));
-        }
-        let shown = if json { line } else { format_event(&line) };
-        if !try_print(&shown)? {
-            return Ok(Exit::Done); // The reader closed the pipe.
-        }
-    }
-}
-
-fn format_event(line: &str) -> String {
-    let Ok(event) = serde_json::from_str::<LinkStatus>(line) else {
-        let missed = line
-            .trim_end()
-            .strip_prefix("{\"missed\":")
-            .and_then(|rest| rest.strip_suffix('}'));
-        return missed.map_or_else(
-            || line.to_owned(),
-            |missed| format!("({missed} events were missed)\n"),
-        );
-    };
-    let LinkStatus {
-        peer,
-        link,
-        loss_percent,
-        ..
-    } = &event;
-    let rtt = event
-        .round_trip_usec
-        .map_or("-".into(), |usec| format!("{usec} us"));
-    let last_seen = if event.hears_us {
-        "receives our heartbeats"
-    } else {
-        "misses our heartbeats"
-    };
-    let state = peers::state_name(event.state);
-    let was = event
-        .was
-        .map(|was| format!(" (was {})", peers::state_name(was)))
-        .unwrap_or_default();
-    format!("{peer} {link} {state}{was}, {last_seen}, round trip {rtt}, loss {loss_percent} %\n")
 }

@@ -1,6 +1,7 @@
 //! Tracks and reports the state of every link to every peer.
 
 use crate::quality::QualityEstimator;
+use hotspare_bus::heartbeat1::Heartbeat1;
 use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
 use hotspare_core::{NodeId, Timestamp};
@@ -36,6 +37,11 @@ impl Link {
             .as_ref()
             .map_or_else(|| DISK.to_owned(), ToString::to_string)
     }
+
+    /// Returns the health, and whether the peer receives our heartbeats. A change of either is an event.
+    fn state(&self) -> (Health, bool) {
+        (self.detector.health(), self.detector.hears_us)
+    }
 }
 
 /// Another node and the state of its links.
@@ -70,7 +76,7 @@ pub fn state_name(health: Health) -> &'static str {
 }
 
 impl Peers {
-    pub fn new(config: &Config, me: &Node, disk: bool, now: Timestamp) -> Peers {
+    pub fn new(config: &Config, me: &Node, disk: bool, now: Timestamp) -> Self {
         let link = |address| Link {
             address,
             detector: Detector::new(config.heartbeat, now),
@@ -101,11 +107,11 @@ impl Peers {
                     },
                 )
             });
-        let (interval, digest) = (config.heartbeat.interval, config.digest);
-        Peers {
+
+        Self {
             peers: peers.collect(),
-            interval,
-            digest,
+            interval: config.heartbeat.interval,
+            digest: config.digest,
             settings: config.settings,
             sequence: now.boot / 1000,
         }
@@ -123,13 +129,14 @@ impl Peers {
                 let beat = Heartbeat {
                     link: u8::try_from(number).unwrap_or(u8::MAX),
                     sequence: peer.sequence,
-                    hears_you: link.detector.health() == Health::Alive,
+                    hears_you: alive(link),
                     sent: now,
                     echo: link
                         .last
                         .map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
                     config: self.digest,
                 };
+
                 if peer.config != Some(self.digest) {
                     let report = Heartbeat {
                         link: SETTINGS_REPORT,
@@ -162,6 +169,7 @@ impl Peers {
             peer.equivalent = (beat.sequence == self.settings).then_some(beat.config);
             return Vec::new();
         }
+
         let link = peer
             .links
             .get_mut(usize::from(beat.link & !LOSS_REPORT))
@@ -171,13 +179,14 @@ impl Peers {
             link.estimator.on_loss_report(beat.sequence);
             return Vec::new();
         }
+
         // Clock drift distorts the round trip of a heartbeat that the peer has held for long.
         let echo = beat.echo.filter(|(_, held)| *held <= self.interval * 2);
         link.estimator.on_beat(
             beat.sequence,
             echo.map(|(sent, held)| now.longest_since(sent).saturating_sub(held)),
         );
-        let was = (link.detector.health(), link.detector.hears_us);
+        let was = link.state();
         let sample = Sample {
             sequence: beat.sequence,
             hears_us: beat.hears_you,
@@ -185,8 +194,7 @@ impl Peers {
         };
         link.last = Some((beat.sent, now));
         link.detector.on_beat(now, sample);
-        let changed = was != (link.detector.health(), link.detector.hears_us);
-        if changed {
+        if was != link.state() {
             vec![log_change(&peer.name, link, was.0, now)]
         } else {
             Vec::new()
@@ -196,7 +204,7 @@ impl Peers {
     /// Returns the next heartbeat to write to the disk.
     pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskHeartbeat {
         self.sequence += 1;
-        let last_seen = |peer: &Peer| {
+        let is_alive_on_disk = |peer: &Peer| {
             peer.links
                 .iter()
                 .any(|link| link.address.is_none() && alive(link))
@@ -204,7 +212,7 @@ impl Peers {
         let hears = self
             .peers
             .iter()
-            .filter(|(_, peer)| last_seen(peer))
+            .filter(|(_, peer)| is_alive_on_disk(peer))
             .map(|(id, _)| *id)
             .collect();
         DiskHeartbeat {
@@ -231,7 +239,7 @@ impl Peers {
             };
             peer.config = Some(beat.config);
             for link in peer.links.iter_mut().filter(|link| link.address.is_none()) {
-                let was = (link.detector.health(), link.detector.hears_us);
+                let was = link.state();
                 let sample = Sample {
                     sequence: beat.sequence,
                     hears_us: beat.hears.contains(&me),
@@ -239,7 +247,7 @@ impl Peers {
                 };
                 link.detector.on_beat(now, sample);
                 link.detector.round_trip = Some(elapsed);
-                if was != (link.detector.health(), link.detector.hears_us) {
+                if was != link.state() {
                     events.push(log_change(&peer.name, link, was.0, now));
                 }
             }
@@ -297,39 +305,8 @@ impl Peers {
     }
 
     /// Returns the D-Bus object of each peer.
-    pub fn bus_objects(&self) -> Vec<(String, hotspare_bus::heartbeat1::Heartbeat1)> {
-        let usec = |span: Option<Duration>| {
-            span.map_or(0, |span| {
-                u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
-            })
-        };
-        let one = |peer: &Peer| {
-            let best = peer
-                .links
-                .iter()
-                .map(|link| link.detector.health())
-                .min()
-                .unwrap_or(Health::Unknown);
-            let links = peer.links.iter().map(|link| {
-                let detector = &link.detector;
-                let state = state_name(detector.health()).to_owned();
-                (
-                    link.name(),
-                    state,
-                    usec(detector.round_trip),
-                    detector.loss_percent(),
-                    detector.hears_us,
-                )
-            });
-            (
-                peer.name.clone(),
-                hotspare_bus::heartbeat1::Heartbeat1 {
-                    state: state_name(best).into(),
-                    links: links.collect(),
-                },
-            )
-        };
-        self.peers.values().map(one).collect()
+    pub fn bus_objects(&self) -> Vec<(String, Heartbeat1)> {
+        self.peers.values().map(bus_object).collect()
     }
 
     /// Returns the status line for `systemctl status`.
@@ -365,9 +342,7 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Lin
         link: link.name(),
         state: detector.health(),
         was,
-        round_trip_usec: detector
-            .round_trip
-            .map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
+        round_trip_usec: detector.round_trip.map(microseconds),
         loss_percent: detector.loss_percent(),
         hears_us: detector.hears_us,
         silent_ms: detector.silence(now).map(milliseconds),
@@ -396,6 +371,7 @@ fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> LinkStatu
         state_name(health),
         state_name(was)
     );
+
     let silence = link.detector.silence(now).unwrap_or_default();
     let fields = [
         ("PEER", peer.to_owned()),
@@ -407,4 +383,35 @@ fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> LinkStatu
     ];
     record(id, priority, message, &fields);
     describe(peer, link, Some(was), now)
+}
+
+fn bus_object(peer: &Peer) -> (String, Heartbeat1) {
+    let best = peer
+        .links
+        .iter()
+        .map(|link| link.detector.health())
+        .min()
+        .unwrap_or(Health::Unknown);
+    let links = peer.links.iter().map(|link| {
+        let detector = &link.detector;
+        let state = state_name(detector.health()).to_owned();
+        (
+            link.name(),
+            state,
+            detector.round_trip.map_or(0, microseconds),
+            detector.loss_percent(),
+            detector.hears_us,
+        )
+    });
+    (
+        peer.name.clone(),
+        Heartbeat1 {
+            state: state_name(best).into(),
+            links: links.collect(),
+        },
+    )
+}
+
+fn microseconds(span: Duration) -> u64 {
+    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }

@@ -4,9 +4,8 @@
 use hotspare_config::Config;
 use hotspare_daemon::journal::record_now;
 use hotspare_daemon::{Priority, message_id};
-use hotspare_local::PILL;
+use hotspare_host::paths::PILL;
 use hotspare_wire::disk::PoisonPill;
-use std::path::Path;
 use std::sync::Once;
 
 /// Logs the poison pill and triggers the reset.
@@ -22,7 +21,7 @@ pub fn trigger_reset(config: &Config, pill: PoisonPill) {
             &[("PEER", by)],
         );
     });
-    if let Err(error) = std::fs::write(Path::new(PILL), "") {
+    if let Err(error) = std::fs::write(PILL, "") {
         tracing::error!("cannot reset this node: cannot write {PILL}: {error}");
     }
 }

@@ -56,6 +56,7 @@ impl QualityEstimator {
         {
             return; // duplicated or overtaken
         }
+
         let step = self
             .sequence
             .replace(sequence)
@@ -75,6 +76,7 @@ impl QualityEstimator {
         self.gaps
             .retain(|gap| self.position - gap.position < LOSS_WINDOW);
         self.update_loss();
+
         if let Some(round_trip) = round_trip {
             self.round_trips.push_front(round_trip);
             self.round_trips.truncate(ROUND_TRIPS);
@@ -91,6 +93,7 @@ impl QualityEstimator {
             self.inbound_loss = None;
             return;
         }
+
         let intervals = self.gaps.len() - 1;
         let span = self.gaps[0].position - self.gaps[intervals].position;
         let clean_for = self.position - self.gaps[0].position;

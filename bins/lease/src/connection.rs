@@ -3,7 +3,7 @@
 use hotspare_local::{Client, ControlReply, ControlRequest, IncarnationJson, StopProof};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to try to deliver the stop proof. Without it, the lease expires.
@@ -45,12 +45,10 @@ pub fn send_proof(group: &str, proof: StopProof) {
             .set_timeout(Some(PROOF_TIMEOUT))
             .and_then(|()| client.call(&request))
     };
-    let began = Instant::now();
-    while !matches!(
-        Client::leased().and_then(send),
-        Ok(ControlReply::Done { .. })
-    ) && began.elapsed() < PROOF_TIMEOUT
-    {
-        std::thread::sleep(RECONNECT_INTERVAL);
-    }
+    let _ = hotspare_host::wait::until(PROOF_TIMEOUT, 50, || {
+        matches!(
+            Client::leased().and_then(send),
+            Ok(ControlReply::Done { .. })
+        )
+    });
 }

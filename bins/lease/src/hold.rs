@@ -5,12 +5,15 @@
 
 use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
-use hotspare_daemon::{Exit, Failure, clock, say};
+use hotspare_daemon::clock;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use hotspare_local::page::{LeaseState, LeaseWatch, PageReader};
 use hotspare_local::{
     Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof,
 };
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -22,6 +25,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, thread};
 
 /// Interval for polling the lease page.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,6 +34,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const SUPERVISOR_NAME: &std::ffi::CStr = c"lock-supervisor";
 
 /// Why the lock is released.
+#[derive(PartialEq)]
 enum HoldOutcome {
     Ended(i32),
     Lost,
@@ -37,11 +42,11 @@ enum HoldOutcome {
     ReleaseRequested,
 }
 
-pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
-    nix::sys::prctl::set_child_subreaper(true)
-        .map_err(Exit::OsErr.context("cannot become a subreaper"))?;
+pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit> {
+    prctl::set_child_subreaper(true).context(Exit::OsErr, "cannot become a subreaper")?;
     ensure_children_are_listed(Path::new("/proc"))?;
     let signals = signals()?;
+
     let (client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
     let mine = Incarnation {
         boot: number(&incarnation_id.boot)?,
@@ -50,6 +55,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     let page = PageReader::open(&hotspare_local::page::path(group))
         .map_err(|error| Failure::new(Exit::OsErr, error))?;
     let mut lease = LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine);
+
     let mut supervisor = None;
     if let (Some(lease), Some((program, rest))) = (&mut lease, command.split_first()) {
         let holder = Pid::this();
@@ -57,7 +63,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         // SAFETY: this process has not started a second thread yet.
         #[allow(unsafe_code)]
         let forked = unsafe { fork() };
-        match forked.map_err(Exit::OsErr.context("cannot start a process"))? {
+        match forked.context(Exit::OsErr, "cannot start a process")? {
             ForkResult::Parent { child } => supervisor = Some(child),
             ForkResult::Child => {
                 drop(client); // The lease client must notice when the holder exits.
@@ -67,18 +73,19 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
             }
         }
     }
+
     let name = group.to_owned();
     let term = incarnation_id.clone();
-    let follower =
-        std::thread::Builder::new().spawn(move || connection::follow(client, name, term));
-    follower.map_err(Exit::OsErr.context("cannot start a thread"))?;
+    let follower = thread::Builder::new().spawn(move || connection::follow(client, name, term));
+    follower.context(Exit::OsErr, "cannot start a thread")?;
+
     let outcome = match &mut lease {
         Some(lease) => {
             if supervisor.is_none() {
                 say!("holding {group} in epoch {epoch}");
             }
             let outcome = watch(lease, &signals, supervisor);
-            if matches!(outcome, HoldOutcome::ReleaseRequested) {
+            if outcome == HoldOutcome::ReleaseRequested {
                 signal_all(&descendants(), Signal::SIGTERM);
                 await_descendants(|| is_valid(lease));
             }
@@ -86,7 +93,8 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         }
         None => HoldOutcome::Lost, // lost since the reply; the proof is still sent below
     };
-    let how = if matches!(outcome, HoldOutcome::Lost) {
+
+    let how = if outcome == HoldOutcome::Lost {
         GateExit::Expired
     } else {
         GateExit::Stopped
@@ -99,15 +107,16 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
             how,
         },
     );
-    if matches!(outcome, HoldOutcome::ReleaseRequested) && supervisor.is_some() {
+
+    if outcome == HoldOutcome::ReleaseRequested && supervisor.is_some() {
         eprintln!("warning: released {group} on request; the command was interrupted");
     }
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),
-        HoldOutcome::Lost => Err(Failure::new(
-            Exit::Unavailable,
-            format!("lost the lease of {group}; the command was killed"),
+        HoldOutcome::Lost => Err(failure!(
+            Unavailable,
+            "lost the lease of {group}; the command was killed"
         )),
     }
 }
@@ -117,21 +126,23 @@ fn supervise(
     holder: Pid,
     lease: &mut LeaseWatch,
     signals: &SignalFd,
-    start: impl FnOnce() -> Result<Pid, Failure>,
-) -> Result<Exit, Failure> {
-    nix::sys::prctl::set_child_subreaper(true)
-        .and_then(|()| nix::sys::prctl::set_pdeathsig(Signal::SIGHUP))
+    start: impl FnOnce() -> Result<Pid>,
+) -> Result<Exit> {
+    prctl::set_child_subreaper(true)
+        .and_then(|()| prctl::set_pdeathsig(Signal::SIGHUP))
         .and_then(|()| isolate())
-        .map_err(Exit::OsErr.context("cannot supervise the command"))?;
+        .context(Exit::OsErr, "cannot supervise the command")?;
     let has_holder = || getppid() == holder;
     if !has_holder() {
         return Ok(Exit::Unavailable);
     }
+
     let outcome = watch(lease, signals, Some(start()?));
-    if matches!(outcome, HoldOutcome::ReleaseRequested) && has_holder() {
+    if outcome == HoldOutcome::ReleaseRequested && has_holder() {
         let _ = kill(holder, Signal::SIGTERM); // The signal may have reached only this process.
         await_descendants(|| has_holder() && is_valid(lease));
     }
+
     kill_all();
     match outcome {
         HoldOutcome::Ended(code) => std::process::exit(code),
@@ -149,12 +160,12 @@ fn isolate() -> nix::Result<()> {
             "warning: cannot rename the supervisor, so `pkill -KILL -f` can leave the job's workers running"
         );
     }
-    nix::sys::prctl::set_name(SUPERVISOR_NAME)
+    prctl::set_name(SUPERVISOR_NAME)
 }
 
 /// Overwrites the command line, which `pkill -f` would match by the name of this program or of the job.
 fn replace_command_line() -> Option<()> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // The fields after the name begin with the third. 48 and 49 are `arg_start` and `arg_end` (proc_pid_stat(5)).
     let field = |number: usize| {
         stat.rsplit_once(") ")?
@@ -167,7 +178,7 @@ fn replace_command_line() -> Option<()> {
     let start = field(48)?;
     let mut title = SUPERVISOR_NAME.to_bytes().to_vec();
     title.resize(usize::try_from(field(49)?.checked_sub(start + 1)?).ok()?, 0);
-    std::fs::File::options()
+    fs::File::options()
         .write(true)
         .open("/proc/self/mem")
         .ok()?
@@ -180,29 +191,20 @@ fn await_descendants(mut may_run: impl FnMut() -> bool) {
     let end = clock::now().plus(GRACE);
     while !descendants().is_empty() && !clock::now().any_past(end) && may_run() {
         reap();
-        std::thread::sleep(Duration::from_millis(5));
+        thread::sleep(Duration::from_millis(5));
     }
 }
 
-fn number(text: &str) -> Result<u64, Failure> {
+fn number(text: &str) -> Result<u64> {
     text.parse()
-        .map_err(Exit::Protocol.context("cannot parse the daemon's reply"))
+        .context(Exit::Protocol, "cannot parse the daemon's reply")
 }
 
-fn signals() -> Result<SignalFd, Failure> {
-    let mut set = SigSet::empty();
-    [
-        Signal::SIGTERM,
-        Signal::SIGINT,
-        Signal::SIGHUP,
-        Signal::SIGCHLD,
-    ]
-    .into_iter()
-    .for_each(|signal| set.add(signal));
+fn signals() -> Result<SignalFd> {
+    let set = Signal::SIGTERM | Signal::SIGINT | Signal::SIGHUP | Signal::SIGCHLD;
     set.thread_block()
-        .map_err(Exit::OsErr.context("cannot handle signals"))?;
-    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
-        .map_err(Exit::OsErr.context("cannot handle signals"))
+        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
+        .context(Exit::OsErr, "cannot handle signals")
 }
 
 /// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.
@@ -210,7 +212,7 @@ fn acquire(
     signals: &SignalFd,
     group: &str,
     timeout: Option<u64>,
-) -> Result<(Client, u64, IncarnationJson), Failure> {
+) -> Result<(Client, u64, IncarnationJson)> {
     let end = timeout.map(|seconds| clock::now().plus(Duration::from_secs(seconds)));
     let mut warned = false;
     loop {
@@ -231,7 +233,7 @@ fn acquire(
 }
 
 /// Connects to the daemon, or returns `None` to retry. A daemon that never ran is waited for only if a timeout is set.
-fn connect(patient: bool) -> Result<Option<Client>, Failure> {
+fn connect(patient: bool) -> Result<Option<Client>> {
     match Client::leased() {
         Ok(client) => Ok(Some(client)),
         Err(ControlError::Stuck { .. }) => Ok(None),
@@ -251,7 +253,7 @@ fn pause(
     signals: &SignalFd,
     group: &str,
     end: Option<Timestamp>,
-) -> Result<bool, Failure> {
+) -> Result<bool> {
     let longest = if client.is_some() {
         POLL_INTERVAL * 50
     } else {
@@ -260,22 +262,23 @@ fn pause(
     let left = end
         .map_or(longest, |end| clock::now().longest_until(end))
         .min(longest);
-    if left.is_zero() {
-        let message = format!("timed out waiting for the lease of {group}");
-        return Err(Failure::new(Exit::TempFail, message));
-    }
+    ensure!(
+        !left.is_zero(),
+        TempFail,
+        "timed out waiting for the lease of {group}"
+    );
+
     let mut ready = vec![PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
     ready.extend(client.map(|client| PollFd::new(client.socket().as_fd(), PollFlags::POLLIN)));
     let _ = poll(
         &mut ready,
         PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX),
     );
-    if ready[0].any().unwrap_or(false) {
-        return Err(Failure::new(
-            Exit::TempFail,
-            "stopped before the lease was held",
-        ));
-    }
+    ensure!(
+        !ready[0].any().unwrap_or(false),
+        TempFail,
+        "stopped before the lease was held"
+    );
     Ok(ready
         .get(1)
         .is_some_and(|socket| socket.any().unwrap_or(false)))
@@ -287,7 +290,7 @@ fn ask(
     signals: &SignalFd,
     group: &str,
     end: Option<Timestamp>,
-) -> Result<Option<(Client, u64, IncarnationJson)>, Failure> {
+) -> Result<Option<(Client, u64, IncarnationJson)>> {
     if client
         .send(&ControlRequest::Attach {
             group: group.into(),
@@ -298,26 +301,18 @@ fn ask(
     {
         return Ok(None);
     }
+
     while !pause(Some(&client), signals, group, end)? {}
     match client.receive() {
         Ok(ControlReply::Held {
             epoch,
             incarnation_id,
         }) => Ok(Some((client, epoch, incarnation_id))),
-        Ok(ControlReply::Refused { reason, .. }) => {
-            Err(Failure::new(Exit::TempFail, format!("not held: {reason}")))
-        }
-        Ok(ControlReply::Error {
-            reason,
-            denied: true,
-        }) => Err(Failure::new(Exit::NoPerm, reason)),
-        Ok(ControlReply::Error { reason, .. }) => Err(Failure::new(Exit::Usage, reason)),
+        Ok(ControlReply::Refused { reason, .. }) => Err(failure!(TempFail, "not held: {reason}")),
+
         Err(ControlError::HungUp | ControlError::Lost(_)) => Ok(None),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
-        Ok(other) => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply {other:?}"),
-        )),
+        Ok(other) => Err(crate::rejection(other)),
     }
 }
 
@@ -327,7 +322,7 @@ fn start(
     process_group: Pid,
     program: &str,
     rest: &[String],
-) -> Result<Pid, Failure> {
+) -> Result<Pid> {
     let mut command = Command::new(program);
     command
         .args(rest)
@@ -339,13 +334,13 @@ fn start(
     unsafe {
         command.pre_exec(|| {
             SigSet::empty().thread_set_mask()?;
-            nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+            prctl::set_pdeathsig(Signal::SIGKILL)?;
             Ok(())
         });
     }
     let child = command
         .spawn()
-        .map_err(Exit::Usage.context(format!("cannot run {program}")))?;
+        .context(Exit::Usage, format!("cannot run {program}"))?;
     Ok(Pid::from_raw(i32::try_from(child.id()).expect("a pid")))
 }
 
@@ -401,44 +396,35 @@ fn reap() -> Vec<(Pid, i32)> {
 
 /// Refuses a system on which [`descendants`] would find nothing, which would make the stop proof false. The path also
 /// does not exist if `proc` belongs to another PID namespace.
-fn ensure_children_are_listed(proc: &Path) -> Result<(), Failure> {
+fn ensure_children_are_listed(proc: &Path) -> Result {
     let path = proc.join(format!("self/task/{}/children", Pid::this()));
-    std::fs::read(&path).map(drop).map_err(|error| {
-        let help = "Use a kernel with CONFIG_PROC_CHILDREN, and mount /proc in this PID namespace.";
-        Failure::new(
-            Exit::OsErr,
-            format!(
-                "cannot track the command's processes: {}: {error}\n{help}",
-                path.display()
-            ),
+    fs::read(&path).map(drop).map_err(|error| {
+        failure!(
+            OsErr,
+            "cannot track the command's processes: {}: {error}",
+            path.display(),
+            help = "Use a kernel with CONFIG_PROC_CHILDREN, and mount /proc in this PID namespace."
         )
     })
 }
 
 /// Every process below this one. As a subreaper, this process inherits those whose parents are gone.
 fn descendants() -> Vec<Pid> {
-    let children = |pid: i32| -> Vec<i32> {
-        let tasks = std::fs::read_dir(format!("/proc/{pid}/task"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let lists =
-            tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok());
-        lists
-            .flat_map(|list| {
-                list.split_whitespace()
-                    .filter_map(|pid| pid.parse().ok())
-                    .collect::<Vec<_>>()
-            })
-            .collect()
-    };
-    let mut found = children(i32::try_from(std::process::id()).expect("a pid"));
+    let mut found = vec![Pid::this()];
     let mut next = 0;
-    while let Some(pid) = found.get(next) {
-        found.extend(children(*pid));
+    while let Some(&parent) = found.get(next) {
+        for task in files::list(format!("/proc/{parent}/task")) {
+            let children = files::read_or_empty(task.join("children"));
+            found.extend(
+                children
+                    .split_whitespace()
+                    .flat_map(str::parse)
+                    .map(Pid::from_raw),
+            );
+        }
         next += 1;
     }
-    found.into_iter().map(Pid::from_raw).collect()
+    found.split_off(1)
 }
 
 /// Signals each process, ignoring those that have exited.
@@ -457,7 +443,7 @@ fn kill_all() {
             return;
         }
         signal_all(&left, Signal::SIGKILL);
-        std::thread::sleep(Duration::from_millis(1));
+        thread::sleep(Duration::from_millis(1));
     }
 }
 

@@ -1,6 +1,6 @@
 //! `hotspare-lease in-sync`: the in-sync set of a group with a `replica` unit, for scripts.
 
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
 use hotspare_local::ControlError;
 use hotspare_local::replica::{ReplicaClient, ReplicaError, ReplicaRecord};
 use serde_json::json;
@@ -19,7 +19,7 @@ fn failure(what: &str, error: &ReplicaError) -> Failure {
     Failure::new(exit, format!("cannot {what}: {error}"))
 }
 
-pub fn show(group: &str, timeout: Duration, json: bool) -> Result<Exit, Failure> {
+pub fn show(group: &str, timeout: Duration, json: bool) -> Result<Exit> {
     let record = ReplicaClient::connect(group).and_then(|mut client| client.read(timeout));
     let ReplicaRecord {
         node,
@@ -37,7 +37,8 @@ pub fn show(group: &str, timeout: Duration, json: bool) -> Result<Exit, Failure>
         say!("{record}");
     } else {
         // Node names contain no characters that are special to a shell.
-        let (holder, in_sync) = (holder.unwrap_or_default(), in_sync.join(" "));
+        let holder = holder.unwrap_or_default();
+        let in_sync = in_sync.join(" ");
         say!("node={node} holder={holder} epoch={epoch} stamp={stamp} in_sync='{in_sync}'");
     }
     Ok(Exit::Done)
@@ -49,7 +50,7 @@ pub fn record(
     nodes: &[String],
     stamp: u64,
     timeout: Duration,
-) -> Result<Exit, Failure> {
+) -> Result<Exit> {
     let recorded = ReplicaClient::connect(group)
         .and_then(|mut client| client.record(epoch, nodes, stamp, timeout));
     recorded

@@ -13,7 +13,8 @@ mod hold;
 mod in_sync;
 
 use args::{Args, Command};
-use hotspare_daemon::{Exit, Failure, run, say, try_print};
+use hotspare_daemon::{run, try_print};
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, GroupStatus};
 use serde_json::json;
 use std::process::ExitCode;
@@ -70,7 +71,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Sends a request to the lease client and prints a notice if the reply is slow.
-fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply, Failure> {
+fn call(request: &ControlRequest, what: &str, timeout: Duration) -> Result<ControlReply> {
     let failure = |error: ControlError| {
         let exit = if error.is_transient() {
             Exit::TempFail
@@ -80,32 +81,28 @@ fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply
         Failure::new(exit, error)
     };
     let mut client = Client::leased().map_err(failure)?;
-    let sent = client.send(ask);
+    let sent = client.send(request);
     let waits = || {
         eprintln!(
             "hotspare-lease: waiting for {what} (timeout {} s)",
-            most.as_secs()
+            timeout.as_secs()
         )
     };
-    client.wait(most, waits).map_err(failure)?;
+    client.wait(timeout, waits).map_err(failure)?;
     client
         .receive()
         .map_err(|error| failure(sent.err().unwrap_or(error)))
 }
 
-fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
+fn group_status(group: &str) -> Result<(String, GroupStatus)> {
     let status = match call(&ControlRequest::Status, "hotspare-leased", REPLY_TIMEOUT)? {
         ControlReply::Status(status) => status,
-        ControlReply::Refused { reason, .. } => {
-            return Err(Failure::new(Exit::TempFail, format!("refused: {reason}")));
-        }
+        ControlReply::Refused { reason, .. } => fail!(TempFail, "refused: {reason}"),
         other => {
-            return Err(Failure::new(
-                Exit::Protocol,
-                format!("unexpected reply {other:?}"),
-            ));
+            fail!(Protocol, "unexpected reply {other:?}");
         }
     };
+
     let known: Vec<_> = status
         .groups
         .iter()
@@ -113,12 +110,10 @@ fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
         .collect();
     match status.groups.into_iter().find(|known| known.name == group) {
         Some(found) => Ok((status.node, found)),
-        None => Err(Failure::new(
-            Exit::Usage,
-            format!(
-                "unknown group \"{group}\" (available: {})",
-                known.join(", ")
-            ),
+        None => Err(failure!(
+            Usage,
+            "unknown group \"{group}\" (available: {})",
+            known.join(", ")
         )),
     }
 }
@@ -145,7 +140,7 @@ fn line(node: &str, status: &GroupStatus, json: bool) -> String {
     )
 }
 
-fn watch(group: &str, json: bool) -> Result<Exit, Failure> {
+fn watch(group: &str, json: bool) -> Result<Exit> {
     let mut last = String::new();
     loop {
         let (node, status) = group_status(group)?;
@@ -160,14 +155,14 @@ fn watch(group: &str, json: bool) -> Result<Exit, Failure> {
     }
 }
 
-fn release(group: String) -> Result<Exit, Failure> {
+fn release(group: String) -> Result<Exit> {
     let (node, status) = group_status(&group)?;
-    if status.holder.as_ref() != Some(&node) {
-        return Err(Failure::new(
-            Exit::No,
-            format!("this node does not hold {group}"),
-        ));
-    }
+    ensure!(
+        status.holder.as_ref() == Some(&node),
+        No,
+        "this node does not hold {group}"
+    );
+
     let what = format!("{group} to move");
     match call(
         &ControlRequest::Switchover { group, to: None },
@@ -179,13 +174,16 @@ fn release(group: String) -> Result<Exit, Failure> {
             Ok(Exit::Done)
         }
         ControlReply::Refused { reason, .. } => Err(Failure::new(Exit::TempFail, reason)),
-        ControlReply::Error { reason, denied } => Err(Failure::new(
-            if denied { Exit::NoPerm } else { Exit::Usage },
-            reason,
-        )),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply {other:?}"),
-        )),
+        other => Err(rejection(other)),
+    }
+}
+
+/// Converts an error reply, or an unexpected one.
+fn rejection(reply: ControlReply) -> Failure {
+    match reply {
+        ControlReply::Error { reason, denied } => {
+            Failure::new(if denied { Exit::NoPerm } else { Exit::Usage }, reason)
+        }
+        other => failure!(Protocol, "unexpected reply {other:?}"),
     }
 }

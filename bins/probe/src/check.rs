@@ -3,7 +3,8 @@
 use crate::args::Args;
 use crate::describe;
 use hotspare_core::probe::ProbeCounter;
-use hotspare_daemon::{Exit, Failure, notify};
+use hotspare_daemon::notify;
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlReply, ControlRequest, wait_readable};
 use hotspare_prober::check::ask;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the check until the lease client reloads or restarts. systemd then starts it with the current configuration.
-pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
+pub fn watch(args: &Args, number: usize) -> Result<Exit> {
     // The first verdict needs one success or `fall` failures. `rise` applies to recovery.
     let mut tally = ProbeCounter::new(args.rise, args.fall);
     for _ in 0..args.rise {
@@ -20,6 +21,7 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
     notify::ready("checking");
     let mut client = connect();
     let mut reported = false;
+
     loop {
         notify::ping_watchdog();
         let began = Instant::now();
@@ -37,14 +39,12 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
                 Ok(ControlReply::Done { .. }) => reported = true,
                 Ok(ControlReply::Error { reason, .. }) => {
                     std::thread::sleep(args.interval);
-                    return Err(Failure::new(
-                        Exit::Unavailable,
-                        format!("cannot report the check: {reason}"),
-                    ));
+                    fail!(Unavailable, "cannot report the check: {reason}");
                 }
                 _ => return Ok(Exit::Done),
             }
         }
+
         // The lease client sends nothing unsolicited, so a readable socket is closed.
         if wait_readable(
             client.socket(),

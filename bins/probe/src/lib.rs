@@ -3,13 +3,17 @@
 //! The main loop runs one check per interval. It notifies systemd when the check first counts as healthy, and exits
 //! with an error after the configured number of consecutive failures.
 
+#[macro_use]
+extern crate hotspare_host;
+
 mod args;
 mod check;
 mod uplink;
 
 use args::Args;
 use hotspare_core::probe::{ProbeCounter, Verdict};
-use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, notify, record, run};
+use hotspare_daemon::{Priority, journal, message_id, notify, record, run};
+use hotspare_host::prelude::*;
 use hotspare_prober::check::{Kind, ask};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -27,10 +31,7 @@ pub fn main() -> ExitCode {
             && !url.starts_with("http://")
             && !url.starts_with("https://")
         {
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("{url} is not an http:// or https:// URL"),
-            ));
+            fail!(Usage, "{url} is not an http:// or https:// URL");
         }
         if args.once {
             return match ask(&args.kind, args.timeout) {
@@ -38,6 +39,7 @@ pub fn main() -> ExitCode {
                 Err(why) => Err(Failure::new(Exit::No, why)),
             };
         }
+
         journal::init();
         // A round can wait for an earlier run, for the start of the program and for its result.
         notify::arm_watchdog(args.interval + args.timeout * 3 + WATCHDOG_MARGIN);
@@ -52,23 +54,23 @@ pub fn main() -> ExitCode {
     })
 }
 
-fn watch(args: &Args) -> Result<Exit, Failure> {
+fn watch(args: &Args) -> Result<Exit> {
     let mut tally = ProbeCounter::new(args.rise, args.fall);
     let mut up = false;
+    let Args { group, fall, .. } = args;
+    let probe = describe(&args.kind);
+
     loop {
         notify::ping_watchdog();
         let began = Instant::now();
         let result = ask(&args.kind, args.timeout);
         let verdict = tally.note(result.is_ok());
         if let (Err(why), true) = (&result, up) {
-            let (bad, fall) = (tally.bad_in_a_row(), args.fall);
-            tracing::warn!(
-                "{}: {} failed ({bad} of {fall} in a row): {why}",
-                args.group,
-                describe(&args.kind)
-            );
+            let bad = tally.bad_in_a_row();
+            tracing::warn!("{group}: {probe} failed ({bad} of {fall} in a row): {why}");
             notify::status(&format!("{bad} of {fall} consecutive failures: {why}"));
         }
+
         match verdict {
             Some(Verdict::Up) => {
                 up = true;
@@ -76,16 +78,8 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
             }
             Some(Verdict::Down) => {
                 let why = result.err().unwrap_or_default();
-                let message = format!(
-                    "{}: {} failed {} times in a row: {why}",
-                    args.group,
-                    describe(&args.kind),
-                    args.fall
-                );
-                let fields = [
-                    ("GROUP", args.group.clone()),
-                    ("PROBE", describe(&args.kind)),
-                ];
+                let message = format!("{group}: {probe} failed {fall} times in a row: {why}");
+                let fields = [("GROUP", group.clone()), ("PROBE", probe)];
                 record(
                     message_id::PROBE_FAILED,
                     Priority::Error,
@@ -97,6 +91,7 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
             None if up && result.is_ok() => notify::status("healthy"),
             None => {}
         }
+
         let pause = if up {
             args.interval
         } else {

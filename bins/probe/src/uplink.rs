@@ -3,7 +3,8 @@
 use crate::args::Args;
 use crate::describe;
 use hotspare_core::probe::{ProbeCounter, Verdict};
-use hotspare_daemon::{Exit, Failure, notify};
+use hotspare_daemon::notify;
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlError, ControlRequest};
 use hotspare_prober::check::ask;
 use std::io::ErrorKind;
@@ -12,14 +13,16 @@ use std::time::{Duration, Instant};
 /// Timeout for a reply from the lease client.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub fn watch(args: &Args) -> Result<Exit, Failure> {
+pub fn watch(args: &Args) -> Result<Exit> {
     let mut tally = ProbeCounter::new(args.rise, args.fall);
     // Start as healthy, so that restarting the check does not make the node ineligible.
     for _ in 0..args.rise {
         tally.note(true);
     }
-    let (mut good, mut client) = (true, None);
+    let mut good = true;
+    let mut client = None;
     notify::ready("checking");
+
     loop {
         notify::ping_watchdog();
         let began = Instant::now();
@@ -28,24 +31,24 @@ pub fn watch(args: &Args) -> Result<Exit, Failure> {
             good = verdict == Verdict::Up;
             client = None; // Withdraw the previous report.
         }
+
         let status = match (&result, good) {
             (Ok(()), true) => "healthy".to_owned(),
             (Ok(()), false) => "recovering".to_owned(),
             (Err(why), _) => format!("{} consecutive failures: {why}", tally.bad_in_a_row()),
         };
         notify::status(&status);
+
         if client.as_ref().is_none_or(is_closed) {
-            client = match report(&args.group, good) {
-                Ok(client) => Some(client),
-                Err(error) => {
+            client = report(&args.group, good)
+                .inspect_err(|error| {
                     tracing::warn!(
                         "{}: cannot report {} to hotspare-leased: {error}",
                         args.group,
                         describe(&args.kind)
                     );
-                    None
-                }
-            };
+                })
+                .ok();
         }
         std::thread::sleep(args.interval.saturating_sub(began.elapsed()));
     }

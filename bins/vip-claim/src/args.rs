@@ -68,11 +68,11 @@ pub struct AddressRoute {
 impl std::str::FromStr for AddressRoute {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<AddressRoute, String> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let (address, route) = text
             .rsplit_once('=')
             .map_or((None, text), |(address, route)| (Some(address), route));
-        Ok(AddressRoute {
+        Ok(Self {
             address: address.map(str::parse).transpose()?,
             route: route.parse()?,
         })
@@ -89,14 +89,14 @@ pub struct ExtraAddress {
 impl std::str::FromStr for ExtraAddress {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<ExtraAddress, String> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let named = text
             .split_once('=')
             .filter(|(unit, _)| unit.ends_with(".service"));
         let (unit, address) = named.map_or((None, text), |(unit, address)| {
             (Some(unit.to_owned()), address)
         });
-        Ok(ExtraAddress {
+        Ok(Self {
             unit,
             address: address.parse()?,
         })

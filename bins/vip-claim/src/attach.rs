@@ -6,8 +6,9 @@
 use crate::args::Args;
 use crate::permit::Permit;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::{clock, identity, notify};
 use hotspare_host::child::wait_or_kill;
-use hotspare_daemon::{Exit, Failure, clock, identity, notify};
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlRequest};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -31,15 +32,17 @@ struct FailureStreak {
 }
 
 /// Runs the program until this process is stopped. The first success signals readiness.
-pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
+pub fn keep_attached(args: &Args) -> Result<Exit> {
     let mut permit = Permit::new(args.group.as_deref())?;
     let mut command = command(args)?;
-    let (mut attached, mut streak) = (false, None::<FailureStreak>);
+    let mut attached = false;
+    let mut streak = None;
     loop {
         if !permit.allows(clock::now()) {
             std::thread::sleep(LEASE_POLL_INTERVAL);
             continue;
         }
+
         let began = Instant::now();
         let mut pause = args.interval;
         match run(&mut command, args.timeout) {
@@ -66,7 +69,7 @@ pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
     }
 }
 
-fn command(args: &Args) -> Result<Command, Failure> {
+fn command(args: &Args) -> Result<Command> {
     let mut command = Command::new(&args.attach[0]);
     command
         .args(&args.attach[1..])
@@ -100,16 +103,15 @@ impl FailureStreak {
     /// Logs and reports a failure. An address that has been `attached` probably still works, and another node could
     /// not move it while the provider fails, so that case never causes a failover.
     fn record(&mut self, args: &Args, cause: String, attached: bool) {
-        let (ip, verb) = (
-            args.address.ip(),
-            if attached { "verify" } else { "attach" },
-        );
+        let ip = args.address.ip();
+        let verb = if attached { "verify" } else { "attach" };
         let text = format!("cannot {verb} {ip}: {cause}; retrying");
         if cause != self.cause {
             eprintln!("{text}");
             notify::status(&text);
             self.cause = cause;
         }
+
         let Some(group) = args
             .group
             .clone()

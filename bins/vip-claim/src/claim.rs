@@ -8,7 +8,8 @@ use hotspare_address::{
 };
 use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
-use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record};
+use hotspare_daemon::{Priority, clock, message_id, notify, record};
+use hotspare_host::prelude::*;
 use ipnetwork::IpNetwork;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::net::IpAddr;
@@ -99,8 +100,8 @@ pub fn to_failure(error: AddressError) -> Failure {
 }
 
 impl Claim {
-    pub fn new(address: InterfaceAddress, unit: Option<String>) -> Claim {
-        Claim {
+    pub fn new(address: InterfaceAddress, unit: Option<String>) -> Self {
+        Self {
             address,
             unit,
             bound: None,
@@ -139,10 +140,7 @@ impl Claim {
 
     /// Returns the sockets that signal an address conflict or the first response to a client.
     pub fn sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let response_watch = self
-            .response_watch
-            .iter()
-            .map(|(response_watch, _)| response_watch.as_fd());
+        let response_watch = self.response_watch.iter().map(|(watch, _)| watch.as_fd());
         self.bound
             .iter()
             .map(|(_, announcer)| announcer.as_fd())
@@ -167,37 +165,40 @@ impl Claim {
 
     /// Runs `step`. With a group, a failure is recorded and retried later, so that it does not affect other addresses.
     ///
-    /// # Errors
     /// Without a group, returns the error of `step`.
     pub fn attempt(
         &mut self,
         context: &mut ClaimContext,
-        step: fn(&mut Claim, &mut ClaimContext) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        step: fn(&mut Self, &mut ClaimContext) -> Result,
+    ) -> Result {
         let Err(failure) = step(self, context) else {
             return Ok(());
         };
         if context.group.is_none() {
             return Err(failure);
         }
+
         let now = clock::now().boot;
         let former = self.error.take();
         if former
             .as_ref()
             .is_none_or(|former| former.failure.message != failure.message)
         {
-            eprintln!("cannot add {}: {}", self.address, failure.message);
+            eprintln!("cannot add {}: {failure}", self.address);
         }
         self.error = Some(ClaimError {
             since: former.map_or(now, |former| former.since),
             failure,
         });
+
         if self.bound.take().is_some() {
             notify::close(&self.fd_store_name());
         }
-        (self.present, self.claim_logged) = (false, false);
+        self.present = false;
+        self.claim_logged = false;
         self.close_response_watch();
-        (self.renew_at, self.announce_at) = (now + nanos(RETRY), Vec::new());
+        self.renew_at = now + nanos(RETRY);
+        self.announce_at = Vec::new();
         Ok(())
     }
 
@@ -212,7 +213,7 @@ impl Claim {
     }
 
     /// Opens the announcer and removes leftovers of the address from every interface.
-    pub fn prepare(&mut self, context: &mut ClaimContext) -> Result<(), Failure> {
+    pub fn prepare(&mut self, context: &mut ClaimContext) -> Result {
         let interface = &self.address.interface;
         let index = interface_index(interface).map_err(to_failure)?;
         let announcer = Announcer::new(index, self.ip()).map_err(|error| {
@@ -230,6 +231,7 @@ impl Claim {
         })?;
         notify::store_descriptor(&self.fd_store_name(), announcer.as_fd());
         self.bound = Some((index, announcer));
+
         let mut leftovers = context.netlink.find(self.ip()).map_err(to_failure)?;
         leftovers.retain(|(other, _)| *other == index || !is_link_scoped(self.ip()));
         for (index, prefix) in leftovers {
@@ -243,13 +245,14 @@ impl Claim {
     }
 
     /// Runs duplicate address detection.
-    pub fn probe(&mut self) -> Result<(), Failure> {
+    pub fn probe(&mut self) -> Result {
         let Some((_, announcer)) = &self.bound else {
             return Ok(());
         };
         for _ in 0..PROBES {
-            announcer.probe().map_err(
-                Exit::OsErr.context(format!("cannot probe on {}", self.address.interface)),
+            announcer.probe().context(
+                Exit::OsErr,
+                format!("cannot probe on {}", self.address.interface),
             )?;
             let timeout = PollTimeout::try_from(PROBE_PAUSE).expect("short");
             let _ = poll(
@@ -257,30 +260,33 @@ impl Claim {
                 timeout,
             );
             if let Some(conflict) = announcer.read_conflict() {
-                let message = format!(
-                    "{} is in use by {conflict}\nUse --no-probe to claim it anyway.",
-                    self.ip()
+                fail!(
+                    TempFail,
+                    "{} is in use by {conflict}",
+                    self.ip(),
+                    help = "Use --no-probe to claim it anyway."
                 );
-                return Err(Failure::new(Exit::TempFail, message));
             }
         }
         Ok(())
     }
 
     /// Adds or renews the address if the lease permits it. Otherwise the gate removes it.
-    pub fn renew(&mut self, context: &mut ClaimContext) -> Result<(), Failure> {
+    pub fn renew(&mut self, context: &mut ClaimContext) -> Result {
         let now = clock::now();
         if !context.permit.allows(now) {
             self.present = self.is_configured(context)?;
             self.renew_at = now.boot + nanos(LEASE_POLL_INTERVAL);
             return Ok(());
         }
+
         if self.bound.is_none() {
             self.prepare(context)?;
         }
         let Some((index, _)) = self.bound else {
             return Ok(());
         };
+
         let was_configured = self.present && self.is_configured(context)?;
         let lifetime = context
             .lifetime
@@ -290,19 +296,20 @@ impl Claim {
             .add(index, self.address.net, Some(lifetime))
             .map_err(|error| self.explain_add_error(error))?;
         self.renew_routes(context, index, lifetime)?;
+
         if !self.claim_logged && self.response_watch.is_none() && context.group.is_some() {
             // Start after adding the address, to ignore earlier local traffic, but before announcing it.
-            let response_watch = ResponseWatch::open(index, self.ip());
-            let response_watch = response_watch.map_err(|error| {
-                eprintln!(
+            match ResponseWatch::open(index, self.ip()) {
+                Ok(watch) => {
+                    self.response_watch = Some((watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)))
+                }
+                Err(error) => eprintln!(
                     "{}: cannot watch for the first response: {error}",
                     self.address
-                )
-            });
-            self.response_watch = response_watch
-                .ok()
-                .map(|response_watch| (response_watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)));
+                ),
+            }
         }
+
         self.renew_at = now.boot + nanos(lifetime / 3);
         if !was_configured {
             if self.present {
@@ -316,8 +323,10 @@ impl Claim {
             }
             self.announce_soon(now);
         }
-        (self.present, self.error) = (true, None);
+        self.present = true;
+        self.error = None;
         self.announce(context);
+
         if !self.claim_logged {
             if context.group.is_some() {
                 context
@@ -342,7 +351,7 @@ impl Claim {
         context: &mut ClaimContext,
         index: u32,
         lifetime: Duration,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let add = |route| {
             context
                 .netlink
@@ -362,7 +371,7 @@ impl Claim {
             .as_ref()
             .is_none_or(|former| former.failure.message != failure.message)
         {
-            eprintln!("{}: {}", self.address, failure.message);
+            eprintln!("{}: {failure}", self.address);
         }
         self.route_error = Some(ClaimError {
             since: former.map_or(clock::now().boot, |former| former.since),
@@ -383,7 +392,7 @@ impl Claim {
         failure
     }
 
-    fn is_configured(&self, context: &mut ClaimContext) -> Result<bool, Failure> {
+    fn is_configured(&self, context: &mut ClaimContext) -> Result<bool> {
         let Some((bound, _)) = self.bound else {
             return Ok(false);
         };
@@ -402,6 +411,7 @@ impl Claim {
         if self.announce_at.first().is_none_or(|at| *at > now.boot) {
             return;
         }
+
         self.announce_at.retain(|at| *at > now.boot);
         let settled = self.announce_at.is_empty();
         if settled {
@@ -412,6 +422,7 @@ impl Claim {
         if in_conflict && self.announce_at[0] > next_probe {
             self.announce_at.insert(0, next_probe);
         }
+
         if let Some((_, announcer)) = self.bound.as_mut().filter(|_| context.permit.allows(now)) {
             // If the interface is down, the next announcement retries.
             let _ = announcer.announce();
@@ -449,10 +460,7 @@ impl Claim {
     }
 
     /// Handles `events` and expired timers.
-    ///
-    /// # Errors
-    /// See [`Claim::attempt`].
-    pub fn handle(&mut self, context: &mut ClaimContext, events: Events) -> Result<(), Failure> {
+    pub fn handle(&mut self, context: &mut ClaimContext, events: Events) -> Result {
         if events.readable
             && let Some(conflict) = self
                 .bound
@@ -465,13 +473,15 @@ impl Claim {
         if events.changed {
             self.on_link_change();
         }
+
         let mut gone = events.removed && self.present && !self.is_configured(context)?;
         let again = self.restored_at + nanos(RESTORE_BACKOFF);
         if gone && clock::now().boot < again {
-            (gone, self.renew_at) = (false, self.renew_at.min(again));
+            gone = false;
+            self.renew_at = self.renew_at.min(again);
         }
         if gone || clock::now().boot >= self.renew_at {
-            self.attempt(context, Claim::renew)?;
+            self.attempt(context, Self::renew)?;
         }
         self.announce(context);
         Ok(())
@@ -526,10 +536,7 @@ impl Claim {
     }
 
     /// Removes the address and its routes from the interface.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
-    pub fn remove(&self, context: &mut ClaimContext) -> Result<(), Failure> {
+    pub fn remove(&self, context: &mut ClaimContext) -> Result {
         let Some((index, _)) = self.bound else {
             return Ok(());
         };

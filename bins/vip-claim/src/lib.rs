@@ -19,9 +19,10 @@ mod trigger;
 use args::{AddressRoute, Args};
 use claim::{Claim, ClaimContext, Events, to_failure};
 use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
-use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, run};
+use hotspare_daemon::{Priority, clock, message_id, notify, run};
+use hotspare_host::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use permit::Permit;
 use report::ProblemReport;
@@ -52,14 +53,13 @@ struct Claims {
     report: ProblemReport,
 }
 
-fn claim(args: &Args) -> Result<Exit, Failure> {
-    let mut set = SigSet::empty();
-    set.add(Signal::SIGTERM);
-    set.add(Signal::SIGINT);
-    set.thread_block()
-        .map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let signals = SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
-    let signals = signals.map_err(Exit::OsErr.context("cannot handle signals"))?;
+fn claim(args: &Args) -> Result<Exit> {
+    let set = Signal::SIGTERM | Signal::SIGINT;
+    let signals = set
+        .thread_block()
+        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
+        .context(Exit::OsErr, "cannot handle signals")?;
+
     let mut context = ClaimContext {
         netlink: Netlink::new().map_err(to_failure)?,
         permit: Permit::new(args.group.as_deref())?,
@@ -78,34 +78,35 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
         .iter()
         .map(|also| Claim::new(also.address.clone(), also.unit.clone()));
     let mut all: Vec<Claim> = std::iter::once(first).chain(others).collect();
-    args.route
-        .iter()
-        .try_for_each(|route| assign_route(route, &mut all))?;
+    for route in &args.route {
+        assign_route(route, &mut all)?;
+    }
+
     for claim in &mut all {
         claim.attempt(&mut context, Claim::prepare)?;
         if args.group.is_none() && !args.no_probe {
             claim.probe()?;
         }
     }
-    let (removals, links) = (
-        NetlinkWatch::removals().map_err(to_failure)?,
-        NetlinkWatch::links().map_err(to_failure)?,
-    );
+
+    let removals = NetlinkWatch::removals().map_err(to_failure)?;
+    let links = NetlinkWatch::links().map_err(to_failure)?;
     if let Some(file) = &args.when
-        && !trigger::wait_for_file(file, &signals)
-            .map_err(Exit::OsErr.context(format!("cannot wait for {}", file.display())))?
+        && !trigger::wait_for_file(file, &signals).cannot(Exit::OsErr, "wait for", file)?
     {
         return Ok(Exit::Done);
     }
+
     for claim in &mut all {
         claim.attempt(&mut context, Claim::renew)?;
         if !claim.present && claim.error.is_none() {
-            return Err(Failure::new(
-                Exit::TempFail,
-                "the lease was lost before the address could be claimed",
-            ));
+            fail!(
+                TempFail,
+                "the lease was lost before the address could be claimed"
+            );
         }
     }
+
     let mut claims = Claims {
         all,
         context,
@@ -126,7 +127,7 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
 }
 
 /// Gives a route to the address that it belongs to.
-fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result<(), Failure> {
+fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result {
     let route = &given.route;
     let claim = claims.iter_mut().find(|claim| {
         given
@@ -142,11 +143,12 @@ fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result<(), Failur
             .all(|ip| ip.is_ipv4() == claim.ip().is_ipv4())
     };
     let Some(claim) = claim.filter(fits) else {
-        let help = "Prefix it with one of the addresses of the same family: ADDRESS/PREFIX@INTERFACE=ROUTE";
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the route to {} has no address\n{help}", route.destination),
-        ));
+        fail!(
+            Usage,
+            "the route to {} has no address",
+            route.destination,
+            help = "Prefix it with one of the addresses of the same family: ADDRESS/PREFIX@INTERFACE=ROUTE"
+        );
     };
     claim.routes.push(route.clone());
     Ok(())
@@ -171,13 +173,14 @@ impl Claims {
         signals: &SignalFd,
         removals: &NetlinkWatch,
         links: &NetlinkWatch,
-    ) -> Result<Exit, Failure> {
+    ) -> Result<Exit> {
         let mut ready = false;
         loop {
             if !ready && (self.all.iter().all(|claim| claim.present) || self.report.has_failed()) {
                 self.notify_ready();
                 ready = true;
             }
+
             let now = clock::now().boot;
             let next_deadline = self
                 .all
@@ -196,6 +199,7 @@ impl Claims {
                 &mut all,
                 PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX),
             );
+
             let mut happened = all.iter().map(|one| one.any().unwrap_or(false));
             let [signalled, removed, changed] = [(); 3].map(|()| happened.next().unwrap_or(false));
             let events = Events {
@@ -203,14 +207,15 @@ impl Claims {
                 changed,
                 readable: happened.any(|readable| readable),
             };
+
             if signalled && matches!(signals.read_signal(), Ok(Some(_))) {
                 return self.release();
             }
-            for (watch, _) in [(removals, removed), (links, changed)]
-                .into_iter()
-                .filter(|(_, happened)| *happened)
-            {
-                watch.drain();
+            if removed {
+                removals.drain();
+            }
+            if changed {
+                links.drain();
             }
             for claim in &mut self.all {
                 claim.handle(&mut self.context, events)?;
@@ -220,7 +225,7 @@ impl Claims {
         }
     }
 
-    fn release(&mut self) -> Result<Exit, Failure> {
+    fn release(&mut self) -> Result<Exit> {
         notify::stopping("removing the address");
         self.all.iter_mut().for_each(Claim::close_response_watch);
         let ended = self.reset_connections();
@@ -231,6 +236,7 @@ impl Claims {
             .fold(Ok(()), Result::and);
         let late = self.reset_connections(); // Connections accepted in the meantime.
         removed?;
+
         for ((claim, ended), late) in self.all.iter().zip(ended).zip(late) {
             let what = match ended + late {
                 0 => "released".to_owned(),

@@ -1,7 +1,7 @@
 //! Decides whether an address may be configured: always without a group, otherwise only under a valid lease.
 
 use hotspare_core::Timestamp;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_local::page::{LeaseState, LeaseWatch, PageError};
 use std::time::Duration;
 
@@ -14,29 +14,26 @@ pub enum Permit {
 impl Permit {
     /// Creates a permit that follows the lease of `group`, or an unconditional one.
     ///
-    /// # Errors
     /// Fails if this node does not hold the lease.
-    pub fn new(group: Option<&str>) -> Result<Permit, Failure> {
+    pub fn new(group: Option<&str>) -> Result<Self> {
         let Some(group) = group else {
-            return Ok(Permit::Always);
+            return Ok(Self::Always);
         };
-        LeaseWatch::open(group)
-            .map(Permit::Leased)
-            .map_err(|error| {
-                let exit = if matches!(error, PageError::NotHeld { .. }) {
-                    Exit::TempFail
-                } else {
-                    Exit::Unavailable
-                };
-                Failure::new(exit, error)
-            })
+        LeaseWatch::open(group).map(Self::Leased).map_err(|error| {
+            let exit = if matches!(error, PageError::NotHeld { .. }) {
+                Exit::TempFail
+            } else {
+                Exit::Unavailable
+            };
+            Failure::new(exit, error)
+        })
     }
 
     /// Returns true until the first stop deadline, after which the gate removes the address.
     pub fn allows(&mut self, now: Timestamp) -> bool {
         match self {
-            Permit::Always => true,
-            Permit::Leased(lease) => lease.check(now) == LeaseState::Valid,
+            Self::Always => true,
+            Self::Leased(lease) => lease.check(now) == LeaseState::Valid,
         }
     }
 
@@ -44,8 +41,8 @@ impl Permit {
     #[must_use]
     pub fn lifetime(&self) -> Duration {
         match self {
-            Permit::Always => Duration::from_secs(3),
-            Permit::Leased(lease) => lease.timetable().address_lifetime(),
+            Self::Always => Duration::from_secs(3),
+            Self::Leased(lease) => lease.timetable().address_lifetime(),
         }
     }
 }

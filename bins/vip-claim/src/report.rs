@@ -28,8 +28,7 @@ impl ProblemReport {
         let errors = claims
             .iter()
             .filter_map(|claim| Some((claim, claim.problem().filter(lasts)?)));
-        let what =
-            errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure.message));
+        let what = errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure));
         let what: Vec<String> = what.collect();
         let conflicts = claims
             .iter()

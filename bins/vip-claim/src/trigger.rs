@@ -8,9 +8,6 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 /// Waits until `file` exists. Returns false if a signal arrives first.
-///
-/// # Errors
-/// Fails if the parent directory cannot be created or watched.
 pub fn wait_for_file(file: &Path, signals: &SignalFd) -> io::Result<bool> {
     let directory = file
         .parent()

@@ -42,16 +42,13 @@ pub enum Kind {
     },
 }
 
-pub fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
+fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into()
     })
 }
 
 /// Runs one check.
-///
-/// # Errors
-/// Returns the reason why the check failed.
 pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
     match kind {
         Kind::Ping { address } => ping::ping(*address, timeout),
@@ -73,11 +70,11 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
             agent
                 .get(url)
                 .call()
-                .map(|_| ())
+                .map(drop)
                 .map_err(|error| error.to_string())
         }
         Kind::Tcp { address } => TcpStream::connect_timeout(address, timeout)
-            .map(|_| ())
+            .map(drop)
             .map_err(|error| error.to_string()),
         Kind::Exec { program, arguments } => {
             let mut command = Command::new(program);
@@ -90,7 +87,7 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
     }
 }
 
-pub fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
+fn exec(program: &Path, command: Command, timeout: Duration) -> Result<(), String> {
     if is_still_blocked(program, timeout) {
         return Err("an earlier run timed out and cannot be killed".into());
     }

@@ -1,4 +1,4 @@
 //! One ping, HTTP, TCP or program check of a service.
 
 pub mod check;
-pub mod ping;
+mod ping;

@@ -6,9 +6,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 /// Sends one echo request and waits for the reply.
-///
-/// # Errors
-/// Fails if no reply arrives within `timeout`.
 pub fn ping(address: IpAddr, timeout: Duration) -> Result<(), String> {
     let (domain, protocol, [request, reply]) = match address {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, [8, 0]),
@@ -19,6 +16,7 @@ pub fn ping(address: IpAddr, timeout: Duration) -> Result<(), String> {
             ErrorKind::PermissionDenied => "ping requires CAP_NET_RAW".to_owned(),
             _ => format!("cannot create an ICMP socket: {error}"),
         })?;
+
     let began = Instant::now();
     // Identifies this request, because a raw socket also receives replies to other programs.
     let id = hotspare_daemon::clock::seed().to_be_bytes();
@@ -26,6 +24,7 @@ pub fn ping(address: IpAddr, timeout: Duration) -> Result<(), String> {
     socket
         .send_to(&sent, &SocketAddr::new(address, 0).into())
         .map_err(|error| error.to_string())?;
+
     loop {
         let left = timeout
             .checked_sub(began.elapsed())

@@ -3,10 +3,11 @@
 use super::paths::{self, Paths};
 use super::{ReservationStatus, Reservations, UNUSED_KEY};
 use hotspare_daemon::block;
+use hotspare_host::prelude::*;
+use rustix::io::Errno;
 use rustix::ioctl::{self, Ioctl, IoctlOutput, Opcode, opcode};
 use std::ffi::c_void;
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -29,7 +30,7 @@ const TRIES: usize = 3;
 /// An exclusively opened disk with all of its paths.
 pub struct Disk {
     file: File,
-    paths: Paths<DiskPath>,
+    pub paths: Paths<DiskPath>,
     /// The map name of a multipath device.
     name: Option<String>,
 }
@@ -39,22 +40,16 @@ pub struct DiskPath(File);
 
 impl Disk {
     /// Opens the disk exclusively, because a leftover mount would resume writing once the disk is reserved.
-    ///
-    /// # Errors
-    /// Fails if the disk is missing, in use or not a block device.
-    pub fn open(path: &Path) -> Result<Disk, String> {
-        Disk::open_exclusive(path, true)
+    pub fn open(path: &Path) -> Result<Self> {
+        Self::open_exclusive(path, true)
     }
 
     /// Opens the disk exclusively but read-only. Closing a writable descriptor would make udev probe it again.
-    ///
-    /// # Errors
-    /// As for [`Disk::open`].
-    pub fn open_read_only(path: &Path) -> Result<Disk, String> {
-        Disk::open_exclusive(path, false)
+    pub fn open_read_only(path: &Path) -> Result<Self> {
+        Self::open_exclusive(path, false)
     }
 
-    fn open_exclusive(path: &Path, write: bool) -> Result<Disk, String> {
+    fn open_exclusive(path: &Path, write: bool) -> Result<Self> {
         let file = File::options()
             .read(true)
             .write(write)
@@ -68,40 +63,39 @@ impl Disk {
                 } else {
                     users.join(", ")
                 };
-                format!("the disk is in use on this node: {users}\nUnmount or close it first.")
+                failure!(
+                    No,
+                    "the disk is in use on this node: {users}",
+                    help = "Unmount or close it first."
+                )
             }
-            _ => format!("cannot open the disk: {error}"),
+            _ => failure!(No, "cannot open the disk: {error}"),
         })?;
-        let found = file.metadata().map_err(|error| error.to_string())?;
-        if !found.file_type().is_block_device() {
-            return Err("not a block device".into());
-        }
+
+        let found = file.metadata().map_err(|error| failure!(No, "{error}"))?;
+        ensure!(
+            found.file_type().is_block_device(),
+            No,
+            "not a block device"
+        );
         let sysfs = paths::sysfs(found.rdev());
-        if sysfs.join("partition").exists() {
-            return Err(
-                "partitions cannot be reserved\nConfigure the whole disk, and create the file system directly on it."
-                    .into(),
-            );
-        }
+        ensure!(
+            !sysfs.join("partition").exists(),
+            No,
+            "partitions cannot be reserved",
+            help = "Configure the whole disk, and create the file system directly on it."
+        );
+
         let name = paths::multipath(&sysfs);
-        let (paths_open, dead) = if name.is_some() {
-            paths::open(&sysfs)
+        let (working, dead) = if name.is_some() {
+            paths::open(&sysfs, DiskPath)
         } else {
-            Default::default()
+            let only = file.try_clone().map_err(|error| failure!(No, "{error}"))?;
+            (vec![("disk".into(), DiskPath(only))], Vec::new())
         };
-        let mut paths_open: Vec<_> = paths_open
-            .into_iter()
-            .map(|(name, file)| (name, DiskPath(file)))
-            .collect();
-        if name.is_none() {
-            paths_open.push((
-                "disk".to_owned(),
-                DiskPath(file.try_clone().map_err(|error| error.to_string())?),
-            ));
-        }
-        Ok(Disk {
+        Ok(Self {
             file,
-            paths: Paths::new(paths_open, dead),
+            paths: Paths::new(working, dead),
             name,
         })
     }
@@ -118,7 +112,7 @@ impl Disk {
             // SAFETY: as in `request`.
             #[allow(unsafe_code)]
             let status = unsafe { ioctl::ioctl(&path.0, ReservationIoctl(nothing)) };
-            status.err() != Some(rustix::io::Errno::PERM)
+            status.err() != Some(Errno::PERM)
         })
     }
 
@@ -133,26 +127,24 @@ impl Disk {
         status.extend(
             self.name
                 .as_ref()
-                .and_then(|name| paths::store_key(name, key).err()),
+                .and_then(|name| paths::store_key(name, key).err())
+                .map(String::from),
         );
         status
     }
 
     /// Drops cached data, which another node may have overwritten.
-    ///
-    /// # Errors
-    /// Fails if the ioctl fails.
-    pub fn invalidate_cache(&self) -> Result<(), String> {
+    pub fn invalidate_cache(&self) -> Result {
         const FLUSH_BUFFERS: Opcode = opcode::none(0x12, 97);
         // SAFETY: BLKFLSBUF has no argument.
         #[allow(unsafe_code)]
         let done = unsafe { ioctl::ioctl(&self.file, ioctl::NoArg::<FLUSH_BUFFERS>::new()) };
-        done.map_err(|error| format!("cannot invalidate the buffer cache: {error}"))
+        done.context(Exit::No, "cannot invalidate the buffer cache")
     }
 }
 
 impl DiskPath {
-    fn request<T: Request>(&self, request: T) -> Result<ReservationStatus, String> {
+    fn request<T: Request>(&self, request: T) -> Result<ReservationStatus> {
         let mut status = 0;
         for _ in 0..TRIES {
             // SAFETY: `T` is the structure that pr.h has for `T::NUMBER`, which the kernel reads and does not keep.
@@ -164,54 +156,28 @@ impl DiskPath {
                     return Ok(ReservationStatus::Conflict);
                 }
                 Ok(other) if PATH_FAILED.contains(&other) => {
-                    return Err(format!("{}: the path to the disk has failed", T::NAME));
+                    fail!(No, "{}: the path to the disk has failed", T::NAME)
                 }
                 Ok(other) => status = other,
-                Err(error) => {
-                    match io::Error::from(error).raw_os_error() {
-                        Some(nix::libc::EBADE) => return Ok(ReservationStatus::Conflict), // before Linux 6.3
-                        Some(nix::libc::EOPNOTSUPP | nix::libc::ENOTTY) => {
-                            return Err("the disk does not support persistent reservations (SCSI-3 or NVMe)".into());
-                        }
-                        Some(nix::libc::EPERM) => {
-                            return Err("reservations require root and a whole disk".into());
-                        }
-                        _ => return Err(format!("{}: {error}", T::NAME)),
-                    }
-                }
+                Err(Errno::BADE) => return Ok(ReservationStatus::Conflict), // before Linux 6.3
+                Err(Errno::OPNOTSUPP | Errno::NOTTY) => fail!(
+                    No,
+                    "the disk does not support persistent reservations (SCSI-3 or NVMe)"
+                ),
+                Err(Errno::PERM) => fail!(No, "reservations require root and a whole disk"),
+                Err(error) => fail!(No, "{}: {error}", T::NAME),
             }
         }
-        Err(format!(
+        Err(failure!(
+            No,
             "{} failed with status {status:#x}; check that the disk supports persistent reservations (SCSI-3 or NVMe)",
             T::NAME
         ))
     }
 }
 
-impl Reservations for Disk {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
-        self.paths.register(key)
-    }
-
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
-        self.paths.reserve(key)
-    }
-
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
-        self.paths.preempt(key, other)
-    }
-
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
-        self.paths.is_registered_with(key)
-    }
-
-    fn keys(&mut self) -> Vec<u64> {
-        self.paths.keys()
-    }
-}
-
 impl Reservations for DiskPath {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus> {
         self.request(Registration {
             old: 0,
             new: key,
@@ -220,7 +186,7 @@ impl Reservations for DiskPath {
         })
     }
 
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus> {
         self.request(Reservation {
             key,
             kind: WRITE_EXCLUSIVE_REGISTRANTS,
@@ -228,7 +194,7 @@ impl Reservations for DiskPath {
         })
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus> {
         self.request(Preemption {
             own: key,
             other,
@@ -238,7 +204,7 @@ impl Reservations for DiskPath {
     }
 
     // Replace the key with itself. This is a conflict for every initiator except its owner.
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+    fn is_registered_with(&mut self, key: u64) -> Result<bool> {
         Ok(self.request(Registration {
             old: key,
             new: key,
@@ -343,7 +309,8 @@ mod tests {
         assert_eq!(size_of::<ReadKeys>(), 16);
         let status = Disk::open(Path::new("/dev/null"))
             .err()
-            .expect("a character device");
+            .expect("a character device")
+            .to_string();
         assert!(status.contains("not a block device"), "{status}");
     }
 }

@@ -4,7 +4,9 @@
 //! "preempt and abort" into "preempt", which lets another node's pending writes complete (`drivers/md/dm.c`).
 
 use super::{ReservationStatus, Reservations};
-use std::fs::{self, File};
+use hotspare_host::files;
+use hotspare_host::prelude::*;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -33,11 +35,9 @@ impl<D: Reservations> Paths<D> {
     }
 
     /// Runs a command on every path and drops the paths that fail.
-    fn each<T>(
-        &mut self,
-        mut command: impl FnMut(&mut D) -> Result<T, String>,
-    ) -> Result<Vec<T>, String> {
-        let (mut answers, mut last) = (Vec::new(), "no working path to the disk".to_owned());
+    fn each<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T>) -> Result<Vec<T>> {
+        let mut answers = Vec::new();
+        let mut last = failure!(No, "no working path to the disk");
         let dead = &mut self.dead;
         self.all.retain_mut(|(name, path)| match command(path) {
             Ok(answer) => {
@@ -58,11 +58,8 @@ impl<D: Reservations> Paths<D> {
     }
 
     /// Runs a command on the first path that works.
-    fn any<T>(
-        &mut self,
-        mut command: impl FnMut(&mut D) -> Result<T, String>,
-    ) -> Result<T, String> {
-        let mut last = "no working path to the disk".to_owned();
+    fn any<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T>) -> Result<T> {
+        let mut last = failure!(No, "no working path to the disk");
         while let Some((name, path)) = self.all.first_mut() {
             match command(path) {
                 Ok(answer) => return Ok(answer),
@@ -78,7 +75,7 @@ impl<D: Reservations> Paths<D> {
 }
 
 impl<D: Reservations> Reservations for Paths<D> {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus> {
         let answers = self.each(|path| path.register(key))?;
         Ok(if answers.contains(&ReservationStatus::Conflict) {
             ReservationStatus::Conflict
@@ -87,15 +84,15 @@ impl<D: Reservations> Reservations for Paths<D> {
         })
     }
 
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus> {
         self.any(|path| path.reserve(key))
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus> {
         self.any(|path| path.preempt(key, other))
     }
 
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+    fn is_registered_with(&mut self, key: u64) -> Result<bool> {
         Ok(self
             .each(|path| path.is_registered_with(key))?
             .contains(&true))
@@ -111,37 +108,29 @@ impl<D: Reservations> Reservations for Paths<D> {
 
 /// Returns the sysfs directory of a block device.
 pub fn sysfs(device: u64) -> PathBuf {
-    let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
+    let major = nix::sys::stat::major(device);
+    let minor = nix::sys::stat::minor(device);
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }
 
 /// Returns the map name if the device is a multipath device.
 pub fn multipath(sysfs: &Path) -> Option<String> {
-    let read = |file: &str| {
-        fs::read_to_string(sysfs.join("dm").join(file)).map(|text| text.trim().to_owned())
-    };
-    read("uuid")
-        .ok()
-        .filter(|uuid| uuid.starts_with("mpath-"))?;
-    read("name").ok()
+    let uuid: String = files::value(sysfs.join("dm/uuid"))?;
+    files::value(sysfs.join("dm/name")).filter(|_| uuid.starts_with("mpath-"))
 }
 
-/// Opens the working paths of a multipath device, and returns errors for the others.
-pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
-    let (mut paths, mut dead) = (Vec::new(), Vec::new());
-    for slave in fs::read_dir(sysfs.join("slaves"))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let name = slave.file_name().to_string_lossy().into_owned();
-        let state = fs::read_to_string(slave.path().join("device/state")).unwrap_or_default();
+/// Opens the working paths of a multipath device, and records errors for the others.
+pub fn open<D>(sysfs: &Path, wrap: fn(File) -> D) -> (Vec<(String, D)>, Vec<String>) {
+    let mut paths = Vec::new();
+    let mut dead = Vec::new();
+    for name in files::names(sysfs.join("slaves")) {
+        let state = files::read_or_empty(sysfs.join(format!("slaves/{name}/device/state")));
         match state.trim() {
             state if !state.is_empty() && !USABLE_STATES.contains(&state) => {
                 dead.push(format!("{name}: state is {state}"))
             }
             _ => match File::open(Path::new("/dev").join(name.replace('!', "/"))) {
-                Ok(file) => paths.push((name, file)),
+                Ok(file) => paths.push((name, wrap(file))),
                 Err(error) => dead.push(format!("{name}: cannot open the device: {error}")),
             },
         }
@@ -151,21 +140,19 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
 }
 
 /// Gives `multipathd` the key for new and returning paths. The disk rejects writes on unregistered paths.
-///
-/// # Errors
-/// Fails if `multipathd` is unavailable or refuses.
-pub fn store_key(name: &str, key: u64) -> Result<(), String> {
+pub fn store_key(name: &str, key: u64) -> Result {
     let key = format!("{key:#x}");
     for words in [
         ["setprkey", "map", name, "key", &key].as_slice(),
         &["setprstatus", "map", name],
     ] {
-        let output = Command::new("multipathd").args(words).output();
-        let output = output.map_err(|error| format!("cannot run multipathd: {error}"))?;
+        let output = Command::new("multipathd").args(words).capture()?;
         if !output.status.success() || String::from_utf8_lossy(&output.stdout).contains("fail") {
-            return Err("multipathd did not store the reservation key, so writes will fail on paths that return later\n\
-                        Add `reservation_key file` to `defaults` in /etc/multipath.conf, then run: multipathd reconfigure"
-                .into());
+            fail!(
+                No,
+                "multipathd did not store the reservation key, so writes will fail on paths that return later",
+                help = "Add `reservation_key file` to `defaults` in /etc/multipath.conf, then run: multipathd reconfigure"
+            );
         }
     }
     Ok(())

@@ -30,9 +30,9 @@ fn path<'a>(lun: &'a RefCell<Lun>, from: &'static str) -> FakePath<'a> {
 }
 
 impl FakePath<'_> {
-    fn lun(&self) -> Result<std::cell::RefMut<'_, Lun>, String> {
+    fn lun(&self) -> Result<std::cell::RefMut<'_, Lun>> {
         if self.dead {
-            Err("no answer".into())
+            Err(failure!(No, "no answer"))
         } else {
             Ok(self.lun.borrow_mut())
         }
@@ -40,7 +40,7 @@ impl FakePath<'_> {
 }
 
 impl Reservations for FakePath<'_> {
-    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus> {
         let mut lun = self.lun()?;
         if !self.takes_keys {
             return Ok(ReservationStatus::Conflict);
@@ -50,7 +50,7 @@ impl Reservations for FakePath<'_> {
         Ok(ReservationStatus::Done)
     }
 
-    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus> {
         let mut lun = self.lun()?;
         if lun.keys.get(self.from) != Some(&key)
             || lun.holder.is_some_and(|holder| holder != self.from)
@@ -61,7 +61,7 @@ impl Reservations for FakePath<'_> {
         Ok(ReservationStatus::Done)
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus> {
         let mut lun = self.lun()?;
         if lun.keys.get(self.from) != Some(&key) || !lun.keys.values().any(|key| *key == other) {
             return Ok(ReservationStatus::Conflict);
@@ -75,7 +75,7 @@ impl Reservations for FakePath<'_> {
         Ok(ReservationStatus::Done)
     }
 
-    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+    fn is_registered_with(&mut self, key: u64) -> Result<bool> {
         Ok(self.lun()?.keys.get(self.from) == Some(&key))
     }
 
@@ -94,7 +94,7 @@ fn lun(keys: &[(&'static str, u64)], holder: Option<&'static str>) -> RefCell<Lu
     })
 }
 
-fn taken_from<'a>(preempted: &[&'a str]) -> Result<ClaimResult<'a>, String> {
+fn taken_from<'a>(preempted: &[&'a str]) -> Result<ClaimResult<'a>> {
     Ok(ClaimResult {
         preempted: preempted.to_vec(),
         foreign_keys: BTreeSet::new(),
@@ -159,12 +159,15 @@ fn a_claim_stops_when_the_lease_is_lost() {
             left >= 0
         };
         let error = claim(
-            &mut LeaseGuarded(path(&lun, "alpha"), held_until),
+            &mut LeaseGuarded(&mut path(&lun, "alpha"), held_until),
             1,
             &NODES,
         );
         assert!(
-            error.unwrap_err().contains("the lease was lost"),
+            error
+                .unwrap_err()
+                .to_string()
+                .contains("the lease was lost"),
             "after {held} commands"
         );
         let taken = held >= 2; // The first command registers, and the second preempts beta.
@@ -184,7 +187,9 @@ fn a_claim_stops_when_the_lease_is_lost() {
 #[test]
 fn a_foreign_reservation_is_reported_and_kept() {
     let lun = lun(&[("backup", 77)], Some("backup"));
-    let error = claim(&mut path(&lun, "alpha"), 1, &NODES).unwrap_err();
+    let error = claim(&mut path(&lun, "alpha"), 1, &NODES)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("outside this cluster"), "{error}");
     assert_eq!(lun.borrow().holder, Some("backup"));
 }
@@ -205,7 +210,9 @@ fn a_node_with_a_new_adapter_takes_over_from_its_old_one() {
 #[test]
 fn a_duplicate_initiator_name_is_detected() {
     let lun = lun(&[("same initiator", 2)], Some("same initiator"));
-    let error = claim(&mut path(&lun, "same initiator"), 1, &NODES).unwrap_err();
+    let error = claim(&mut path(&lun, "same initiator"), 1, &NODES)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("registered with the key of beta"), "{error}");
     assert_eq!(
         lun.borrow().keys,
@@ -274,6 +281,7 @@ fn working_paths_are_registered_despite_a_failed_path() {
     assert!(
         claim(&mut paths([true; 3]), 1, &NODES)
             .unwrap_err()
+            .to_string()
             .contains("no answer")
     );
 }
@@ -290,7 +298,7 @@ fn an_offline_path_is_skipped_and_reported() {
     let slave = sysfs.path().join("slaves/sdz/device");
     std::fs::create_dir_all(&slave).unwrap();
     std::fs::write(slave.join("state"), "transport-offline\n").unwrap();
-    let (paths, dead) = super::paths::open(sysfs.path());
+    let (paths, dead) = super::paths::open(sysfs.path(), drop);
     assert!(paths.is_empty());
     assert_eq!(dead, ["sdz: state is transport-offline"]);
 }
