@@ -18,7 +18,7 @@ pub struct Args {
     #[arg(hide = true)]
     pub late: Option<PathBuf>,
     /// Configuration file.
-    #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH)]
     pub config: PathBuf,
     /// Name of this node in the configuration [default: found by host name or key]
     #[arg(long, value_name = "NAME")]

@@ -13,14 +13,24 @@ mod source;
 use args::Args;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::active_config::{self, ActiveConfig};
-use hotspare_daemon::{Exit, Failure, Priority, identity, message_id, run};
+use hotspare_daemon::{Priority, identity, message_id, run};
 use hotspare_host::atomic_file;
-use hotspare_units::fragments::Files;
-use hotspare_units::group::ConfigSource;
+use hotspare_host::prelude::*;
+use hotspare_units::group::{ConfigSource, render_blocked, render_group, render_support};
+use hotspare_units::unit_files::UnitFiles;
+use hotspare_units::{Files, former, membership, node};
 use source::ConfigLoader;
+use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::rc::Rc;
+
+/// A group with the configuration that its units come from.
+struct Assignment<'a> {
+    group: &'a Group,
+    config: &'a Config,
+    source: ConfigSource<'a>,
+}
 
 /// Runs the generator.
 #[must_use]
@@ -35,132 +45,128 @@ pub fn main() -> ExitCode {
 }
 
 /// Writes all units. A group that is primary here keeps the units it started with, whatever the configuration now contains.
-fn generate(args: &Args) -> Result<Exit, Failure> {
+fn generate(args: &Args) -> Result<Exit> {
     let mut loader = ConfigLoader::default();
     let held = primary_groups(&args.active, &mut loader);
-    let found = active_config(args, &mut loader, &held);
-    let me = found.as_ref().and_then(|found| {
-        let me = identity::this_node(&found.config, args.node.as_deref());
-        me.inspect_err(|failure| {
-            log_error(&format!(
-                "no group's services will start on this machine: {}",
-                failure.message
-            ))
-        })
-        .ok()
-    });
-    let others = found.iter().flat_map(|found| match me {
-        Some(me) => found.config.groups_of(&me.name).collect::<Vec<_>>(),
-        None => found.config.groups.iter().collect(),
-    });
-    let others: Vec<&Group> = others
-        .filter(|group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name))
-        .collect();
-    let members = hotspare_units::membership::gated(
-        &held
-            .iter()
-            .map(|(group, _)| group)
-            .chain(others.iter().copied())
-            .collect::<Vec<_>>(),
-    );
+    let active = active_config(args, &mut loader, &held);
+    let me = active
+        .as_ref()
+        .and_then(|active| identify(args, &active.config));
 
-    let mut files = Files::new();
-    let mut sources: Vec<(&str, &Config)> = Vec::new();
-    let unit_files = hotspare_units::unit_files::UnitFiles::system();
-    for group in held
+    let source = ConfigSource {
+        file: &args.config,
+        fallback: false,
+    };
+    let held: Vec<_> = held
         .iter()
-        .map(|(group, _)| group)
-        .chain(others.iter().copied().filter(|_| me.is_some()))
-    {
-        files.extend(hotspare_units::cleanup::render(
+        .map(|(group, config)| Assignment {
             group,
-            &members[&group.name],
-            &unit_files,
-        ));
-        files.extend(hotspare_units::hostname::render(
-            group,
-            &members[&group.name],
-            &unit_files,
-        ));
-        files.extend([hotspare_units::group::render_resources(group)]);
-    }
-    let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
-    if let (Some(found), Some(me)) = (&found, me) {
-        let origin = ConfigSource {
-            file: &found.file,
-            fallback: found.file != args.config,
-        };
-        for group in others {
-            files.extend(hotspare_units::group::render_group(
-                &group.on(&me.name),
-                &members[&group.name],
-                origin,
-            ));
-            sources.push((group.name.as_str(), &found.config));
+            config,
+            source,
+        })
+        .collect();
+    let mut others = active
+        .as_ref()
+        .map_or(Vec::new(), |active| configured_groups(args, active, me));
+    others.retain(|other| held.iter().all(|held| held.group.name != other.group.name));
+
+    let groups: Vec<_> = held.iter().chain(&others).map(|it| it.group).collect();
+    let members = membership::gated(&groups);
+    let unit_files = UnitFiles::system();
+    let mut files = Files::new();
+
+    if me.is_none() {
+        for Assignment { group, .. } in others.drain(..) {
+            files.extend(render_blocked(group, &members[&group.name]));
         }
-        files.extend(hotspare_units::node::fence_drop_ins(
-            &found.config,
-            &me.name,
-        ));
-        files.extend(hotspare_units::node::disk_heartbeat_drop_ins(
-            &found.config,
-            &me.name,
-        ));
-        files.extend(hotspare_units::node::daemon_drop_ins(
-            Some((&found.config, &me.name)),
-            votes_elsewhere,
-        ));
-    } else {
-        others.iter().for_each(|group| {
-            files.extend(hotspare_units::group::render_blocked(
-                group,
-                &members[&group.name],
-            ))
-        });
-        files.extend(hotspare_units::node::daemon_drop_ins(None, votes_elsewhere));
     }
-    // These come last, so that a unit that moves to another group stays behind the gate that started it.
-    for (group, config) in &held {
-        sources.push((group.name.as_str(), Rc::as_ref(config)));
-        let me = identity::this_node(config, args.node.as_deref());
-        let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
-        files.extend(hotspare_units::group::render_group(
-            &group,
-            &members[&group.name],
-            ConfigSource {
-                file: &args.config,
-                fallback: false,
-            },
-        ));
+    for Assignment { group, .. } in held.iter().chain(&others) {
+        files.extend(render_support(group, &members[&group.name], &unit_files));
     }
-    if let (Some(found), Some(me)) = (&found, me) {
-        files.extend(hotspare_units::former::render(
-            &found.config,
-            &me.name,
-            &files,
-            &unit_files,
-        ));
+
+    // The held groups come last, so that a unit that moves to another group stays behind the gate that started it.
+    for other in &others {
+        files.extend(other.render(me, &members));
     }
+    for held in &held {
+        let me = identity::this_node(held.config, args.node.as_deref());
+        files.extend(held.render(me.ok().map(|me| me.name.as_str()), &members));
+    }
+
+    let node = active.as_ref().map(|active| &active.config).zip(me);
+    let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
+    files.extend(node::daemon_drop_ins(node, votes_elsewhere));
+    if let Some((config, me)) = node {
+        files.extend(node::fence_drop_ins(config, me));
+        files.extend(node::disk_heartbeat_drop_ins(config, me));
+        files.extend(former::render(config, me, &files, &unit_files));
+    }
+
     write(&args.normal, &files)?;
-    for (group, config) in sources {
+    for Assignment { group, config, .. } in others.iter().chain(&held) {
         let text = loader
             .text_of(config)
             .expect("the loader has read every configuration");
-        write_source(&args.normal, group, text, config.digest)?;
+        write_source(&args.normal, &group.name, text, config.digest)?;
     }
     Ok(Exit::Done)
 }
 
+/// Returns the name of this node, or logs why it has none.
+fn identify<'a>(args: &Args, config: &'a Config) -> Option<&'a str> {
+    let me = identity::this_node(config, args.node.as_deref());
+    if let Err(failure) = &me {
+        log_error(&format!(
+            "no group's services will start on this machine: {failure}"
+        ));
+    }
+    Some(&me.ok()?.name)
+}
+
+/// Returns the groups of `me` that have units, or all such groups if this machine matches no node.
+fn configured_groups<'a>(
+    args: &Args,
+    active: &'a ActiveConfig,
+    me: Option<&'a str>,
+) -> Vec<Assignment<'a>> {
+    let config = &active.config;
+    let source = ConfigSource {
+        file: &active.file,
+        fallback: active.file != args.config,
+    };
+    let groups: Vec<_> = match me {
+        Some(me) => config.groups_of(me).collect(),
+        None => config.groups.iter().collect(),
+    };
+    groups
+        .into_iter()
+        .filter(|group| !group.is_lock())
+        .map(|group| Assignment {
+            group,
+            config,
+            source,
+        })
+        .collect()
+}
+
+impl Assignment<'_> {
+    /// Renders the group with the interface overrides of `me`.
+    fn render(&self, me: Option<&str>, members: &membership::MembersByGroup) -> Files {
+        let group = me.map_or_else(|| self.group.clone(), |me| self.group.on(me));
+        render_group(&group, &members[&group.name], self.source)
+    }
+}
+
 /// Leaves the gate a copy of the text that the group's units come from, because the file can change before the gate
 /// opens. Only root may read it, since the original need not be public. The lease client gets its digest.
-fn write_source(directory: &Path, group: &str, text: &[u8], digest: u64) -> Result<(), Failure> {
+fn write_source(directory: &Path, group: &str, text: &[u8], digest: u64) -> Result {
     let directory = directory.join("hotspare-sources");
     let path = directory.join(format!("{group}.kdl"));
     let digest = format!("{digest:016x}");
-    std::fs::create_dir_all(&directory)
+    fs::create_dir_all(&directory)
         .and_then(|()| atomic_file::write(&path, text, 0o600))
         .and_then(|()| atomic_file::write(&path.with_extension("digest"), digest.as_bytes(), 0o644))
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
+        .writing(&path)
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
@@ -180,6 +186,7 @@ fn active_config(
         }),
         None => Err(why),
     });
+
     match &found {
         Ok(ActiveConfig {
             refused: Some(why),
@@ -207,8 +214,7 @@ fn log_error(message: &str) {
 /// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
 fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc<Config>)> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
+    for path in hotspare_host::files::list(directory) {
         let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else {
             continue;
         };
@@ -223,25 +229,23 @@ fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc
 }
 
 /// Writes as many files as possible and returns the first error.
-fn write(directory: &Path, files: &Files) -> Result<(), Failure> {
+fn write(directory: &Path, files: &Files) -> Result {
     files
         .iter()
         .map(|(name, content)| write_one(directory, name, content))
         .fold(Ok(()), Result::and)
 }
 
-fn write_one(directory: &Path, name: &str, content: &str) -> Result<(), Failure> {
+fn write_one(directory: &Path, name: &str, content: &str) -> Result {
     let path = directory.join(name);
     let parent = path.parent().expect("a joined path has a parent");
-    let failed =
-        |error| Exit::CantCreate.context(format!("cannot write {}", path.display()))(error);
-    std::fs::create_dir_all(parent).map_err(failed)?;
+    fs::create_dir_all(parent).writing(&path)?;
+
     match content.strip_prefix("link:") {
         Some(target) => {
-            let _ = std::fs::remove_file(&path);
-            std::os::unix::fs::symlink(target, &path).map_err(failed)?;
+            let _ = fs::remove_file(&path);
+            std::os::unix::fs::symlink(target, &path).writing(&path)
         }
-        None => std::fs::write(&path, content).map_err(failed)?,
+        None => fs::write(&path, content).writing(&path),
     }
-    Ok(())
 }

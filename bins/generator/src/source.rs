@@ -5,10 +5,10 @@
 use hotspare_config::{Config, limits};
 use hotspare_daemon::active_config::truncate_error;
 use hotspare_daemon::permissions;
-use std::ffi::OsStr;
+use hotspare_host::files;
 use std::io::{Read, Write};
 use std::path::Path;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Child, ExitCode, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -28,9 +28,6 @@ pub struct ConfigLoader {
 
 impl ConfigLoader {
     /// Loads the configuration in `file`.
-    ///
-    /// # Errors
-    /// Returns a message if the file is unreadable or invalid.
     pub fn read(&mut self, file: &Path) -> Result<Rc<Config>, String> {
         let text = bytes(file).map_err(|why| format!("{}: {why}", file.display()))?;
         if let Some((_, config)) = self.cache.iter().find(|(cached, _)| *cached == text) {
@@ -87,14 +84,10 @@ pub fn validate_stdin(file: &Path) -> ExitCode {
 }
 
 fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
-    let words = [OsStr::new(VALIDATE_VERB), file.as_os_str()];
-    let mut command = Command::new("/proc/self/exe");
-    command
-        .args(words)
+    let mut child = cmd!("/proc/self/exe", VALIDATE_VERB, file)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(Stdio::null());
-    let mut child = command
+        .stderr(Stdio::null())
         .spawn()
         .map_err(|error| format!("{}: cannot start the parser: {error}", file.display()))?;
     // Pass the text instead of the path, because the file may change. A thread is needed if it exceeds the pipe buffer.
@@ -102,6 +95,7 @@ fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
         let text = text.to_owned();
         std::thread::spawn(move || pipe.write_all(&text));
     }
+
     let began = Instant::now();
     let status = loop {
         match child.try_wait() {
@@ -122,6 +116,7 @@ fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
     if status.success() {
         return Ok(());
     }
+
     let mut why = String::new();
     let _ = child
         .stdout
@@ -136,8 +131,7 @@ fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
 
 /// Returns the CPU time that `child` has used, from `/proc/PID/schedstat`.
 fn cpu_time(child: &Child) -> Duration {
-    let text =
-        std::fs::read_to_string(format!("/proc/{}/schedstat", child.id())).unwrap_or_default();
+    let text = files::read_or_empty(format!("/proc/{}/schedstat", child.id()));
     text.split(' ')
         .next()
         .and_then(|spent| spent.parse().ok())

@@ -3,7 +3,7 @@
 #[path = "../../../tests/words/mod.rs"]
 mod words;
 
-use crate::fragments::Files;
+use crate::Files;
 use crate::group::{self, ConfigSource};
 use crate::node;
 use hotspare_config::{Config, ProbeKind};

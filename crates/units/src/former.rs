@@ -3,14 +3,14 @@
 //! `hotspare reconcile` keeps an empty file for each unit that has been gated here. A node cannot know the implicit
 //! members of a group of other nodes, so such a group may have any of them.
 
-use crate::fragments::{Files, header};
+use crate::builder::{Files, drop_in};
 use crate::membership;
 use crate::unit_files::UnitFiles;
 use hotspare_config::{Config, Group};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-pub const DIRECTORY: &str = "/var/lib/hotspare-gate/gated";
+pub use hotspare_host::paths::GATED_UNITS as DIRECTORY;
 
 /// Returns the groups, other than locks, of which `me` is not a candidate.
 #[must_use]
@@ -28,10 +28,7 @@ pub fn restricted(directory: &Path, config: &Config, me: &str) -> BTreeSet<Strin
     if foreign_groups(config, me).is_empty() {
         return BTreeSet::new();
     }
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect()
+    hotspare_host::files::names(directory).collect()
 }
 
 /// Renders the drop-ins, except for the units that `generated` gates.
@@ -50,6 +47,7 @@ pub fn render(config: &Config, me: &str, generated: &Files, unit_files: &UnitFil
                 .flat_map(|members| members.into_keys()),
         );
     }
+
     let gated: Vec<&str> = generated
         .keys()
         .filter_map(|file| file.strip_suffix(".d/50-hotspare.conf"))
@@ -59,10 +57,10 @@ pub fn render(config: &Config, me: &str, generated: &Files, unit_files: &UnitFil
             .iter()
             .all(|gated| unit_files.resolve_alias(gated) != unit_files.resolve_alias(unit))
     });
-    let header = header(
-        "This unit may be running on another node. Delete the file below to let it start here",
-    );
-    let text = |unit| format!("{header}[Unit]\nConditionPathExists=!{DIRECTORY}/{unit}\n");
+
+    let summary =
+        "This unit may be running on another node. Delete the file below to let it start here";
+    let text = |unit| drop_in(summary).skip_if_exists(format!("{DIRECTORY}/{unit}"));
     units
         .iter()
         .map(|unit| (format!("{unit}.d/50-hotspare-former.conf"), text(unit)))

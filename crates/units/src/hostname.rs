@@ -4,11 +4,11 @@
 //! command is therefore prefixed with `hotspare hostname exec`, which has a privileged helper set the name. The service
 //! keeps its user and its sandbox.
 
-use crate::fragments::{BINDIR, Files, header, skip_unless_gate_open};
+use crate::builder::{BINDIR, Files, drop_in, new_unit};
 use crate::membership::Members;
 use crate::names::UnitNames;
 use crate::unit_files::{UnitFiles, boolean};
-use hotspare_config::Group;
+use hotspare_host::paths::HOSTNAMES;
 
 const COMMANDS: [&str; 7] = [
     "ExecCondition",
@@ -24,7 +24,7 @@ const WRAPPER: &str = "hotspare hostname exec";
 /// Returns the directory with the helper's socket and the group's `hosts` and `hostname` files.
 #[must_use]
 pub fn directory(group: &str) -> String {
-    format!("/run/hotspare-hostname/{group}")
+    format!("{HOSTNAMES}/{group}")
 }
 
 /// Returns the service's own part of a command line that this module has prefixed.
@@ -36,23 +36,26 @@ pub fn original_command(line: &str) -> Option<&str> {
 }
 
 /// Renders the helper and the drop-ins of the services.
-pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files {
+pub(crate) fn render(group: &UnitNames, members: &Members, unit_files: &UnitFiles) -> Files {
     let Some(hostname) = &group.hostname else {
         return Files::new();
     };
-    let names = UnitNames(group);
-    let helper = format!("hotspare-hostname@{}.service", group.name);
-    let header = header("The group's services see the same host name on every node");
-    let text = format!(
-        "{header}[Unit]\nDescription=Host name of group {name}\nDocumentation=man:hotspare.kdl(5)\n{}After={gate}\n\
-         StopPropagatedFrom={gate}\nPartOf={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=notify\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare hostname serve {name} {hostname}\n\
-         Restart=always\nOOMScoreAdjust=-1000\nCapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE CAP_DAC_READ_SEARCH\nNoNewPrivileges=yes\n",
-        skip_unless_gate_open(&names),
-        names.primary(),
-        name = group.name,
-        gate = names.gate(),
-    );
+
+    let helper = format!("hotspare-hostname@{group}.service");
+    let summary = "The group's services see the same host name on every node";
+    let text = new_unit(summary, format!("Host name of group {group}"))
+        .manual("hotspare.kdl(5)")
+        .skip_unless_open(group)
+        .behind_gate(group, &[])
+        .no_start_limit()
+        .ignore_isolate()
+        .service("notify")
+        .in_own_slice()
+        .run(format!("hotspare hostname serve {group} {hostname}"))
+        .set("Restart", "always")
+        .no_oom_kill()
+        .confine("CAP_SYS_ADMIN CAP_SYS_PTRACE CAP_DAC_READ_SEARCH");
+
     let mut files = Files::from([(helper.clone(), text)]);
     let directory = directory(&group.name);
     for unit in group
@@ -61,11 +64,16 @@ pub fn render(group: &Group, members: &Members, unit_files: &UnitFiles) -> Files
         .chain(members.keys())
         .filter(|unit| unit.ends_with(".service"))
     {
-        let text = format!(
-            "{header}[Unit]\nWants={helper}\nAfter={helper}\n\n[Service]\nProtectHostname=yes\n\
-             BindReadOnlyPaths={directory}/hosts:/etc/hosts {directory}/hostname:/etc/hostname\n{}",
-            commands(&group.name, unit, unit_files)
-        );
+        let text = drop_in(summary)
+            .wants(&helper)
+            .after(&helper)
+            .section("Service")
+            .set("ProtectHostname", "yes")
+            .set(
+                "BindReadOnlyPaths",
+                format!("{directory}/hosts:/etc/hosts {directory}/hostname:/etc/hostname"),
+            )
+            .append(&commands(&group.name, unit, unit_files));
         // The name sorts after the drop-ins whose commands this one replaces.
         files.insert(format!("{unit}.d/zzz-hotspare-hostname.conf"), text);
     }
@@ -80,6 +88,7 @@ fn commands(group: &str, unit: &str, unit_files: &UnitFiles) -> String {
         .and_then(|values| boolean(values))
         == Some(false);
     let sigpipe = if has_sigpipe { " --sigpipe" } else { "" };
+
     let mut text = String::new();
     for (key, lines) in COMMANDS
         .into_iter()
@@ -95,6 +104,7 @@ fn commands(group: &str, unit: &str, unit_files: &UnitFiles) -> String {
             );
         }
     }
+
     // The journal would otherwise attribute the service's output to the wrapper.
     if let Some(lines) = settings
         .get("ExecStart")

@@ -1,21 +1,24 @@
 //! The units that belong to a group, and the units that are generated for it.
 
-pub mod cleanup;
+mod addresses;
+mod builder;
+mod cleanup;
 #[cfg(test)]
 mod escaping_tests;
 pub mod former;
-pub mod fragments;
 pub mod group;
 pub mod hostname;
 pub mod membership;
 pub mod mounts;
-pub mod names;
+mod names;
 pub mod node;
-pub mod probes;
-pub mod replica;
-pub mod routing;
-pub mod stack;
-pub mod storage;
+mod probes;
+mod replica;
+mod roles;
+mod stack;
+mod storage;
 pub mod text;
-pub mod timers;
+mod timers;
 pub mod unit_files;
+
+pub use builder::{Files, UnitFile};

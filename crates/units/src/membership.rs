@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The [`MembersByGroup`] that only the loaded units reveal, as JSON. The file persists, so that they are gated at boot.
-pub const DISCOVERED_FILE: &str = "/var/lib/hotspare-gate/members.json";
+pub use hotspare_host::paths::MEMBERS as DISCOVERED_FILE;
 /// Bounds each traversal, because templates can instantiate each other without end.
 const UNITS_MAX: usize = 4096;
 const PULLS_IN: [&str; 4] = ["Requires", "Wants", "BindsTo", "Upholds"];
@@ -119,16 +119,8 @@ pub fn has_other_users(files: &UnitFiles, unit: &str, members: &[String]) -> boo
 /// Returns the implicit members of each of a node's groups. No unit belongs to more than one group.
 pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
     let ids = |units: &[String]| units.iter().map(|unit| graph.id(unit)).collect::<Vec<_>>();
-    let mut taken: BTreeSet<String> = groups
-        .iter()
-        .flat_map(|group| [ids(&group.units), ids(&group.standby_units)])
-        .flatten()
-        .collect();
-    taken.extend(
-        groups
-            .iter()
-            .filter_map(|group| Some(graph.id(&group.replica.as_ref()?.unit))),
-    );
+    let mut taken: BTreeSet<String> = ids(&configured_units(groups)).into_iter().collect();
+
     let mut all = MembersByGroup::new();
     for group in groups {
         // Nested targets are members too: systemd would not start the units of one that had stayed active.
@@ -151,6 +143,7 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
             );
         }
     }
+
     // A second pass, so that a member of one group stays there even if it requires a member of another.
     for group in groups {
         let members = all.entry(group.name.clone()).or_default();
@@ -198,28 +191,16 @@ pub fn expected(graph: &impl UnitGraph, listed: &[String]) -> Vec<String> {
 /// Reads [`DISCOVERED_FILE`]. A missing or damaged file is empty, and `hotspare reconcile` writes it again.
 #[must_use]
 pub fn read_discovered() -> MembersByGroup {
-    std::fs::read(DISCOVERED_FILE)
-        .ok()
-        .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-        .unwrap_or_default()
+    hotspare_host::files::read_json(DISCOVERED_FILE).unwrap_or_default()
 }
 
 /// Returns the implicit members that the generator gates: those in the unit files, and the discovered ones.
 #[must_use]
 pub fn gated(groups: &[&Group]) -> MembersByGroup {
     let mut all = resolve(&UnitFiles::system(), groups);
-    let listed = groups
-        .iter()
-        .flat_map(|group| group.units.iter().chain(&group.standby_units));
-    let listed = listed.chain(
-        groups
-            .iter()
-            .filter_map(|group| Some(&group.replica.as_ref()?.unit)),
-    );
-    let taken: BTreeSet<String> = listed
-        .chain(all.values().flat_map(Members::keys))
-        .cloned()
-        .collect();
+    let mut taken = configured_units(groups);
+    taken.extend(all.values().flat_map(Members::keys).cloned());
+
     for (group, discovered) in read_discovered() {
         if let Some(members) = all.get_mut(&group) {
             members.extend(
@@ -232,13 +213,28 @@ pub fn gated(groups: &[&Group]) -> MembersByGroup {
     all
 }
 
+/// Returns the units that the configuration assigns to any role of these groups.
+fn configured_units(groups: &[&Group]) -> Vec<String> {
+    let units = groups.iter().flat_map(|group| {
+        let replica = group.replica.iter().map(|replica| &replica.unit);
+        group
+            .units
+            .iter()
+            .chain(&group.standby_units)
+            .chain(replica)
+    });
+    units.cloned().collect()
+}
+
 /// Returns the units reachable from `roots`, without the roots. `step` receives a unit and all units found so far.
 fn traverse(
     roots: Vec<String>,
     excluded: &BTreeSet<String>,
     step: impl Fn(&str, &[String]) -> Vec<String>,
 ) -> Vec<String> {
-    let (root_count, mut all, mut next) = (roots.len(), roots, 0);
+    let root_count = roots.len();
+    let mut all = roots;
+    let mut next = 0;
     while next < all.len().min(UNITS_MAX) {
         for unit in step(&all[next], &all) {
             if !all.contains(&unit) && !excluded.contains(&unit) {
@@ -301,6 +297,7 @@ fn dependents(graph: &impl UnitGraph, unit: &str, members: &[String]) -> Vec<Str
             .into_iter()
             .filter(|trigger| is_enabled(graph, trigger)),
     );
+
     // Ordering a unit of early boot after the gate could create a cycle, unless it is the group that starts it.
     let started_by_member = |unit: &str| {
         graph

@@ -1,8 +1,8 @@
 //! Units for a group's file systems: the check before each mount, the mount, its verification and tmpfiles.d.
 
-use crate::fragments::{BINDIR, Files, header, skip_in_maintenance, skip_unless_gate_open};
+use crate::builder::{Files, UnitFile, new_unit};
 use crate::names::UnitNames;
-use crate::text::{value, word};
+use crate::text::value;
 use hotspare_config::{Group, Mount};
 use std::path::Path;
 
@@ -79,68 +79,69 @@ pub fn with_devices(group: &Group) -> Vec<(&Mount, String)> {
 }
 
 /// Renders a mount unit and the service that prepares it. Neither is part of boot, so they have no default dependencies.
-pub(crate) fn render(names: &UnitNames, source: &MountSource, mount: &Mount) -> Files {
-    let (gate, unit, place) = (names.gate(), mount.unit(), value(&mount.mount_point));
-    let premount = names.premount(mount);
-    let common = format!(
-        "Documentation=man:hotspare-gate(8)\n{}{}{}DefaultDependencies=no\nConflicts=umount.target\nBefore=umount.target\n\
-         After={gate} {}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
-        skip_unless_gate_open(names),
-        skip_in_maintenance(names),
-        source.ready,
-        source.unit,
-        names.primary(),
-    );
-    let (mut arguments, mut what) = (String::new(), value(source.path));
-    if outer(names.0).any(|outer| outer.mount_point == mount.mount_point) {
-        arguments += &format!(" --protect {}", word(&mount.mount_point));
-    }
-    if source.path.starts_with("/dev/") {
-        arguments += &format!(
-            " --device {} --fs-type {}",
-            word(source.path),
-            word(&mount.kind)
-        );
-        what.insert_str(0, INDIRECT_ROOT);
-    }
-    let service = format!(
-        "{}[Unit]\nDescription=File system check for {place}\n{common}ConditionPathIsMountPoint=!{place}\nStopPropagatedFrom={unit}\nStartLimitIntervalSec=0\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart={BINDIR}/hotspare-gate {} --act premount{arguments}\nTimeoutStopSec=10\n",
-        header("Write-protects the mount point and runs fsck"),
-        names.slice(),
-        names.name(),
-    );
-    let options = mount
-        .options
-        .as_ref()
-        .map(|options| format!("Options={}\n", value(options)))
-        .unwrap_or_default();
+pub(crate) fn render(group: &UnitNames, source: &MountSource, mount: &Mount) -> Files {
+    let unit = mount.unit();
+    let place = value(&mount.mount_point);
+    let premount = group.premount(mount);
+    let is_outer = outer(group).any(|outer| outer.mount_point == mount.mount_point);
+    let is_device = source.path.starts_with("/dev/");
+    let common = UnitFile::default()
+        .manual("hotspare-gate(8)")
+        .skip_unless_open(group)
+        .skip_in_maintenance(group)
+        .append(source.ready)
+        .no_defaults()
+        .stop_before("umount.target")
+        .behind_gate(group, &[source.unit.into()])
+        .ignore_isolate();
+
+    let service = new_unit(
+        "Write-protects the mount point and runs fsck",
+        format!("File system check for {place}"),
+    )
+    .append(&common)
+    .set("ConditionPathIsMountPoint", format!("!{place}"))
+    .set("StopPropagatedFrom", &unit)
+    .no_start_limit()
+    .lasting_oneshot()
+    .in_slice(group)
+    .run_gate(group, "premount")
+    .option("--protect", is_outer.then_some(&mount.mount_point))
+    .option("--device", is_device.then_some(source.path))
+    .option("--fs-type", is_device.then_some(&mount.kind))
+    .stop_timeout(10);
+
+    let root = if is_device { INDIRECT_ROOT } else { "" };
+    let path = value(source.path);
+    let file = new_unit(
+        "Mounted on the primary before the services start",
+        format!("File system on {path}"),
+    )
+    .append(&common)
+    .set("Requires", &premount)
+    .after(&premount)
+    .wants(group.tmpfiles())
+    .essential(group, &unit)
+    .section("Mount")
+    .set("What", format!("{root}{path}"))
+    .set("Where", place)
+    .set("Type", value(&mount.kind))
+    .each("Options", mount.options.as_deref().map(value))
     // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
-    let lazy = if source.replicated {
-        "LazyUnmount=yes\n"
-    } else {
-        ""
-    };
-    let text = format!(
-        "{}[Unit]\nDescription=File system on {}\n{common}Requires={premount}\nAfter={premount}\nWants={}\nOnFailure={}\n\n\
-         [Mount]\nWhat={what}\nWhere={place}\nType={}\n{options}{lazy}TimeoutSec=60\n",
-        header("Mounted on the primary before the services start"),
-        value(source.path),
-        names.tmpfiles(),
-        names.give_up(&unit),
-        value(&mount.kind),
-    );
-    Files::from([(unit, text), (premount, service)])
+    .each("LazyUnmount", source.replicated.then_some("yes"))
+    .set("TimeoutSec", 60);
+
+    Files::from([(unit, file), (premount, service)])
 }
 
 /// Renders the services that run between the mounts and the members, if the group has mounts.
-pub(crate) fn render_after_mounts(names: &UnitNames) -> Files {
-    if all(names.0).next().is_none() {
+pub(crate) fn render_after_mounts(group: &UnitNames) -> Files {
+    if all(group).next().is_none() {
         return Files::new();
     }
     Files::from([
-        (names.mount_check(), check_unit(names)),
-        (names.tmpfiles(), tmpfiles_unit(names)),
+        (group.mount_check(), check_unit(group)),
+        (group.tmpfiles(), tmpfiles_unit(group)),
     ])
 }
 
@@ -150,61 +151,65 @@ fn units(group: &Group) -> String {
 
 /// Renders the directives that start a member after tmpfiles.d and only on the right file systems, and stop it when one
 /// of the mounts disappears.
-pub(crate) fn member_dependencies(names: &UnitNames) -> String {
-    let check = names.mount_check();
-    match units(names.0) {
-        units if units.is_empty() => String::new(),
-        units => format!(
-            "Requires={check}\nAfter={check} {}\nStopPropagatedFrom={units}\n",
-            names.tmpfiles()
-        ),
+pub(crate) fn member_dependencies(group: &UnitNames) -> UnitFile {
+    let file = UnitFile::default();
+    if all(group).next().is_none() {
+        return file;
     }
+    file.set("Requires", group.mount_check())
+        .after(group.mount_check())
+        .and(group.tmpfiles())
+        .set("StopPropagatedFrom", units(group))
 }
 
 /// Renders the service that fails if a mount point shows another file system. It does not stay active, so it runs
 /// whenever a member starts. On a standby it is skipped, which satisfies `Requires=`.
-fn check_unit(names: &UnitNames) -> String {
-    let mut arguments = String::new();
-    for (mount, device) in with_devices(names.0) {
-        arguments += &format!(
-            " --mount {}",
-            word(&format!("{}={device}", mount.mount_point))
-        );
-    }
-    format!(
-        "{}[Unit]\nDescription=Verify the mounts of group {name}\nDocumentation=man:hotspare-gate(8)\n{}{}\
-         DefaultDependencies=no\nAfter={} {}\nPartOf={}\nOnFailure={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-gate {name} --act mounts{arguments}\nTimeoutStartSec=90\n",
-        header("systemd takes any file system on a mount point for the group's own"),
-        skip_unless_gate_open(names),
-        skip_in_maintenance(names),
-        names.gate(),
-        units(names.0),
-        names.primary(),
-        names.give_up(&names.mount_check()),
-        name = names.name(),
+fn check_unit(group: &UnitNames) -> UnitFile {
+    let mounts = with_devices(group)
+        .into_iter()
+        .map(|(mount, device)| format!("{}={device}", mount.mount_point));
+    new_unit(
+        "systemd takes any file system on a mount point for the group's own",
+        format!("Verify the mounts of group {group}"),
     )
+    .manual("hotspare-gate(8)")
+    .skip_unless_open(group)
+    .skip_in_maintenance(group)
+    .no_defaults()
+    .after(group.gate())
+    .and(units(group))
+    .set("PartOf", group.primary())
+    .essential(group, &group.mount_check())
+    .no_start_limit()
+    .ignore_isolate()
+    .service("oneshot")
+    .in_own_slice()
+    .run_gate(group, "mounts")
+    .option("--mount", mounts)
+    .set("TimeoutStartSec", 90)
 }
 
 /// Renders the service that applies tmpfiles.d to the mounted file systems, which were absent when it ran at boot.
-fn tmpfiles_unit(names: &UnitNames) -> String {
-    let (gate, mounts) = (names.gate(), units(names.0));
-    let mounted: String = all(names.0)
-        .map(|mount| format!("ConditionPathIsMountPoint={}\n", value(&mount.mount_point)))
-        .collect();
-    let prefixes: String = all(names.0)
-        .map(|mount| format!(" --prefix {}", word(&mount.mount_point)))
-        .collect();
-    format!(
-        "{}[Unit]\nDescription=Create the files and directories of group {}\nDocumentation=man:tmpfiles.d(5)\n{}{mounted}\
-         DefaultDependencies=no\nAfter={gate} {mounts}\nStopPropagatedFrom={gate} {mounts}\nPartOf={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart=-systemd-tmpfiles --create{prefixes}\n",
-        header("Applies tmpfiles.d to the group's file systems"),
-        names.name(),
-        skip_unless_gate_open(names),
-        names.primary(),
-        names.slice(),
+fn tmpfiles_unit(group: &UnitNames) -> UnitFile {
+    let earlier = format!("{} {}", group.gate(), units(group));
+    let places = || all(group).map(|mount| mount.mount_point.as_str());
+    new_unit(
+        "Applies tmpfiles.d to the group's file systems",
+        format!("Create the files and directories of group {group}"),
     )
+    .manual("tmpfiles.d(5)")
+    .skip_unless_open(group)
+    .each("ConditionPathIsMountPoint", places().map(value))
+    .no_defaults()
+    .after(&earlier)
+    .set("StopPropagatedFrom", earlier)
+    .set("PartOf", group.primary())
+    .no_start_limit()
+    .ignore_isolate()
+    .lasting_oneshot()
+    .in_slice(group)
+    .set("ExecStart", "-systemd-tmpfiles --create")
+    .option("--prefix", places())
 }
 
 #[cfg(test)]

@@ -1,118 +1,115 @@
 //! Units for a `replica`, a service that runs in both roles, and for its adapter.
 
-use crate::fragments::{BINDIR, Files, assert_gate_open, header};
+use crate::builder::{BINDIR, Files, UnitFile, drop_in, new_unit};
 use crate::names::UnitNames;
 use crate::text::word;
 use hotspare_config::{Group, Replica};
+use hotspare_host::known_services::QUIESCING_ADAPTERS;
 
 /// The adapter's runtime directory, which holds credentials and is shared by its units.
-const RUNTIME: &str =
-    "RuntimeDirectory=hotspare-database\nRuntimeDirectoryPreserve=yes\nLimitCORE=0\n";
+const RUNTIME: &str = "hotspare-database";
 
-/// Returns the argument that puts the replica unit under the gate's control.
-pub fn gate_argument(group: &Group) -> String {
-    group
-        .replica
-        .as_ref()
-        .map(|replica| format!(" --replica {}", word(&replica.unit)))
-        .unwrap_or_default()
-}
-
-pub fn render(names: &UnitNames) -> Files {
-    let (group, mut files) = (names.0, Files::new());
+pub fn render(group: &UnitNames) -> Files {
+    let mut files = Files::new();
     let (Some(replica), Some(demote)) = (&group.replica, group.demote_unit()) else {
         return files;
     };
     files.insert(
         format!("{}.d/50-hotspare.conf", replica.unit),
-        drop_in(names, replica),
+        replica_drop_in(group, replica),
     );
-    files.insert(demote.clone(), demote_unit(names));
-    let header = header("The replica unit runs in both roles");
-    let mut wants = format!("{header}[Unit]\nWants={}\n", replica.unit);
+    files.insert(demote.clone(), demote_unit(group, replica));
+
+    let mut wants = drop_in("The replica unit runs in both roles").wants(&replica.unit);
     if let Some(promote) = group.promote_unit() {
-        let follow = names.unit("cluster-follow", "service");
-        files.insert(promote.clone(), promote_unit(names, &promote, &demote));
-        files.insert(follow.clone(), follow_unit(names));
-        wants.push_str(&format!("Upholds={follow}\n"));
+        let follow = group.unit_name("cluster-follow", "service");
+        wants = wants.set("Upholds", &follow);
+        files.insert(promote.clone(), promote_unit(group, &promote, demote));
+        files.insert(follow, follow_unit(group));
     }
     files.insert(
-        format!("hotspare-leased.service.d/55-{}-replica.conf", group.name),
+        format!("hotspare-leased.service.d/55-{group}-replica.conf"),
         wants,
     );
     files
 }
 
 /// The adapter's step is told the unit, so that it works even if the configuration has changed or cannot be read.
-fn drop_in(names: &UnitNames, replica: &Replica) -> String {
-    let prepare = replica.adapter.as_ref().map(|adapter| {
-        format!(
-            "ExecStartPre=+{BINDIR}/hotspare-database prepare {} {adapter} {}\n",
-            names.name(),
-            word(&replica.unit)
-        )
-    });
-    // On SIGTERM, MariaDB can acknowledge the commits that are waiting for its standby.
-    let quiesce = (replica.adapter.as_deref() == Some("mariadb")).then(|| {
-        format!(
-            "ExecStop=-+{BINDIR}/hotspare-database quiesce {} {}\n",
-            names.name(),
-            word(&replica.unit)
-        )
-    });
-    format!(
-        "{}[Unit]\nIgnoreOnIsolate=yes\n\n[Service]\nSlice={}\n{}{}",
-        header(
-            "This unit runs in both roles and starts read-only; the gate kills it when the lease ends"
-        ),
-        Group::replica_slice(names.name()),
-        prepare.unwrap_or_default(),
-        quiesce.unwrap_or_default(),
+fn replica_drop_in(group: &UnitNames, replica: &Replica) -> UnitFile {
+    let unit = word(&replica.unit);
+    let adapter = replica.adapter.as_deref();
+    let prepare = adapter
+        .map(|adapter| format!("+{BINDIR}/hotspare-database prepare {group} {adapter} {unit}"));
+    let quiesce = adapter
+        .filter(|adapter| QUIESCING_ADAPTERS.contains(adapter))
+        .map(|_| format!("-+{BINDIR}/hotspare-database quiesce {group} {unit}"));
+
+    drop_in(
+        "This unit runs in both roles and starts read-only; the gate kills it when the lease ends",
     )
+    .ignore_isolate()
+    .section("Service")
+    .set("Slice", Group::replica_slice(&group.name))
+    .each("ExecStartPre", prepare)
+    .each("ExecStop", quiesce)
 }
 
 /// Renders the service that stops last. It has no start command, so it costs a failover no time.
-fn demote_unit(names: &UnitNames) -> String {
-    let gate = names.gate();
-    format!(
-        "{}[Unit]\nDescription=Stop the replica of group {name} before a switchover\nDocumentation=man:hotspare-gate(8)\n\
-         {}After={gate}\nStopPropagatedFrom={gate}\nPartOf={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\n\
-         ExecStop=-{BINDIR}/hotspare-gate {name}{} --act demote\nTimeoutStopSec=15\n",
-        header("Stops the replica unit cleanly; it starts again after the stop proof"),
-        assert_gate_open(names),
-        names.primary(),
-        gate_argument(names.0),
-        name = names.name(),
+fn demote_unit(group: &UnitNames, replica: &Replica) -> UnitFile {
+    new_unit(
+        "Stops the replica unit cleanly; it starts again after the stop proof",
+        format!("Stop the replica of group {group} before a switchover"),
     )
+    .manual("hotspare-gate(8)")
+    .assert_open(group)
+    .behind_gate(group, &[])
+    .no_start_limit()
+    .ignore_isolate()
+    .lasting_oneshot()
+    .in_own_slice()
+    .set("ExecStop", format!("-{BINDIR}/hotspare-gate {group}"))
+    .option("--replica", [&replica.unit])
+    .and("--act demote")
+    .stop_timeout(15)
 }
 
 /// The adapter limits the time without progress itself, because applying a backlog can take long.
-fn promote_unit(names: &UnitNames, unit: &str, demote: &str) -> String {
-    let gate = names.gate();
-    format!(
-        "{}[Unit]\nDescription=Promote the replica of group {name}\nDocumentation=man:hotspare-database(8)\n\
-         {}After={gate} {demote}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=notify\nSlice={}\nExecStart={BINDIR}/hotspare-database promote {name}\n\
-         Restart=on-abnormal\nRestartMode=direct\nRestartSec=100ms\nWatchdogSec=60\nTimeoutStartSec=infinity\nTimeoutStopSec=5\n\
-         OOMScoreAdjust=-1000\n{RUNTIME}",
-        header("Makes the replica writable and records the in-sync set"),
-        assert_gate_open(names),
-        names.primary(),
-        names.give_up(unit),
-        names.slice(),
-        name = names.name(),
+fn promote_unit(group: &UnitNames, unit: &str, demote: String) -> UnitFile {
+    new_unit(
+        "Makes the replica writable and records the in-sync set",
+        format!("Promote the replica of group {group}"),
     )
+    .manual("hotspare-database(8)")
+    .assert_open(group)
+    .behind_gate(group, &[demote])
+    .essential(group, unit)
+    .ignore_isolate()
+    .service("notify")
+    .in_slice(group)
+    .run("hotspare-database promote")
+    .and(group)
+    .restart("on-abnormal", "100ms")
+    .set("WatchdogSec", 60)
+    .timeouts("infinity", 5)
+    .no_oom_kill()
+    .shared_runtime(RUNTIME)
+    .no_core()
 }
 
-fn follow_unit(names: &UnitNames) -> String {
-    format!(
-        "{}[Unit]\nDescription=Keep the replica of group {name} up to date\nDocumentation=man:hotspare-database(8)\n\
-         After=hotspare-leased.service network.target\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nExecStart={BINDIR}/hotspare-database follow {name}\nRestart=on-failure\nRestartSec=1\nTimeoutStopSec=5\n{RUNTIME}",
-        header(
-            "Replicates from the primary, repairs the replica and reports whether it can be promoted"
-        ),
-        name = names.name(),
+fn follow_unit(group: &UnitNames) -> UnitFile {
+    new_unit(
+        "Replicates from the primary, repairs the replica and reports whether it can be promoted",
+        format!("Keep the replica of group {group} up to date"),
     )
+    .manual("hotspare-database(8)")
+    .after("hotspare-leased.service network.target")
+    .no_start_limit()
+    .ignore_isolate()
+    .section("Service")
+    .run("hotspare-database follow")
+    .and(group)
+    .with(&["Restart=on-failure", "RestartSec=1"])
+    .stop_timeout(5)
+    .shared_runtime(RUNTIME)
+    .no_core()
 }

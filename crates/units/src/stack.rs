@@ -1,32 +1,32 @@
 //! Units for everything on top of a volume's device: LUKS, LVM, mounts, and their cleanup on a standby.
 
-use crate::fragments::{BINDIR, Files, assert_gate_open, header};
+use crate::builder::{Files, UnitFile, new_unit};
 use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
-use crate::storage::assert_volume_open;
-use crate::text::value;
 use hotspare_config::Volume;
 
-pub(crate) fn render(names: &UnitNames, volume: &Volume) -> Files {
+pub(crate) fn render(group: &UnitNames, volume: &Volume) -> Files {
     let mut files = Files::new();
     files.extend(
         volume
             .stack_unit()
-            .map(|unit| (unit.clone(), activation_unit(names, volume, &unit))),
+            .map(|unit| (unit.clone(), activation_unit(group, volume, &unit))),
     );
     files.extend(
         volume
             .cleanup_unit()
-            .map(|unit| (unit, cleanup_unit(names, volume))),
+            .map(|unit| (unit, cleanup_unit(group, volume))),
     );
 
-    let (unit, mut ready) = (
-        &volume.stack_unit().unwrap_or_else(|| volume.unit()),
-        assert_volume_open(volume),
-    );
+    let unit = &volume.stack_unit().unwrap_or_else(|| volume.unit());
+    let mut ready = UnitFile::default().assert_volume_open(volume);
     if volume.stack.has_devices() {
-        ready += &format!("AssertPathExists=/run/hotspare-stack/{}\n", volume.name);
+        ready = ready.set(
+            "AssertPathExists",
+            format!("/run/hotspare-stack/{}", volume.name),
+        );
     }
+
     let content = volume.content_device();
     let logical = volume
         .stack
@@ -40,7 +40,7 @@ pub(crate) fn render(names: &UnitNames, volume: &Volume) -> Files {
         .chain(logical)
     {
         files.extend(mounts::render(
-            names,
+            group,
             &MountSource {
                 path,
                 unit,
@@ -50,55 +50,71 @@ pub(crate) fn render(names: &UnitNames, volume: &Volume) -> Files {
             mount,
         ));
     }
+
     for bind in &volume.stack.binds {
-        let ready = &format!(
-            "{ready}AssertPathIsMountPoint={}\n",
-            value(&bind.parent.mount_point)
-        );
+        let ready = &ready.clone().assert_mounted([&bind.parent]);
         let source = MountSource {
             path: &bind.source,
             unit: &bind.parent.unit(),
             ready,
             replicated: true,
         };
-        files.extend(mounts::render(names, &source, &bind.mount));
+        files.extend(mounts::render(group, &source, &bind.mount));
     }
     files
 }
 
 /// Renders the service that activates LUKS and LVM. It has no stop command, because the volume service flushes and
 /// removes every stacked device. Its runtime directory tells the mounts that it succeeded.
-fn activation_unit(names: &UnitNames, volume: &Volume, unit: &str) -> String {
-    let (gate, name) = (names.gate(), &volume.name);
-    format!(
-        "{}[Unit]\nDescription=LUKS and LVM devices on volume {name}\nDocumentation=man:hotspare-replicate(8)\n{}{}\
-         After={gate} {}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart={BINDIR}/hotspare-replicate activate {name}\n\
-         RuntimeDirectory=hotspare-stack/{name}\nTimeoutStartSec=90\nTimeoutStopSec=10\nLimitCORE=0\nNoNewPrivileges=yes\n",
-        header("Activates the devices between the volume and its file systems"),
-        assert_gate_open(names),
-        assert_volume_open(volume),
-        volume.unit(),
-        names.primary(),
-        names.give_up(unit),
-        names.slice(),
+fn activation_unit(group: &UnitNames, volume: &Volume, unit: &str) -> UnitFile {
+    let name = &volume.name;
+    new_unit(
+        "Activates the devices between the volume and its file systems",
+        format!("LUKS and LVM devices on volume {name}"),
     )
+    .manual("hotspare-replicate(8)")
+    .assert_open(group)
+    .assert_volume_open(volume)
+    .behind_gate(group, &[volume.unit()])
+    .essential(group, unit)
+    .ignore_isolate()
+    .lasting_oneshot()
+    .in_slice(group)
+    .run("hotspare-replicate activate")
+    .and(name)
+    .set("RuntimeDirectory", format!("hotspare-stack/{name}"))
+    .timeouts(90, 10)
+    .no_core()
+    .set("NoNewPrivileges", "yes")
 }
 
 /// Renders the service that removes stale mounts and mappings. The ordering keeps it from overlapping with the primary
 /// role. It must share the host's mount namespace.
-fn cleanup_unit(names: &UnitNames, volume: &Volume) -> String {
-    let (standby, name) = (names.standby(), &volume.name);
-    format!(
-        "{}[Unit]\nDescription=Remove stale mounts and mappings of volume {name}\nDocumentation=man:hotspare-replicate(8)\n\
-         ConditionPathExists=!/run/hotspare-gate/{}.open\nAfter={} {standby} hotspare-volume-end@{name}.service {}\n\
-         PartOf={standby}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-replicate cleanup {name}\n\
-         Restart=on-failure\nRestartMode=direct\nRestartSec=1\nTimeoutStopSec=5\nLimitCORE=0\nNoNewPrivileges=yes\n\
-         CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_PTRACE\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n",
-        header("This node is not eligible while anything remains on an old device of the volume"),
-        names.name(),
-        names.gate(),
-        names.0.storage_units().join(" "),
+fn cleanup_unit(group: &UnitNames, volume: &Volume) -> UnitFile {
+    let name = &volume.name;
+    new_unit(
+        "This node is not eligible while anything remains on an old device of the volume",
+        format!("Remove stale mounts and mappings of volume {name}"),
     )
+    .manual("hotspare-replicate(8)")
+    .skip_if_open(group)
+    .after(group.gate())
+    .and(group.standby())
+    .and(format!("hotspare-volume-end@{name}.service"))
+    .and_all(group.storage_units())
+    .set("PartOf", group.standby())
+    .no_start_limit()
+    .ignore_isolate()
+    .section("Service")
+    .in_own_slice()
+    .run("hotspare-replicate cleanup")
+    .and(name)
+    .restart("on-failure", "1")
+    .stop_timeout(5)
+    .no_core()
+    .with(&[
+        "NoNewPrivileges=yes",
+        "CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_PTRACE",
+        "RestrictAddressFamilies=AF_UNIX AF_NETLINK",
+    ])
 }

@@ -1,117 +1,175 @@
 //! Units for volumes, shared disks and their file systems.
 
-use crate::fragments::{BINDIR, SANDBOX, assert_gate_open, header};
+use crate::builder::{Files, UnitFile, new_unit};
+use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::text::{value, word};
-use hotspare_config::{Frontend, Group, Mount, SharedDisk, Volume};
+use hotspare_config::{Frontend, Mount, Volume};
+use hotspare_host::paths::{DISKS, REPLICAS_DIR};
 
-/// Sandboxing for the process that serves a volume's device. It needs no network. It must not have a mount namespace,
-/// which could keep the file system on its own device mounted.
-const VOLUME_SANDBOX: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
-                               RestrictSUIDSGID=yes\nRestrictRealtime=yes\nSystemCallArchitectures=native\n\
-                               SystemCallFilter=@system-service umount2\nIPAddressDeny=any\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
-                               CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE\n";
+/// Adds the units of all of the group's storage to `files`.
+pub fn render(group: &UnitNames, files: &mut Files) {
+    for volume in &group.volumes {
+        files.insert(volume.unit(), volume_unit(group, volume));
+        files.extend(crate::stack::render(group, volume));
+    }
+
+    for (n, disk) in group.shared.iter().enumerate() {
+        let device = &disk.device.to_string_lossy();
+        files.insert(group.disk_unit(n), disk_unit(group, n, device));
+        files.insert(group.disk_free_unit(n), disk_free_unit(group, device));
+        if let Some(mount) = &disk.mount {
+            let source = MountSource {
+                path: device,
+                unit: &group.disk_unit(n),
+                ready: &UnitFile::default().assert_reserved(group, n),
+                replicated: false,
+            };
+            files.extend(mounts::render(group, &source, mount));
+        }
+    }
+
+    files.extend(mounts::render_after_mounts(group));
+}
+
+/// Assertions about storage.
+impl UnitFile {
+    pub fn assert_volume_open(self, volume: &Volume) -> Self {
+        self.set(
+            "AssertPathExists",
+            format!("{REPLICAS_DIR}/{}.open", volume.name),
+        )
+    }
+
+    fn assert_reserved(self, group: &UnitNames, disk: usize) -> Self {
+        self.set("AssertPathExists", format!("{DISKS}/{group}-{}", disk + 1))
+    }
+
+    pub fn assert_mounted<'a>(self, mounts: impl IntoIterator<Item = &'a Mount>) -> Self {
+        self.each(
+            "AssertPathIsMountPoint",
+            mounts.into_iter().map(|mount| value(&mount.mount_point)),
+        )
+    }
+
+    /// Asserts that all of the group's storage is available and mounted.
+    pub fn assert_storage_ready(mut self, group: &UnitNames) -> Self {
+        for volume in &group.volumes {
+            self = self
+                .assert_volume_open(volume)
+                .assert_mounted(volume.mounts());
+        }
+        for (n, disk) in group.shared.iter().enumerate() {
+            self = self.assert_reserved(group, n).assert_mounted(&disk.mount);
+        }
+        self
+    }
+}
 
 /// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
 /// fails over to a healthy replica. If it is killed, its `OnFailure=` handler removes the leftover device.
-pub fn volume_unit(names: &UnitNames, volume: &Volume) -> String {
-    let (gate, replica) = (
-        names.gate(),
-        format!("hotspare-replicate@{}.service", volume.name),
-    );
+fn volume_unit(group: &UnitNames, volume: &Volume) -> UnitFile {
+    let name = &volume.name;
+    let end = format!("hotspare-volume-end@{name}.service");
     // The drivers may be modules. modprobe@.service tolerates one that is built in or missing.
-    let module = match volume.frontend {
+    let modules = match volume.frontend {
         Frontend::Device => " modprobe@ublk_drv.service modprobe@nbd.service",
         Frontend::Ublk => " modprobe@ublk_drv.service",
         Frontend::Nbd => " modprobe@nbd.service",
         Frontend::Socket => "",
     };
-    let wants = format!("Wants=hotspare-verify@{}.timer{module}\n", volume.name);
-    let (unit, volume) = (volume.unit(), &volume.name);
-    let end = format!("hotspare-volume-end@{volume}.service");
-    format!(
-        "{}[Unit]\nDescription=Volume {volume} of group {}\nDocumentation=man:hotspare-replicate(8)\n{assert}{wants}After={gate} {replica}{module} {end}\n\
-         StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={end} {}\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=notify\nSlice={}\nExecStart={BINDIR}/hotspare-replicate serve {volume}\nTimeoutStartSec=90\nTimeoutStopSec=10\n\
-         LimitCORE=0\nLimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\n{VOLUME_SANDBOX}",
-        header("The volume starts first and stops last"),
-        names.name(),
-        names.primary(),
-        names.give_up(&unit),
-        names.slice(),
-        assert = assert_gate_open(names),
-    )
-}
 
-pub fn assert_volume_open(volume: &Volume) -> String {
-    format!(
-        "AssertPathExists=/run/hotspare-replicate/{}.open\n",
-        volume.name
+    new_unit(
+        "The volume starts first and stops last",
+        format!("Volume {name} of group {group}"),
     )
-}
-
-pub fn assert_disk_reserved(group: &Group, n: usize) -> String {
-    format!(
-        "AssertPathExists=/run/hotspare-disk/{}-{}\n",
-        group.name,
-        n + 1
+    .manual("hotspare-replicate(8)")
+    .assert_open(group)
+    .wants(format!("hotspare-verify@{name}.timer{modules}"))
+    .behind_gate(
+        group,
+        &[format!("hotspare-replicate@{name}.service{modules} {end}")],
     )
-}
-
-/// Renders assertions that all of the group's storage is available and mounted.
-pub fn assert_storage_ready(group: &Group) -> String {
-    let mounted = |mount: &Mount| format!("AssertPathIsMountPoint={}\n", value(&mount.mount_point));
-    let volumes = group.volumes.iter();
-    let volumes = volumes.map(|volume| {
-        assert_volume_open(volume) + &volume.mounts().map(mounted).collect::<String>()
-    });
-    let disks = group.shared.iter().enumerate();
-    let disks = disks.map(|(n, disk)| {
-        assert_disk_reserved(group, n) + &disk.mount.as_ref().map(mounted).unwrap_or_default()
-    });
-    volumes.chain(disks).collect()
+    .set("OnFailure", end)
+    .and(group.give_up(&volume.unit()))
+    .ignore_isolate()
+    .service("notify")
+    .in_slice(group)
+    .run("hotspare-replicate serve")
+    .and(name)
+    .timeouts(90, 10)
+    .no_core()
+    .set("LimitMEMLOCK", "infinity")
+    .no_oom_kill()
+    // It needs no network. A mount namespace could keep the file system on its own device mounted.
+    .set("NoNewPrivileges", "yes")
+    .harden()
+    .with(&[
+        "SystemCallFilter=@system-service umount2",
+        "IPAddressDeny=any",
+        "RestrictAddressFamilies=AF_UNIX AF_NETLINK",
+    ])
+    .set(
+        "CapabilityBoundingSet",
+        "CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE",
+    )
 }
 
 /// Renders the service that reserves a shared disk before anything reads from it. Dependent units check for its runtime
 /// directory, which exists while the service is active.
-pub fn disk_unit(names: &UnitNames, n: usize, disk: &SharedDisk) -> String {
-    let (gate, group) = (names.gate(), names.name());
-    let device = disk.device.to_string_lossy();
-    format!(
-        "{}[Unit]\nDescription=Disk {shown} of group {group}\nDocumentation=man:hotspare-fence(8)\n{assert}After={gate}\n\
-         StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart={BINDIR}/hotspare-fence claim --group {group} {}\n\
-         RuntimeDirectory=hotspare-disk/{group}-{}\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
-         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE\nNoNewPrivileges=yes\n{SANDBOX}",
-        header("Reserves the disk, so that no other node can write to it"),
-        names.primary(),
-        names.give_up(&names.0.disk_unit(n)),
-        names.slice(),
-        word(&device),
-        n + 1,
-        shown = value(&device),
-        assert = assert_gate_open(names),
+fn disk_unit(group: &UnitNames, n: usize, device: &str) -> UnitFile {
+    new_unit(
+        "Reserves the disk, so that no other node can write to it",
+        format!("Disk {} of group {group}", value(device)),
     )
+    .manual("hotspare-fence(8)")
+    .assert_open(group)
+    .behind_gate(group, &[])
+    .essential(group, &group.disk_unit(n))
+    .ignore_isolate()
+    .lasting_oneshot()
+    .in_slice(group)
+    .run("hotspare-fence claim --group")
+    .and(group)
+    .and(word(device))
+    .set(
+        "RuntimeDirectory",
+        format!("hotspare-disk/{group}-{}", n + 1),
+    )
+    .timeouts(30, 5)
+    .no_core()
+    .confine("CAP_SYS_ADMIN CAP_DAC_OVERRIDE")
+    .sandbox()
 }
 
 /// Renders the service that becomes active on a standby once the disk is present and unused.
 ///
 /// The check opens the disk exclusively, so it is ordered against the gate and never runs at the same time. It is ordered
 /// after the standby target, which would otherwise wait for it.
-pub fn disk_free_unit(names: &UnitNames, disk: &SharedDisk) -> String {
-    let device = disk.device.to_string_lossy();
-    let storage = names.0.storage_units().join(" ");
-    format!(
-        "{}[Unit]\nDescription=Check that disk {shown} is available to group {group}\nDocumentation=man:hotspare-fence(8)\n\
-         ConditionPathExists=!/run/hotspare-gate/{group}.open\nAfter={} {standby} {storage}\nPartOf={standby}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-fence free {}\n\
-         Restart=on-failure\nRestartMode=direct\nRestartSec=1\nRestartSteps=6\nRestartMaxDelaySec=20\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
-         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_PTRACE\nNoNewPrivileges=yes\n{SANDBOX}",
-        header("This node is not eligible while the disk is missing or in use"),
-        names.gate(),
-        word(&device),
-        standby = names.standby(),
-        group = names.name(),
-        shown = value(&device),
+fn disk_free_unit(group: &UnitNames, device: &str) -> UnitFile {
+    new_unit(
+        "This node is not eligible while the disk is missing or in use",
+        format!(
+            "Check that disk {} is available to group {group}",
+            value(device)
+        ),
     )
+    .manual("hotspare-fence(8)")
+    .skip_if_open(group)
+    .after(group.gate())
+    .and(group.standby())
+    .and_all(group.storage_units())
+    .set("PartOf", group.standby())
+    .no_start_limit()
+    .ignore_isolate()
+    .lasting_oneshot()
+    .in_own_slice()
+    .run("hotspare-fence free")
+    .and(word(device))
+    .restart("on-failure", "1")
+    .back_off(20)
+    .timeouts(30, 5)
+    .no_core()
+    .confine("CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_PTRACE")
+    .sandbox()
 }

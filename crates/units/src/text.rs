@@ -10,16 +10,7 @@ fn is_plain(character: char) -> bool {
 /// Escapes a value that fills the rest of its line, such as a path or a description. Control characters and a trailing
 /// backslash (a line continuation) cannot be escaped and become question marks.
 pub fn value(text: &str) -> String {
-    let mut value: String = text
-        .chars()
-        .map(|character| {
-            if character.is_control() {
-                '?'
-            } else {
-                character
-            }
-        })
-        .collect();
+    let mut value = text.replace(char::is_control, "?");
     if value.ends_with('\\') {
         value.pop();
         value.push('?');

@@ -1,15 +1,13 @@
 //! Keeps a `Persistent=` timer from repeating its last run after a failover.
 
-use crate::fragments::{BINDIR, Files, header, skip_unless_gate_open};
+use crate::builder::{Files, drop_in, new_unit};
 use crate::membership::Members;
 use crate::names::UnitNames;
-use crate::text::word;
 
 /// Renders the service that updates the timers' stamps, and drop-ins that start it first. It has no default
 /// dependencies, because an enabled timer pulls it in during early boot.
-pub fn render(names: &UnitNames, members: &Members) -> Files {
-    let timers: Vec<&String> = names
-        .0
+pub fn render(group: &UnitNames, members: &Members) -> Files {
+    let timers: Vec<&String> = group
         .units
         .iter()
         .chain(members.keys())
@@ -18,23 +16,23 @@ pub fn render(names: &UnitNames, members: &Members) -> Files {
     if timers.is_empty() {
         return Files::new();
     }
-    let (group, header) = (
-        names.name(),
-        header("Tells systemd when the group's timers last ran on another node"),
-    );
+
+    let summary = "Tells systemd when the group's timers last ran on another node";
     let service = format!("hotspare-timers@{group}.service");
-    let drop_in = format!("{header}[Unit]\nWants={service}\nAfter={service}\n");
-    let arguments: String = timers
-        .iter()
-        .map(|timer| format!(" --timer {}", word(timer)))
-        .collect();
-    let text = format!(
-        "{header}[Unit]\nDescription=Update the timer stamps of group {group}\nDocumentation=man:hotspare-gate(8)\n{}\
-         DefaultDependencies=no\nAfter={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
-         [Service]\nType=oneshot\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-gate {group} --act timers{arguments}\nTimeoutStartSec=10\n",
-        skip_unless_gate_open(names),
-        names.gate(),
-    );
+    let drop_in = drop_in(summary).wants(&service).after(&service);
+    let text = new_unit(summary, format!("Update the timer stamps of group {group}"))
+        .manual("hotspare-gate(8)")
+        .skip_unless_open(group)
+        .no_defaults()
+        .after(group.gate())
+        .no_start_limit()
+        .ignore_isolate()
+        .service("oneshot")
+        .in_own_slice()
+        .run_gate(group, "timers")
+        .option("--timer", &timers)
+        .set("TimeoutStartSec", 10);
+
     timers
         .iter()
         .map(|timer| (format!("{timer}.d/51-hotspare-stamp.conf"), drop_in.clone()))

@@ -4,6 +4,7 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -60,7 +61,7 @@ impl UnitFiles {
             entries.entry(name).or_default().push(path);
         }
         let aliases = entries.iter().filter_map(|(name, paths)| {
-            let target = std::fs::read_link(&paths[0])
+            let target = fs::read_link(&paths[0])
                 .ok()?
                 .file_name()?
                 .to_str()?
@@ -195,19 +196,13 @@ impl UnitFiles {
                 .map(|(at, _)| format!("{}-.service", &prefix[..at])),
         );
         names.push("service".into());
-        let mut section = "";
-        let texts = self.texts(&names);
-        for line in texts.iter().flat_map(|text| text.lines()).map(str::trim) {
-            match line
-                .split_once('=')
-                .map(|(key, value)| (key.trim(), value.trim()))
-            {
-                _ if line.starts_with('[') => section = line,
-                Some((key, "")) if section == "[Service]" => drop(settings.remove(key)),
-                Some((key, value)) if section == "[Service]" => {
-                    settings.entry(key.into()).or_default().push(value.into())
-                }
-                _ => {}
+
+        let service = section(&self.texts(&names).join("\n"), "[Service]");
+        for (key, value) in assignments(&service) {
+            if value.is_empty() {
+                settings.remove(key);
+            } else {
+                settings.entry(key.into()).or_default().push(value.into());
             }
         }
         settings
@@ -218,14 +213,12 @@ impl UnitFiles {
         let names = self.names(unit);
         let mut directives = Directives::new();
         for text in self.texts(&names) {
-            for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
+            for (key, value) in assignments(&text) {
                 let values = value.split_whitespace().map(|value| name.expand(value));
-                directives
-                    .entry(key.trim().to_owned())
-                    .or_default()
-                    .extend(values);
+                directives.entry(key.to_owned()).or_default().extend(values);
             }
         }
+
         for (suffix, directive) in LINK_DIRECTORIES {
             let links = self
                 .children(&names, suffix)
@@ -236,6 +229,7 @@ impl UnitFiles {
                 .or_default()
                 .extend(links);
         }
+
         let mounts = required_mounts(&directives);
         directives
             .entry("Requires".into())
@@ -342,22 +336,61 @@ fn required_mounts(directives: &Directives) -> Vec<String> {
 }
 
 fn list(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
 }
 
-/// Reads a unit file, drops its comments (which need not be UTF-8) and joins continued lines.
+/// Reads and normalizes a unit file. Its comments need not be UTF-8.
 fn read(file: &Path) -> Option<String> {
-    std::fs::metadata(file)
+    fs::metadata(file)
         .ok()
         .filter(|metadata| metadata.is_file() && metadata.len() <= SIZE_MAX)?;
-    let bytes = std::fs::read(file).ok()?;
-    let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<&str> = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with(['#', ';']))
-        .collect();
-    Some(lines.join("\n").replace("\\\n", " "))
+    let bytes = fs::read(file).ok()?;
+    Some(normalize(&String::from_utf8_lossy(&bytes)))
+}
+
+/// Drops the comments from the text of unit files, and joins continued lines.
+pub fn normalize(text: &str) -> String {
+    let lines: Vec<&str> = text.lines().filter(|line| !is_comment(line)).collect();
+    lines.join("\n").replace("\\\n", " ")
+}
+
+fn is_comment(line: &str) -> bool {
+    line.trim_start().starts_with(['#', ';'])
+}
+
+/// Returns the trimmed key and value of each assignment. Continued lines need [`normalize`] first.
+pub fn assignments(text: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
+    text.lines()
+        .filter(|line| !is_comment(line))
+        .filter_map(|line| line.split_once('='))
+        .map(|(key, value)| (key.trim(), value.trim()))
+}
+
+/// Returns the assignments to the list that the keys with this `prefix` share. An empty value resets the list.
+pub fn shared_list<'a>(text: &'a str, prefix: &str) -> Vec<(&'a str, &'a str)> {
+    let mut items = Vec::new();
+    for item in assignments(text).filter(|(key, _)| key.starts_with(prefix)) {
+        match item {
+            (_, "") => items.clear(),
+            _ => items.push(item),
+        }
+    }
+    items
+}
+
+/// Returns the lines below each `heading`, such as `[Service]`. Lines before the first heading count as `[Unit]`.
+pub fn section(text: &str, heading: &str) -> String {
+    let mut current = "[Unit]";
+    let mut kept = Vec::new();
+    for line in text.lines().map(str::trim) {
+        if line.starts_with('[') {
+            current = line;
+        } else if current == heading {
+            kept.push(line);
+        }
+    }
+    kept.join("\n")
 }
 
 #[cfg(test)]
