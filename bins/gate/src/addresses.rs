@@ -2,8 +2,9 @@
 
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
 use hotspare_address::{
-    AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped,
+    InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped,
 };
+use hotspare_host::prelude::*;
 
 /// The group's service addresses, prepared for quick removal.
 pub struct Addresses {
@@ -14,10 +15,7 @@ pub struct Addresses {
 
 impl Addresses {
     /// Prepares the removal of each address. An interface that does not exist has no addresses.
-    ///
-    /// # Errors
-    /// Fails if the netlink socket cannot be opened.
-    pub fn new(placed: &[InterfaceAddress]) -> Result<Addresses, AddressError> {
+    pub fn new(placed: &[InterfaceAddress]) -> Result<Addresses> {
         let deletes = placed.iter().filter_map(|address| {
             let index = interface_index(&address.interface).ok()?;
             Some(PreparedRemoval::prepare(index, address.net))
@@ -28,7 +26,7 @@ impl Addresses {
             .map(|address| PreparedRemoval::prepare(LOOPBACK, host_prefix(address.net)));
         let deletes = deletes.chain(early).collect();
         Ok(Addresses {
-            netlink: Netlink::new()?,
+            netlink: Netlink::new().context(Exit::OsErr, "cannot open a netlink socket")?,
             placed: placed.to_vec(),
             deletes,
         })
@@ -45,19 +43,20 @@ impl Addresses {
 
     /// Removes the addresses from *every* interface and returns those that could not be removed. A link-local address
     /// is removed only from its own.
-    ///
-    /// # Errors
-    /// Fails if the addresses cannot be listed.
-    pub fn sweep(&mut self) -> Result<Vec<String>, AddressError> {
+    pub fn sweep(&mut self) -> Result<Vec<String>> {
         let mut left = Vec::new();
         for address in &self.placed {
-            let mut found = self.netlink.find(address.net.ip())?;
+            let mut found = self
+                .netlink
+                .find(address.net.ip())
+                .context(Exit::OsErr, "cannot list the group's addresses")?;
             if is_link_scoped(address.net.ip()) {
                 let own = interface_index(&address.interface).ok();
                 found.retain(|(index, _)| Some(*index) == own || *index == LOOPBACK);
             }
             for (index, prefix) in found {
-                let net = ipnetwork(address, prefix);
+                let net = ipnetwork::IpNetwork::new(address.net.ip(), prefix)
+                    .expect("the kernel reports valid prefixes");
                 if self.netlink.delete(index, net).is_err() {
                     left.push(address.to_string());
                 }
@@ -65,8 +64,4 @@ impl Addresses {
         }
         Ok(left)
     }
-}
-
-fn ipnetwork(address: &InterfaceAddress, prefix: u8) -> ipnetwork::IpNetwork {
-    ipnetwork::IpNetwork::new(address.net.ip(), prefix).expect("the kernel reports valid prefixes")
 }

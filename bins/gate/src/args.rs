@@ -23,7 +23,7 @@ pub struct Args {
     #[arg(long, value_name = "UNIT")]
     pub replica: Option<String>,
     /// The configuration that the units were generated from; a copy is saved while the lease is held.
-    #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH)]
     pub config: PathBuf,
     /// For `premount`: the mount point to write-protect.
     #[arg(long, value_name = "DIR")]

@@ -2,9 +2,9 @@
 
 use crate::args::Args;
 use crate::seal;
-use crate::strays::{systemctl_on, unit_name};
-use hotspare_host::invocation::value;
-use hotspare_daemon::{Exit, Failure};
+use crate::systemd::{self, unit_name};
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl::value;
 use hotspare_local::gate_files::open_file;
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits until neither the gate nor its stop proof kills processes, and gives the service a usable cgroup. systemd
 /// limits the wait.
-pub fn await_proof(args: &Args) -> Result<Exit, Failure> {
+pub fn await_proof(args: &Args) -> Result<Exit> {
     let [gate, prove] =
         ["cluster-lease", "cluster-prove"].map(|stem| unit_name(&args.group, stem, "service"));
     loop {
-        let properties = systemctl_on(&["show", "-p", "ActiveState,Job"], &[&gate, &prove])?;
+        let properties = systemd::show("ActiveState,Job", &[&gate, &prove])?;
         let (gate, prove) = properties.split_once("\n\n").unwrap_or_default();
         match (value(gate, "ActiveState"), value(prove, "Job")) {
             ("active", _) if open_file(&args.group).exists() => return Ok(Exit::Done),

@@ -1,7 +1,8 @@
 //! Brings a node that has booted into the standby role (hotspare-enter.service).
 
-use crate::strays::{query_units, systemctl_on, unit_name};
-use hotspare_daemon::{Exit, Failure, notify};
+use crate::systemd::{self, query_units, unit_name};
+use hotspare_daemon::notify;
+use hotspare_host::prelude::*;
 use std::time::Duration;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -9,12 +10,12 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Returns once a role is active, and queues the standby role whenever neither has a job. The boot waits only for the
 /// first attempt, because a standby unit may itself wait for the boot.
-pub fn run(group: &str) -> Result<Exit, Failure> {
+pub fn run(group: &str) -> Result<Exit> {
     let targets =
         ["cluster-standby", "cluster-primary"].map(|stem| unit_name(group, stem, "target"));
     // This mode cannot cancel a primary role that is requested at the same moment. It also fails if the boot has queued
     // the start of a member, so later attempts replace such jobs.
-    let mut mode = "--job-mode=fail";
+    let mut mode = "fail";
     let mut pause = POLL_INTERVAL_MIN;
     loop {
         let roles = query_units(&targets)?;
@@ -24,10 +25,13 @@ pub fn run(group: &str) -> Result<Exit, Failure> {
         }
 
         if !roles.iter().any(|role| role.queued) {
-            if let Err(failure) = systemctl_on(&["start", "--no-block", mode], &[&targets[0]]) {
-                say!("{group}: retrying after {}", failure.message);
+            if let Err(failure) = systemd::run(
+                &format!("start --no-block --job-mode={mode}"),
+                &targets[..1],
+            ) {
+                say!("{group}: retrying after {failure}");
             }
-            mode = "--job-mode=replace";
+            mode = "replace";
         }
 
         notify::ready("waiting for a role");

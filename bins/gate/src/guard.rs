@@ -12,7 +12,7 @@ use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Incarnation, Timestamp, Timetable};
 use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::reset::reboot;
-use hotspare_daemon::{clock, notify};
+use hotspare_daemon::{Priority, clock, message_id, notify, record};
 use hotspare_local::page::PageReader;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
@@ -124,9 +124,6 @@ pub struct GateFile(std::ffi::CString);
 
 impl GateFile {
     /// Opens the gate by creating the file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be created.
     pub fn open(path: &std::path::Path) -> std::io::Result<GateFile> {
         std::fs::write(path, "")?;
         Ok(GateFile(std::ffi::CString::new(
@@ -159,12 +156,13 @@ pub struct Guard {
     addresses_removed: bool,
 }
 
-/// Receives the guard's state changes, for logging.
-pub trait GuardObserver {
-    fn begin_stop(&mut self, term: &LeaseTerm);
-    fn resumed(&mut self, term: &LeaseTerm);
-    fn kill(&mut self, term: &LeaseTerm);
-    fn self_fence(&mut self, term: &LeaseTerm);
+/// Logs an action of the gate to the journal.
+pub fn log(group: &str, term: &LeaseTerm, id: &str, priority: Priority, what: &str) {
+    let fields = [
+        ("GROUP", group.to_owned()),
+        ("EPOCH", term.value.epoch.to_string()),
+    ];
+    record(id, priority, format!("{group}: gate: {what}"), &fields);
 }
 
 impl Guard {
@@ -191,29 +189,36 @@ impl Guard {
     }
 
     /// Enforces the lease until it expires or a signal arrives, then closes the gate.
-    pub fn watch(&mut self, observer: &mut impl GuardObserver) -> StopReason {
-        let mut end = self.enforce(observer);
+    pub fn watch(&mut self, group: &str) -> StopReason {
+        let mut end = self.enforce(group);
         // After a long freeze, the signal of systemd's watchdog arrives together with the expiry.
         let is_lost = matches!(
             due(clock::now(), &self.read_page(), self.incarnation),
             Step::Kill | Step::SelfFence
         );
         if is_lost && matches!(end, StopReason::Signalled { .. }) {
-            end = self.kill_group(observer);
+            end = self.kill_group(group);
         }
         self.gate_file.close();
         end
     }
 
-    fn enforce(&mut self, observer: &mut impl GuardObserver) -> StopReason {
+    fn enforce(&mut self, group: &str) -> StopReason {
         loop {
             notify::ping_watchdog();
             match due(clock::now(), &self.read_page(), self.incarnation) {
                 Step::Wait(until) => {
                     if self.addresses_removed {
                         self.addresses_removed = false; // vip-claim puts the addresses back and announces them
-                        observer.resumed(&self.last);
+                        log(
+                            group,
+                            &self.last,
+                            message_id::GATE_RESUMED,
+                            Priority::Notice,
+                            "the lease was renewed in time; restoring the addresses",
+                        );
                     }
+
                     let interval = if self.wake.lease_client.is_some() {
                         POLL_INTERVAL
                     } else {
@@ -229,8 +234,16 @@ impl Guard {
                     self.addresses.remove();
                     if !self.addresses_removed {
                         self.addresses_removed = true;
-                        observer.begin_stop(&self.last);
+                        log(
+                            group,
+                            &self.last,
+                            message_id::GATE_BEGIN_STOP,
+                            Priority::Warning,
+                            "the lease was not renewed within two thirds of its duration; \
+                             removed the addresses",
+                        );
                     }
+
                     let step = Timetable::new(self.last.lease).step() / 10;
                     if let Some(end) =
                         self.sleep(clock::now().boot + hotspare_core::time::nanos(step))
@@ -238,7 +251,7 @@ impl Guard {
                         return end;
                     }
                 }
-                Step::Kill | Step::SelfFence => return self.kill_group(observer),
+                Step::Kill | Step::SelfFence => return self.kill_group(group),
             }
         }
     }
@@ -252,12 +265,19 @@ impl Guard {
     }
 
     /// Kills the group's processes until none remain, and reboots if that takes too long.
-    fn kill_group(&mut self, observer: &mut impl GuardObserver) -> StopReason {
+    fn kill_group(&mut self, group: &str) -> StopReason {
         // The lease is now lost, and later updates of the page are ignored.
         let lost = self.last;
         let began = clock::now();
         self.gate_file.close(); // systemd must not restart the killed units
-        observer.kill(&lost);
+        log(
+            group,
+            &lost,
+            message_id::GATE_KILL,
+            Priority::Error,
+            "the lease expired; killing all processes of the group",
+        );
+
         loop {
             self.slice.kill();
             let gone = self.addresses.remove();
@@ -265,7 +285,13 @@ impl Guard {
                 return StopReason::Expired;
             }
             if must_reboot(clock::now(), &lost, began, gone) {
-                observer.self_fence(&lost);
+                log(
+                    group,
+                    &lost,
+                    message_id::GATE_SELF_FENCE,
+                    Priority::Emergency,
+                    "cannot stop the group before the deadline; rebooting now",
+                );
                 reboot();
             }
             notify::ping_watchdog();
@@ -283,6 +309,7 @@ impl Guard {
             .timer
             .set(until.max(soon))
             .map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
+
         let lease_client = self
             .wake
             .lease_client

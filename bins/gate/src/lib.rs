@@ -23,23 +23,28 @@ mod restart;
 mod seal;
 mod slice;
 mod strays;
+mod systemd;
 mod timers;
 mod warmup;
 
 use addresses::Addresses;
 use args::{Action, Args};
-use guard::{GateFile, Guard, GuardObserver, StopReason, WakeSources};
+use guard::{GateFile, Guard, StopReason, WakeSources};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::alarm::Timer;
-use hotspare_host::invocation::{LastInvocation, value};
-use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record, run, say};
+use hotspare_daemon::{Priority, clock, message_id, notify, run};
+use hotspare_host::invocation::LastInvocation;
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl::value;
+use hotspare_host::{files, paths, wait};
 use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest};
+use hotspare_local::{Client, ControlReply, ControlRequest, gate_files, mount_point};
 use nix::sys::mman::{MlockAllFlags, mlockall};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use slice::Slice;
+use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -54,9 +59,9 @@ pub fn main() -> ExitCode {
         Action::Prove => prove::after_exit(&args),
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
-        Action::Mounts => hotspare_daemon::foreign_mounts::verify(&args.group, &args.mount),
-        Action::Unprotect => hotspare_local::mount_point::suspend(),
-        Action::Protect => Ok(hotspare_local::mount_point::resume()),
+        Action::Mounts => premount::verify(&args.group, &args.mount),
+        Action::Unprotect => mount_point::suspend(),
+        Action::Protect => Ok(mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),
         Action::AwaitProof => cleanup::await_proof(&args),
         Action::Demote => replica::stop(&args),
@@ -69,19 +74,20 @@ pub fn main() -> ExitCode {
 }
 
 /// Reports a failed unit, given as GROUP:UNIT. systemd passes the cause in `MONITOR_SERVICE_RESULT` (systemd.exec(5)).
-fn give_up(failed: &str) -> Result<Exit, Failure> {
+fn give_up(failed: &str) -> Result<Exit> {
     let (group, unit) = failed.split_once(':').unwrap_or((failed, ""));
     if unit.starts_with("cluster-probe") && strays::is_stopped(group) {
         // The probe is ordered after the services, so its start waits for them.
         say!(
             "{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover"
         );
-        return strays::start(unit).map(|()| Exit::Done);
+        return systemd::run("start --no-block", &[unit]).map(|()| Exit::Done);
     }
     if let Some(why) = manual_action(unit) {
         say!("{group}: {unit} {why}; no failover is needed");
         return Ok(Exit::Done);
     }
+
     let how = std::env::var("MONITOR_SERVICE_RESULT")
         .map(|how| format!(" ({how})"))
         .unwrap_or_default();
@@ -97,13 +103,8 @@ fn give_up(failed: &str) -> Result<Exit, Failure> {
 
 /// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.
 fn manual_action(unit: &str) -> Option<&'static str> {
-    let show = ["show", "-p", LastInvocation::PROPERTIES, "--", unit];
-    let properties = std::process::Command::new("systemctl")
-        .args(show)
-        .output()
-        .ok()
-        .filter(|properties| properties.status.success())?;
-    parse_manual_action(&String::from_utf8_lossy(&properties.stdout)).filter(|_| !unit.is_empty())
+    parse_manual_action(&systemd::show(LastInvocation::PROPERTIES, &[unit]).ok()?)
+        .filter(|_| !unit.is_empty())
 }
 
 /// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.
@@ -121,46 +122,43 @@ fn parse_manual_action(properties: &str) -> Option<&'static str> {
     }
 }
 
-fn call_lease_client(ask: &ControlRequest) -> Result<Exit, Failure> {
+fn call_lease_client(ask: &ControlRequest) -> Result<Exit> {
     match Client::leased().and_then(|mut client| client.call(ask)) {
         Ok(ControlReply::Done { .. }) => Ok(Exit::Done),
         Ok(ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. }) => {
             Err(Failure::new(Exit::No, reason))
         }
-        Ok(other) => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply from hotspare-leased: {other:?}"),
-        )),
+        Ok(other) => fail!(Protocol, "unexpected reply from hotspare-leased: {other:?}"),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
     }
 }
 
-fn guard(args: &Args) -> Result<Exit, Failure> {
-    let _ = std::fs::create_dir_all(hotspare_local::GATES);
-    let _ = std::fs::remove_file(hotspare_local::gate_files::open_file(&args.group));
-    let _ = std::fs::remove_file(hotspare_local::gate_files::file(&args.group, "proof"));
+fn guard(args: &Args) -> Result<Exit> {
+    let group = &args.group;
+    let _ = fs::create_dir_all(paths::GATES);
+    let _ = fs::remove_file(gate_files::open_file(group));
+    let _ = fs::remove_file(gate_files::file(group, "proof"));
+
     let signals = signals()?;
-    let timer =
-        Timer::new().map_err(Exit::OsErr.context("cannot create a CLOCK_BOOTTIME timer"))?;
+    let timer = Timer::new().context(Exit::OsErr, "cannot create a CLOCK_BOOTTIME timer")?;
     let mut slice = Slice::new(&args.slice());
-    let mut addresses = Addresses::new(&args.address)
-        .map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
+    let mut addresses = Addresses::new(&args.address)?;
+
     seal::seal(&args.slice());
     // Remove anything that is left from the previous lease term.
     if slice.populated() {
         slice.kill();
     }
-    let left = addresses
-        .sweep()
-        .map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
-    if !left.is_empty() {
-        return Err(Failure::new(
-            Exit::OsErr,
-            format!("cannot remove leftover addresses: {}", left.join(", ")),
-        ));
-    }
-    prove::announce_claim(&args.group)?;
-    let Some((term, client)) = acquire_lease(&args.group, &signals)? else {
+    let left = addresses.sweep()?;
+    ensure!(
+        left.is_empty(),
+        OsErr,
+        "cannot remove leftover addresses: {}",
+        left.join(", ")
+    );
+
+    prove::announce_claim(group)?;
+    let Some((term, client)) = acquire_lease(group, &signals)? else {
         return Ok(Exit::Done);
     };
     let lease_client = client
@@ -168,20 +166,16 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         .try_clone()
         .and_then(|lease_client| lease_client.set_nonblocking(true).map(|()| lease_client))
         .ok();
-    let page = PageReader::open(&hotspare_local::page::path(&args.group))
-        .map_err(|error| Failure::new(Exit::OsErr, error))?;
+    let page = open_page(group)?;
     let slice = replica::cover(
-        slice.with_external_cgroups(hotspare_local::gate_files::external_cgroups(&args.group)),
+        slice.with_external_cgroups(gate_files::external_cgroups(group)),
         args,
     );
-    let incarnation_id = term.value.incarnation;
-    let incarnation_id = hotspare_local::IncarnationJson {
-        boot: incarnation_id.boot.to_string(),
-        nonce: incarnation_id.nonce.to_string(),
-    };
-    prove::write(
-        &hotspare_local::gate_files::file(&args.group, "claim"),
-        &incarnation_id,
+
+    files::write_json(
+        gate_files::file(group, "claim"),
+        &prove::incarnation_of(&term),
+        0o644,
     )?;
     if let Err(error) = prove::save_config(args) {
         eprintln!(
@@ -190,11 +184,9 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         );
     }
     if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
-        return Err(Failure::new(
-            Exit::Unavailable,
-            "the lease expired before the gate was ready",
-        ));
+        fail!(Unavailable, "the lease expired before the gate was ready");
     }
+
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
         eprintln!("cannot lock memory: {error}, proceeding");
     }
@@ -205,100 +197,80 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     }
     replica::register(args)?;
     seal::unseal(&args.slice())?;
-    let mut observer = JournalObserver {
-        group: args.group.clone(),
-    };
+
     let epoch = term.value.epoch;
-    observer.record(
+    guard::log(
+        group,
+        &term,
         message_id::GATE_OPEN,
         Priority::Info,
         &format!("open, epoch {epoch}"),
-        &term,
     );
-    let gate_file = GateFile::open(&hotspare_local::gate_files::open_file(&args.group))
-        .map_err(Exit::CantCreate.context("cannot open the gate"))?;
+    let gate_file = GateFile::open(&gate_files::open_file(group))
+        .context(Exit::CantCreate, "cannot open the gate")?;
     notify::ready(&format!("guarding epoch {epoch}"));
-    match Guard::new(
-        page,
-        slice,
-        addresses,
-        term,
-        WakeSources {
-            signals,
-            timer,
-            lease_client,
-        },
-        gate_file,
-    )
-    .watch(&mut observer)
-    {
+
+    let wake = WakeSources {
+        signals,
+        timer,
+        lease_client,
+    };
+    match Guard::new(page, slice, addresses, term, wake, gate_file).watch(group) {
         StopReason::Stopped => {
             notify::stopping("stopping");
             prove::during_stop(args);
             Ok(Exit::Done)
         }
         // Exit with an error, so that OnFailure= returns the node to standby.
-        StopReason::Signalled { pid } => Err(Failure::new(
-            Exit::No,
-            format!("terminated by a signal from PID {pid}; leaving the primary role"),
-        )),
-        StopReason::Expired => Err(Failure::new(
-            Exit::Unavailable,
-            "the lease expired; all processes of the group were killed",
-        )),
+        StopReason::Signalled { pid } => fail!(
+            No,
+            "terminated by a signal from PID {pid}; leaving the primary role"
+        ),
+        StopReason::Expired => fail!(
+            Unavailable,
+            "the lease expired; all processes of the group were killed"
+        ),
     }
 }
 
-fn signals() -> Result<SignalFd, Failure> {
-    let mut set = SigSet::empty();
-    set.add(Signal::SIGTERM);
-    set.add(Signal::SIGINT);
-    let failed = "cannot handle signals";
-    set.thread_block().map_err(Exit::OsErr.context(failed))?;
-    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
-        .map_err(Exit::OsErr.context(failed))
+fn signals() -> Result<SignalFd> {
+    let set = Signal::SIGTERM | Signal::SIGINT;
+    set.thread_block()
+        .and_then(|()| SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC))
+        .context(Exit::OsErr, "cannot handle signals")
 }
 
 /// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if
 /// systemd stops the gate before the reply arrives.
-fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, Client)>, Failure> {
-    let give_up = clock::now().plus(CONNECT_TIMEOUT);
-    let mut client = loop {
-        match Client::leased() {
-            Ok(client) => break client,
-            Err(error) if clock::now().any_past(give_up) => {
-                return Err(Failure::new(Exit::TempFail, error));
-            }
-            Err(_) => std::thread::sleep(Duration::from_millis(50)),
-        }
-    };
+fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, Client)>> {
+    let gone = |error| Failure::new(Exit::TempFail, error);
+    let mut client =
+        wait::poll(CONNECT_TIMEOUT, 50, Client::leased, Result::is_ok).map_err(gone)?;
     let ask = ControlRequest::Attach {
         group: group.into(),
         ask: true,
         wait: false,
     };
-    let gone = |error| Failure::new(Exit::TempFail, error);
+
     client.send(&ask).map_err(gone)?;
+
     match warmup::wait(client.socket(), signals) {
         None => {}
         Some(StopReason::Signalled { pid }) => {
-            let message =
-                format!("terminated by a signal from PID {pid} while waiting for the lease");
-            return Err(Failure::new(Exit::TempFail, message));
+            fail!(
+                TempFail,
+                "terminated by a signal from PID {pid} while waiting for the lease"
+            );
         }
         Some(_) => return Ok(None),
     }
+
     match client.receive().map_err(gone)? {
         ControlReply::Held { .. } => {
-            let page = PageReader::open(&hotspare_local::page::path(group))
-                .map_err(|error| Failure::new(Exit::OsErr, error))?;
-            let term = page.read().filter(|term| term.held);
-            let term = term.ok_or_else(|| {
-                Failure::new(
-                    Exit::TempFail,
-                    "the lease was lost before the gate could open",
-                )
-            })?;
+            let term = open_page(group)?.read().filter(|term| term.held).context(
+                Exit::TempFail,
+                "the lease was lost before the gate could open",
+            )?;
             Ok(Some((term, client)))
         }
         ControlReply::Refused { reason, .. } | ControlReply::Error { reason, .. } => {
@@ -312,66 +284,13 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
             );
             Err(Failure::new(Exit::TempFail, message))
         }
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply from hotspare-leased: {other:?}"),
-        )),
+        other => fail!(Protocol, "unexpected reply from hotspare-leased: {other:?}"),
     }
 }
 
-/// Logs the gate's actions to the journal.
-struct JournalObserver {
-    group: String,
-}
-
-impl JournalObserver {
-    fn record(&mut self, id: &str, priority: Priority, what: &str, term: &LeaseTerm) {
-        let fields = [
-            ("GROUP", self.group.clone()),
-            ("EPOCH", term.value.epoch.to_string()),
-        ];
-        record(
-            id,
-            priority,
-            format!("{}: gate: {what}", self.group),
-            &fields,
-        );
-    }
-}
-
-impl GuardObserver for JournalObserver {
-    fn begin_stop(&mut self, term: &LeaseTerm) {
-        let what =
-            "the lease was not renewed within two thirds of its duration; removed the addresses";
-        self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, term);
-    }
-
-    fn resumed(&mut self, term: &LeaseTerm) {
-        self.record(
-            message_id::GATE_RESUMED,
-            Priority::Notice,
-            "the lease was renewed in time; restoring the addresses",
-            term,
-        );
-    }
-
-    fn kill(&mut self, term: &LeaseTerm) {
-        self.record(
-            message_id::GATE_KILL,
-            Priority::Error,
-            "the lease expired; killing all processes of the group",
-            term,
-        );
-    }
-
-    fn self_fence(&mut self, term: &LeaseTerm) {
-        self.record(
-            message_id::GATE_SELF_FENCE,
-            Priority::Emergency,
-            "cannot stop the group before the deadline; rebooting now",
-            term,
-        );
-    }
+fn open_page(group: &str) -> Result<PageReader> {
+    PageReader::open(&hotspare_local::page::path(group))
+        .map_err(|error| Failure::new(Exit::OsErr, error))
 }
 
 #[cfg(test)]

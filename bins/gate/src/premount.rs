@@ -1,11 +1,13 @@
-//! Prepares a mount: protects the mount point, waits for the device, and checks the file system.
+//! Prepares a mount by protecting the mount point and checking the file system, and verifies it afterwards.
 
 use crate::args::Args;
-use hotspare_daemon::{Exit, Failure, clock, shell_quote};
+use hotspare_daemon::foreign_mounts::MountTable;
+use hotspare_daemon::shell_quote;
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use hotspare_local::mount_point;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 /// How long udev may take to create the device's link. This is systemd's default device timeout.
@@ -13,53 +15,77 @@ const DEVICE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The bit of fsck(8)'s exit status that means "errors left uncorrected".
 const UNCORRECTED: i32 = 4;
 
-pub fn run(args: &Args) -> Result<Exit, Failure> {
+pub fn run(args: &Args) -> Result<Exit> {
     if let Some(path) = &args.protect {
         mount_point::protect(path);
     }
     if let (Some(device), Some(kind)) = (&args.device, &args.fs_type) {
-        wait_for(device)?;
+        ensure!(
+            wait::until(DEVICE_TIMEOUT, 5, || device.exists()),
+            Unavailable,
+            "timed out waiting for {}",
+            device.display()
+        );
         check(&args.group, device, kind)?;
     }
     Ok(Exit::Done)
 }
 
-fn wait_for(device: &Path) -> Result<(), Failure> {
-    let deadline = clock::now().plus(DEVICE_TIMEOUT);
-    while !device.exists() {
-        if clock::now().any_past(deadline) {
-            return Err(Failure::new(
-                Exit::Unavailable,
-                format!("timed out waiting for {}", device.display()),
-            ));
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    Ok(())
-}
-
 /// Follows systemd-fsck: safe repairs are automatic, and only uncorrected errors or a crash prevent the mount.
-fn check(group: &str, device: &Path, kind: &str) -> Result<(), Failure> {
+fn check(group: &str, device: &Path, kind: &str) -> Result {
     let program = if kind == "auto" {
         "fsck".to_owned()
     } else {
         format!("fsck.{kind}")
     };
     let name = shell_quote(device.display());
-    match Command::new(&program).arg("-a").arg(device).status() {
+    match cmd!(&program, "-a", device).status() {
         Ok(status) if status.code().is_some_and(|code| code & UNCORRECTED == 0) => Ok(()),
-        Ok(status) => Err(Failure::new(
-            Exit::No,
-            format!(
-                "cannot mount {name}: the file system needs manual repair ({program}: {status})\n\
-                 Run these commands one at a time:\n  hotspare volume repair {group}\n  {program} {name}\n  \
-                 hotspare volume repair --done {group}"
-            ),
-        )),
+        Ok(status) => fail!(
+            No,
+            "cannot mount {name}: the file system needs manual repair ({program}: {status})",
+            help = "Run these commands one at a time:\n  hotspare volume repair \
+                    {group}\n  {program} {name}\n  hotspare volume repair --done {group}"
+        ),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             eprintln!("{program} is not installed; mounting {name} without a check");
             Ok(())
         }
-        Err(error) => Err(Exit::OsErr.context(format!("cannot run {program}"))(error)),
+        Err(error) => fail!(OsErr, "cannot run {program}: {error}"),
+    }
+}
+
+/// Fails if one of `mounts`, each given as DIR=DEVICE, shows another file system. The units of the group assert
+/// themselves that something is mounted.
+pub fn verify(group: &str, mounts: &[String]) -> Result<Exit> {
+    let table = MountTable::read()?;
+    for mount in mounts {
+        let Some((mount_point, device)) = mount.split_once('=') else {
+            fail!(Usage, "invalid mount \"{mount}\": expected DIR=DEVICE");
+        };
+        if let Some(cause) = table.find_foreign(mount_point, device) {
+            fail!(
+                No,
+                "cannot start group {group} on {mount_point}: {cause}",
+                help = "Unmount the other file system, and remove the fstab entry or unit \
+                        that mounts it."
+            );
+        }
+    }
+    Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_a_real_foreign_mount() {
+        let exit = |mount: &str| {
+            verify("shop", &[mount.to_owned()]).unwrap_or_else(|failure| failure.exit)
+        };
+        assert_eq!(exit("/proc=/dev/hotspare/data"), Exit::No);
+        assert_eq!(exit("/nowhere=/dev/hotspare/data"), Exit::Done);
+        assert_eq!(exit("/proc"), Exit::Usage);
     }
 }

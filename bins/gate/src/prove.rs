@@ -10,16 +10,19 @@ use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
-use hotspare_daemon::{Exit, Failure, Priority, active_config, clock, message_id, notify};
-use hotspare_host::atomic_file;
+use hotspare_daemon::{Priority, active_config, clock, message_id, notify};
+use hotspare_host::paths::{GATES, RUNTIME, STALE};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, systemctl};
 use hotspare_local::gate_files::{self, file, open_file};
 use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof};
+use hotspare_local::{Client, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
+pub fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
     let incarnation_id = term.value.incarnation;
     IncarnationJson {
         boot: incarnation_id.boot.to_string(),
@@ -31,17 +34,13 @@ fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
 /// waits for proof that the group has stopped.
 ///
 /// The lease client also learns the resources of the loaded units, which can differ from those in its configuration.
-pub fn announce_claim(group: &str) -> Result<(), Failure> {
-    let path = file(group, "resources");
-    atomic_file::write(
-        &path,
-        std::env::var("HOTSPARE_RESOURCES")
-            .unwrap_or_default()
-            .as_bytes(),
+pub fn announce_claim(group: &str) -> Result {
+    files::write(
+        file(group, "resources"),
+        std::env::var("HOTSPARE_RESOURCES").unwrap_or_default(),
         0o644,
-    )
-    .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
-    write(&file(group, "claim"), &serde_json::Value::Null)
+    )?;
+    files::write(file(group, "claim"), "null", 0o644)
 }
 
 /// Reads one of the variables in which systemd passes the gate's result to `ExecStopPost=` or to an `OnFailure=` unit.
@@ -64,7 +63,7 @@ fn exit_reason() -> GateExit {
 }
 
 /// Runs the proof after the gate has exited.
-pub fn after_exit(args: &Args) -> Result<Exit, Failure> {
+pub fn after_exit(args: &Args) -> Result<Exit> {
     let refused = matches!(result_variable("EXIT_STATUS").as_str(), "75" | "TEMPFAIL");
     prove(args, exit_reason(), refused)
 }
@@ -76,13 +75,13 @@ pub fn during_stop(args: &Args) {
         return;
     }
     if let Err(failure) = prove(args, GateExit::Stopped, false) {
-        eprintln!("{}; ExecStopPost tries again", failure.message);
+        eprintln!("{failure}; ExecStopPost tries again");
     }
 }
 
 /// Returns the digest of the configuration that the lease client uses.
 fn digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
+    fs::read_to_string(Path::new(RUNTIME).join("digest")).ok()
 }
 
 /// Saves the configuration of the loaded units, so that the generator keeps them while the group is primary here. If
@@ -95,7 +94,7 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
         .into_iter()
         .chain([args.config.clone()]);
     let closed = sources
-        .any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
+        .any(|source| fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
     atomic_file::write(
         &file(&args.group, "kdl"),
         &text,
@@ -109,10 +108,10 @@ pub fn save_config(args: &Args) -> std::io::Result<()> {
 fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let was = hotspare_config::read(&held).ok();
-    let _ = std::fs::remove_file(held);
+    let _ = fs::remove_file(held);
     if was.is_some_and(|was| has_applied_change(&args.config, &was))
-        && let Err(error) = std::fs::create_dir_all(STALE)
-            .and_then(|()| std::fs::write(Path::new(STALE).join(&args.group), ""))
+        && let Err(error) = fs::create_dir_all(STALE)
+            .and_then(|()| fs::write(Path::new(STALE).join(&args.group), ""))
     {
         eprintln!("cannot request a reload of the units: {error}\nRun: systemctl daemon-reload");
     }
@@ -135,97 +134,56 @@ fn has_applied_change(file: &Path, previous: &[u8]) -> bool {
 
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime
 /// triggers another run.
-pub fn refresh() -> Result<Exit, Failure> {
+pub fn refresh() -> Result<Exit> {
     hotspare_local::strays::refresh_request().clear();
-    let files =
-        std::fs::read_dir(STALE).map_err(Exit::OsErr.context(format!("cannot read {STALE}")))?;
+    let files = fs::read_dir(STALE).cannot(Exit::OsErr, "read", STALE)?;
     let stale: Vec<PathBuf> = files.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    let done = std::process::Command::new("systemctl")
-        .arg("daemon-reload")
-        .status();
+    let done = systemctl::command("daemon-reload", &[""; 0]).status();
+
     // Clear the requests even on failure: running with outdated units is better than not running.
-    let removed: std::io::Result<()> = stale.iter().try_for_each(std::fs::remove_file);
-    let done = done.map_err(Exit::OsErr.context("cannot run systemctl"))?;
-    removed.map_err(Exit::OsErr.context(format!("cannot write to {STALE}")))?;
-    if done.success() {
-        Ok(Exit::Done)
-    } else {
-        Err(Failure::new(
-            Exit::OsErr,
-            format!("systemctl daemon-reload failed ({done}); the previous units remain loaded"),
-        ))
-    }
+    let removed: std::io::Result<()> = stale.iter().try_for_each(fs::remove_file);
+    let done = done.context(Exit::OsErr, "cannot run systemctl")?;
+    removed.cannot(Exit::OsErr, "write to", STALE)?;
+    ensure!(
+        done.success(),
+        OsErr,
+        "systemctl daemon-reload failed ({done}); the previous units remain loaded"
+    );
+    Ok(Exit::Done)
 }
 
-fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
+fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit> {
     prove_stopped(args, how, refused).inspect(|_| replica::restart(args))
 }
 
-fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
+fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit> {
     let group = args.group.as_str();
     let slice = &args.slice();
-    let addresses = &args.address;
-    let claim = std::fs::read(file(group, "claim")).ok();
+
+    let claim = fs::read(file(group, "claim")).ok();
     if how != GateExit::Stopped {
         seal::reserve_service_cgroups(slice);
     }
     seal::seal(slice);
+
     let mut slice = replica::cover(
         Slice::new(slice).with_external_cgroups(gate_files::external_cgroups(group)),
         args,
     );
-    let mut addresses =
-        Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
+    let mut addresses = Addresses::new(&args.address)?;
     let page = PageReader::open(&hotspare_local::page::path(group))
         .ok()
         .and_then(|page| page.read());
-    let table = page.map(|term| Timetable::new(term.lease));
-    let deadline = page
-        .zip(table)
-        .map(|(term, table)| term.sent.plus(table.holder_validity()));
-    // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
-    let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
-    let after_freeze =
-        page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
-    let mut killed = false;
-    close(group);
-    loop {
-        if slice.populated() {
-            killed = true;
-            slice.kill();
-        }
-        let left = addresses
-            .sweep()
-            .map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
-        if !slice.populated() && left.is_empty() {
-            break;
-        }
-        let now = clock::now();
-        let kill_deadline = after_freeze
-            .filter(|_| left.is_empty())
-            .unwrap_or(kill_deadline);
-        if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
-            let message = format!(
-                "{group}: the lease expired and the group cannot be stopped; rebooting now"
-            );
-            // Do not wait for the journal, which may be blocked on the same disk.
-            hotspare_daemon::record(
-                message_id::GATE_SELF_FENCE,
-                Priority::Emergency,
-                message,
-                &[("GROUP", group.into())],
-            );
-            reboot();
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    let _ = std::fs::remove_file(gate_files::external_cgroups(group));
+    let killed = force_stop(group, &mut slice, &mut addresses, page)?;
+    let _ = fs::remove_file(gate_files::external_cgroups(group));
     request_reload_if_stale(args);
+
     // Without a claim, either an earlier run completed the proof or no gate ever started. A lease that the page shows as
     // held then belongs to the next gate and must not be released.
     let Some(claim) = claim else {
         return Ok(Exit::Done);
     };
+
     // If the claim has no incarnation, the gate may have died just after the grant, so take it from the page. A gate that
     // was refused, or stopped before the reply, guarded nothing.
     let unanswered = refused || how == GateExit::Stopped;
@@ -238,20 +196,21 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
     else {
         return unclaim(group);
     };
-    let known = std::fs::read(file(group, "proof"))
-        .ok()
-        .and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
+
+    let known = files::read_json::<StopProof>(file(group, "proof")).ok();
     if let Some(proof) = known.filter(|proof| proof.incarnation_id == incarnation_id) {
         send_proof(group, proof); // an earlier run already wrote it
         return unclaim(group);
     }
+
     let proof = StopProof {
         incarnation_id,
         how,
     };
     // If /run is full, fail without notifying the lease client. This node could not open a gate, so it must stay
     // ineligible instead of acquiring leases that it cannot use.
-    write(&file(group, "proof"), &proof)?;
+    files::write_json(file(group, "proof"), &proof, 0o644)?;
+
     let suffix = if killed {
         "; remaining processes were killed"
     } else {
@@ -271,17 +230,68 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
     unclaim(group)
 }
 
+/// Closes the gate and waits until no process or address remains. Reboots if that outlasts the lease on the `page`.
+/// Returns whether it had to kill processes.
+fn force_stop(
+    group: &str,
+    slice: &mut Slice,
+    addresses: &mut Addresses,
+    page: Option<LeaseTerm>,
+) -> Result<bool> {
+    let table = page.map(|term| Timetable::new(term.lease));
+    let deadline = page
+        .zip(table)
+        .map(|(term, table)| term.sent.plus(table.holder_validity()));
+    // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
+    let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
+    let after_freeze =
+        page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
+
+    let mut killed = false;
+    close(group);
+    loop {
+        if slice.populated() {
+            killed = true;
+            slice.kill();
+        }
+        let left = addresses.sweep()?;
+        if !slice.populated() && left.is_empty() {
+            break;
+        }
+
+        let now = clock::now();
+        let kill_deadline = after_freeze
+            .filter(|_| left.is_empty())
+            .unwrap_or(kill_deadline);
+        if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
+            let message = format!(
+                "{group}: the lease expired and the group cannot be stopped; rebooting now"
+            );
+            // Do not wait for the journal, which may be blocked on the same disk.
+            hotspare_daemon::record(
+                message_id::GATE_SELF_FENCE,
+                Priority::Emergency,
+                message,
+                &[("GROUP", group.into())],
+            );
+            reboot();
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(killed)
+}
+
 /// Removes the claim. This must follow the proof, because the lease client takes a missing claim to mean that nothing runs.
-fn unclaim(group: &str) -> Result<Exit, Failure> {
-    let _ = std::fs::remove_file(file(group, "claim"));
-    let _ = std::fs::remove_file(file(group, "resources"));
+fn unclaim(group: &str) -> Result<Exit> {
+    let _ = fs::remove_file(file(group, "claim"));
+    let _ = fs::remove_file(file(group, "resources"));
     Ok(Exit::Done)
 }
 
 /// Closes the gate; systemd starts no unit of the group after this returns. If the gate closed itself, systemd has since
 /// processed its exit, which also acts as a barrier.
 fn close(group: &str) {
-    if std::fs::remove_file(open_file(group)).is_ok() && !notify::barrier(1000) {
+    if fs::remove_file(open_file(group)).is_ok() && !notify::barrier(1000) {
         eprintln!("systemd did not respond within one second, proceeding");
     }
 }
@@ -304,12 +314,4 @@ fn send_proof(group: &str, proof: StopProof) {
             )
         }
     }
-}
-
-/// Writes `value` atomically as JSON.
-pub fn write(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
-    let bytes = serde_json::to_vec(value)
-        .map_err(Exit::Software.context("cannot encode the gate's state"))?;
-    atomic_file::write(path, &bytes, 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }

@@ -6,12 +6,11 @@
 use crate::args::Args;
 use crate::slice::Slice;
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure, cgroup};
-use hotspare_host::{atomic_file, child};
+use hotspare_daemon::cgroup;
+use hotspare_host::prelude::*;
+use hotspare_host::{files, systemctl};
 use hotspare_local::gate_files::{file, open_file};
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 /// How long a clean stop may delay a switchover. The stop proof then kills the unit.
@@ -32,7 +31,7 @@ pub fn cover(slice: Slice, args: &Args) -> Slice {
 }
 
 /// Puts the replica unit under the gate's control.
-pub fn register(args: &Args) -> Result<(), Failure> {
+pub fn register(args: &Args) -> Result {
     if args.replica.is_none() {
         return Ok(());
     }
@@ -40,12 +39,11 @@ pub fn register(args: &Args) -> Result<(), Failure> {
         "{}\n",
         cgroup::slice_directory(&Group::replica_slice(&args.group)).display()
     );
-    atomic_file::write(&list(args), line.as_bytes(), 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", list(args).display())))
+    files::write(list(args), line, 0o644)
 }
 
 /// Stops the replica unit cleanly, unless the gate has closed and killed it.
-pub fn stop(args: &Args) -> Result<Exit, Failure> {
+pub fn stop(args: &Args) -> Result<Exit> {
     let Some(unit) = args
         .replica
         .as_ref()
@@ -53,12 +51,9 @@ pub fn stop(args: &Args) -> Result<Exit, Failure> {
     else {
         return Ok(Exit::Done);
     };
-    let stopped = Command::new("systemctl")
-        .args(["stop", "--", unit])
-        .process_group(0)
-        .spawn()
-        .and_then(|mut systemctl| child::wait_or_kill(&mut systemctl, STOP_TIMEOUT))
-        .map_err(Exit::OsErr.context("cannot run systemctl"))?;
+    let stopped = systemctl::command("stop", &[unit])
+        .run_within(STOP_TIMEOUT)
+        .with_exit(Exit::OsErr)?;
     if stopped.is_none() {
         eprintln!(
             "{unit} did not stop within {} s and will be killed",
@@ -75,10 +70,7 @@ pub fn restart(args: &Args) {
         return;
     };
     // The job is refused during a shutdown, and systemctl logs why.
-    if let Err(error) = Command::new("systemctl")
-        .args(["restart", "--no-block", "--", unit])
-        .status()
-    {
+    if let Err(error) = systemctl::command("restart --no-block", &[unit]).status() {
         eprintln!("cannot restart {unit}: cannot run systemctl: {error}");
     }
     let _ = std::fs::remove_file(list(args));

@@ -1,22 +1,19 @@
 //! Restarts the failed services of a primary that has no successor.
 
-use crate::strays::{systemctl_on, target_dependencies, unit_name};
-use hotspare_host::invocation::{LastInvocation, value};
-use hotspare_daemon::{Exit, Failure, clock};
+use crate::systemd::{self, target_dependencies, unit_name};
+use hotspare_daemon::clock;
+use hotspare_host::invocation::LastInvocation;
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl::value;
 use hotspare_local::gate_files::open_file;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// Restarts the member `failed` of a running group, unless it has been started or stopped since `failed_at`.
-pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> {
+pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result {
     let is_probe = |unit: &str| unit.starts_with("cluster-probe-");
     let is_service = |unit: &str| !unit.ends_with(".mount") && !hotspare_config::is_own_unit(unit);
-    let show = |unit: &str| {
-        systemctl_on(
-            &["show", "-p", "Id", "-p", LastInvocation::PROPERTIES],
-            &[unit],
-        )
-    };
+    let show = |unit: &str| systemd::show(&format!("Id,{}", LastInvocation::PROPERTIES), &[unit]);
     let failure = monotonic_time(failed_at)?;
     let members = target_dependencies(group, "Wants,ConsistsOf")?;
     let shown = show(failed)?;
@@ -48,16 +45,16 @@ pub fn revive(group: &str, failed: &str, failed_at: u64) -> Result<(), Failure> 
         .map(String::as_str)
         .filter(|unit| !units.contains(unit))
         .collect();
-    systemctl_on(&["reset-failed"], &[units.as_slice(), &wanted].concat())?;
+    systemd::run("reset-failed", &[units.as_slice(), &wanted].concat())?;
     // The mode protects the stop jobs of a switchover that has begun meanwhile.
-    systemctl_on(&["restart", "--no-block", "--job-mode=fail"], &units)?;
-    systemctl_on(&["start", "--no-block", "--job-mode=fail"], &wanted).map(drop)
+    systemd::run("restart --no-block --job-mode=fail", &units)?;
+    systemd::run("start --no-block --job-mode=fail", &wanted)
 }
 
 /// Converts a time on the boot clock to the clock of systemd's timestamps.
-fn monotonic_time(boot: u64) -> Result<Duration, Failure> {
-    let now = clock_gettime(ClockId::CLOCK_MONOTONIC)
-        .map_err(Exit::OsErr.context("cannot read the clock"))?;
+fn monotonic_time(boot: u64) -> Result<Duration> {
+    let now =
+        clock_gettime(ClockId::CLOCK_MONOTONIC).context(Exit::OsErr, "cannot read the clock")?;
     Ok(Duration::from(now)
         .saturating_sub(Duration::from_nanos(clock::now().boot.saturating_sub(boot))))
 }

@@ -4,36 +4,29 @@
 //! the gate is closed, `cgroup.max.descendants` is therefore 0, and the kernel refuses every new cgroup in the slice.
 //! systemd removes an unused slice together with that limit, and runs [`create_sealed`] before starting it again.
 
-use hotspare_daemon::{Exit, Failure, cgroup};
+use hotspare_daemon::cgroup;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
+use std::fs;
 use std::io::{self, ErrorKind};
 
 /// Names the group's services. Units from a generator that predates sealing do not set it, and are never sealed.
 const SERVICES: &str = "HOTSPARE_SERVICES";
 
-fn set_limit(slice: &str, limit: &str) -> Result<(), Failure> {
+fn set_limit(slice: &str, limit: &str) -> Result {
     let path = cgroup::slice_directory(slice).join("cgroup.max.descendants");
-    match std::fs::write(&path, limit) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.map_err(Exit::OsErr.context(format!("cannot write {}", path.display()))),
-    }
+    files::if_exists(fs::write(&path, limit))
+        .map(drop)
+        .cannot(Exit::OsErr, "write", path)
 }
 
 /// Creates the slice's cgroup in the sealed state. An existing one belongs to a gate and is left alone.
-pub fn create_sealed(slice: &str) -> Result<Exit, Failure> {
+pub fn create_sealed(slice: &str) -> Result<Exit> {
     let path = cgroup::slice_directory(slice);
-    let create = || -> io::Result<()> {
-        std::fs::create_dir_all(path.with_file_name(""))?;
-        std::fs::create_dir(&path)
-    };
-    match create() {
+    match fs::create_dir_all(path.with_file_name("")).and_then(|()| fs::create_dir(&path)) {
         Ok(()) => set_limit(slice, "0")?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        Err(error) => {
-            return Err(Exit::OsErr
-                .context(format!("cannot create {}", path.display()))(
-                error
-            ));
-        }
+        failed => failed.cannot(Exit::OsErr, "create", path)?,
     }
     Ok(Exit::Done)
 }
@@ -43,7 +36,7 @@ pub fn seal(slice: &str) {
     if std::env::var_os(SERVICES).is_some()
         && let Err(failure) = set_limit(slice, "0")
     {
-        eprintln!("{}, proceeding", failure.message);
+        eprintln!("{failure}, proceeding");
     }
 }
 
@@ -53,13 +46,13 @@ pub fn reserve_service_cgroups(slice: &str) {
         .unwrap_or_default()
         .split_whitespace()
     {
-        let _ = std::fs::create_dir(cgroup::slice_directory(slice).join(service));
+        let _ = fs::create_dir(cgroup::slice_directory(slice).join(service));
     }
 }
 
 /// Serialises the processes that lift the seal. Only root can open this file, so no user can hold the lock.
-fn lock(slice: &str) -> io::Result<std::fs::File> {
-    let file = std::fs::File::options()
+fn lock(slice: &str) -> io::Result<fs::File> {
+    let file = fs::File::options()
         .write(true)
         .open(cgroup::slice_directory(slice).join("cgroup.kill"))?;
     file.lock().map(|()| file)
@@ -67,22 +60,23 @@ fn lock(slice: &str) -> io::Result<std::fs::File> {
 
 /// Replaces the cgroups of the named services in a sealed slice. systemd may have removed a reserved one, and some
 /// kernels kill the next process in a cgroup that has been killed.
-pub fn renew_service_cgroups(slice: &str) -> Result<(), Failure> {
+pub fn renew_service_cgroups(slice: &str) -> Result {
     let Ok(services) = std::env::var(SERVICES) else {
         return Ok(());
     };
     let directory = cgroup::slice_directory(slice);
     let failed = || Exit::OsErr.context(format!("cannot access {}", directory.display()));
     let _lock = lock(slice).map_err(failed())?;
-    if std::fs::read_to_string(directory.join("cgroup.max.descendants"))
+    if fs::read_to_string(directory.join("cgroup.max.descendants"))
         .map_err(failed())?
         .trim()
         != "0"
     {
         return Ok(()); // The next gate has opened.
     }
+
     for service in services.split_whitespace() {
-        let _ = std::fs::remove_dir(directory.join(service));
+        let _ = fs::remove_dir(directory.join(service));
     }
     set_limit(slice, "max")?;
     reserve_service_cgroups(slice);
@@ -90,19 +84,11 @@ pub fn renew_service_cgroups(slice: &str) -> Result<(), Failure> {
 }
 
 /// Lifts the seal and removes unused cgroups. Some kernels would kill the next process in one that has been killed.
-pub fn unseal(slice: &str) -> Result<(), Failure> {
+pub fn unseal(slice: &str) -> Result {
     let _lock = lock(slice);
-    for entry in std::fs::read_dir(cgroup::slice_directory(slice))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        if entry
-            .path()
-            .extension()
-            .is_some_and(|kind| kind == "service")
-        {
-            let _ = std::fs::remove_dir(entry.path());
+    for path in files::list(cgroup::slice_directory(slice)) {
+        if path.extension().is_some_and(|kind| kind == "service") {
+            let _ = fs::remove_dir(path);
         }
     }
     set_limit(slice, "max")

@@ -2,12 +2,12 @@
 
 use hotspare_daemon::cgroup;
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, openat};
+use nix::fcntl::{AT_FDCWD, OFlag, openat};
 use nix::sys::stat::Mode;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::fd::OwnedFd;
+use std::io::{Read, Seek, Write};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -15,11 +15,14 @@ use std::path::{Path, PathBuf};
 pub const LIST_MAX: usize = 16 * 1024;
 
 /// Opens a file or directory without allocating.
-fn open_at(directory: Option<&OwnedFd>, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
-    match directory {
-        None => nix::fcntl::open(path, flags | OFlag::O_CLOEXEC, Mode::empty()),
-        Some(directory) => openat(directory, path, flags | OFlag::O_CLOEXEC, Mode::empty()),
-    }
+fn open_at(directory: impl AsFd, path: impl AsRef<Path>, flags: OFlag) -> nix::Result<File> {
+    openat(
+        directory,
+        path.as_ref(),
+        flags | OFlag::O_CLOEXEC,
+        Mode::empty(),
+    )
+    .map(File::from)
 }
 
 /// A file that lists the group's cgroups outside its slice, one per line (see `strays`). It is on tmpfs and usually absent,
@@ -30,8 +33,8 @@ impl ExternalCgroups {
     /// Calls `act` for every cgroup. Returns true if any call does, or if the list cannot be read completely.
     fn any(&self, mut act: impl FnMut(&Path) -> bool) -> bool {
         let mut text = [0; LIST_MAX];
-        let length = match open_at(None, &self.0, OFlag::O_RDONLY) {
-            Ok(list) => File::from(list).read(&mut text).unwrap_or(LIST_MAX),
+        let length = match open_at(AT_FDCWD, &self.0, OFlag::O_RDONLY) {
+            Ok(mut list) => list.read(&mut text).unwrap_or(LIST_MAX),
             Err(Errno::ENOENT) => return false,
             Err(_) => LIST_MAX,
         };
@@ -45,14 +48,9 @@ impl ExternalCgroups {
 
     fn populated(&self) -> bool {
         self.any(
-            |directory| match open_at(None, directory, OFlag::O_DIRECTORY) {
-                Ok(directory) => open_at(
-                    Some(&directory),
-                    Path::new("cgroup.events"),
-                    OFlag::O_RDONLY,
-                )
-                .map(File::from)
-                .is_ok_and(|mut events| populated_in(&mut events) != Some(false)),
+            |directory| match open_at(AT_FDCWD, directory, OFlag::O_DIRECTORY) {
+                Ok(directory) => open_at(directory, "cgroup.events", OFlag::O_RDONLY)
+                    .is_ok_and(|mut events| populated_in(&mut events) != Some(false)),
                 Err(gone) => gone != Errno::ENOENT,
             },
         )
@@ -60,11 +58,10 @@ impl ExternalCgroups {
 
     fn kill(&self) {
         self.any(|directory| {
-            let directory = open_at(None, directory, OFlag::O_DIRECTORY);
-            let kill = directory.and_then(|directory| {
-                open_at(Some(&directory), Path::new("cgroup.kill"), OFlag::O_WRONLY)
-            });
-            kill.is_ok_and(|kill| File::from(kill).write_all(b"1").is_ok())
+            let directory = open_at(AT_FDCWD, directory, OFlag::O_DIRECTORY);
+            let kill =
+                directory.and_then(|directory| open_at(directory, "cgroup.kill", OFlag::O_WRONLY));
+            kill.is_ok_and(|mut kill| kill.write_all(b"1").is_ok())
         });
     }
 }
@@ -72,24 +69,27 @@ impl ExternalCgroups {
 /// Reads the `populated` flag from `cgroup.events`. Returns `None` if the cgroup has been removed.
 fn populated_in(events: &mut File) -> Option<bool> {
     let mut buffer = [0; 256];
-    let mut read = || -> io::Result<usize> {
-        events.seek(SeekFrom::Start(0))?;
-        events.read(&mut buffer)
-    };
-    let length = read().ok()?;
+    events.rewind().ok()?;
+    let length = events.read(&mut buffer).ok()?;
+
     let text = &buffer[..length];
-    let at = |needle: &[u8]| text.windows(needle.len()).any(|window| window == needle);
-    if at(b"populated 1") {
+    let contains = |needle: &[u8]| text.windows(needle.len()).any(|window| window == needle);
+    if contains(b"populated 1") {
         Some(true)
     } else {
-        at(b"populated 0").then_some(false)
+        contains(b"populated 0").then_some(false)
     }
+}
+
+struct ControlFiles {
+    events: File,
+    kill: File,
 }
 
 /// A group's slice, with its control files held open while it exists.
 pub struct Slice {
     path: PathBuf,
-    files: Option<(File, File)>,
+    files: Option<ControlFiles>,
     external: Vec<ExternalCgroups>,
 }
 
@@ -114,20 +114,14 @@ impl Slice {
 
     /// Opens the control files. systemd creates the cgroup when the first service starts and may recreate it later.
     fn open(&mut self) {
-        let directory: nix::Result<OwnedFd> = nix::fcntl::open(
-            &self.path,
-            OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY,
-            Mode::empty(),
-        );
-        self.files = directory.ok().and_then(|directory| {
-            let file = |name: &str, flags| {
-                openat(&directory, name, flags | OFlag::O_CLOEXEC, Mode::empty()).ok()
-            };
-            Some((
-                file("cgroup.events", OFlag::O_RDONLY)?.into(),
-                file("cgroup.kill", OFlag::O_WRONLY)?.into(),
-            ))
-        });
+        self.files = open_at(AT_FDCWD, &self.path, OFlag::O_DIRECTORY)
+            .ok()
+            .and_then(|directory| {
+                Some(ControlFiles {
+                    events: open_at(&directory, "cgroup.events", OFlag::O_RDONLY).ok()?,
+                    kill: open_at(&directory, "cgroup.kill", OFlag::O_WRONLY).ok()?,
+                })
+            });
     }
 
     /// Returns whether the group has any process. A missing slice is empty; an unreadable one is assumed to be populated.
@@ -148,16 +142,16 @@ impl Slice {
 
     /// Returns `None` if the cgroup has been removed, in which case a new one may have replaced it.
     fn read_events(&mut self) -> Option<bool> {
-        let (events, _) = self.files.as_mut()?;
-        populated_in(events).filter(|populated| *populated || self.path.exists())
+        populated_in(&mut self.files.as_mut()?.events)
+            .filter(|populated| *populated || self.path.exists())
     }
 
     /// Sends SIGKILL to every process of the group.
     pub fn kill(&mut self) {
-        let killed = |files: &mut Option<(File, File)>| {
+        let killed = |files: &mut Option<ControlFiles>| {
             files
                 .as_mut()
-                .is_some_and(|(_, kill)| kill.write_all(b"1").is_ok())
+                .is_some_and(|files| files.kill.write_all(b"1").is_ok())
         };
         if !killed(&mut self.files) {
             self.open();
