@@ -20,7 +20,6 @@ pub struct Args {
 pub enum Action {
     /// Create this node's replica. Run once on every candidate, and with --first on one of them.
     Create {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Keep the data on this backing and use it as the source of the initial sync.
         #[arg(long)]
@@ -47,55 +46,32 @@ pub enum Action {
         sector_size: Option<u32>,
     },
     /// Run the replication daemon (used by hotspare-replicate@VOLUME.service).
-    Run {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Run { volume: String },
     /// Expose the volume on the primary until stopped (used by hotspare-volume@VOLUME.service).
-    Serve {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Serve { volume: String },
     /// Remove the block device that a killed `serve` left behind, failing its I/O (used by
     /// hotspare-volume-end@VOLUME.service). A device that is being served is not affected.
-    End {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    End { volume: String },
     /// Open the volume's LUKS container and activate its LVM volume group (used by hotspare-volume-stack@VOLUME.service).
-    Activate {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Activate { volume: String },
     /// Remove stale mounts and mappings on a standby, which is not eligible until they are gone (used by
     /// hotspare-volume-cleanup@VOLUME.service).
-    Cleanup {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Cleanup { volume: String },
     /// Compare all replicas online and resync blocks that differ. Run on the primary. Exits with status 1 if blocks
     /// differed and 75 if a replica was unavailable. hotspare-verify@VOLUME.timer runs this weekly.
-    Verify {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Verify { volume: String },
     /// Grow the volume to the size of its smallest replica. Run on the primary after enlarging every backing and
     /// restarting every hotspare-replicate@VOLUME.service, then grow the file system.
-    Resize {
-        #[arg(value_name = "VOLUME")]
-        volume: String,
-    },
+    Resize { volume: String },
     /// Suspend I/O to the local backing for a while, or until the daemon exits (used by `hotspare drill disk`).
     #[command(hide = true)]
     Stall {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         #[arg(value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=60))]
         seconds: u64,
     },
     /// Show the replication status.
     Status {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Print JSON.
         #[arg(long)]

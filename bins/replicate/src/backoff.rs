@@ -2,8 +2,8 @@
 //! neither floods the journal nor stalls the peers. systemd's `RestartSteps=` is unsuitable: it never resets, even for
 //! a daemon that is killed once a month, and older versions lack it.
 
+use hotspare_host::files;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 /// An attempt that lasts this long counts as a success.
@@ -48,7 +48,7 @@ pub fn delay_start<T: PartialEq>(
     probe: impl Fn() -> T,
 ) {
     const MAX_DELAY: Duration = Duration::from_secs(30);
-    let former = std::fs::read_to_string(file).unwrap_or_default();
+    let former = files::read_or_empty(file);
     let former = former
         .trim()
         .split_once(' ')
@@ -56,6 +56,7 @@ pub fn delay_start<T: PartialEq>(
     let failures = former.map_or(Backoff(0), |(count, began)| {
         Backoff(count).after(now().saturating_sub(Duration::from_millis(began)))
     });
+
     let pause = failures.pause(MAX_DELAY);
     if !pause.is_zero() && restarted(unit) {
         eprintln!(
@@ -63,11 +64,13 @@ pub fn delay_start<T: PartialEq>(
             failures.0,
             pause.as_secs_f32()
         );
-        let (until, seen) = (now() + pause, probe());
+        let until = now() + pause;
+        let seen = probe();
         while now() < until && probe() == seen {
             std::thread::sleep(PROBE_INTERVAL);
         }
     }
+
     if let Err(error) = std::fs::write(file, format!("{} {}\n", failures.0, now().as_millis())) {
         eprintln!(
             "cannot write {}: {error}; restart backoff is disabled",
@@ -83,10 +86,7 @@ pub fn reset(file: &Path) {
 
 /// Returns whether systemd is known to have restarted `unit` automatically.
 fn restarted(unit: &str) -> bool {
-    let result = Command::new("systemctl")
-        .args(["show", "--property=NRestarts", "--value", unit])
-        .output();
-    result.is_ok_and(|output| output.status.success() && output.stdout.trim_ascii() != b"0")
+    hotspare_bus::Unit::read(unit).is_ok_and(|unit| unit.value::<u32>("NRestarts") != 0)
 }
 
 #[cfg(test)]

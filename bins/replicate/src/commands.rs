@@ -1,15 +1,13 @@
 //! The subcommands that use the control socket.
 
 use crate::control::{
-    EngineReply, EngineRequest, ReplicationLag, ResyncProgress, Status, WriteStall,
+    EngineReply, EngineRequest, INVALID_REPLY, ReplicaStatus, ReplicationLag, ResyncProgress,
+    Status, WriteStall, connect, receive,
 };
-use crate::control_client::{connect, receive};
 use crate::engine::log;
 use crate::storage::create;
 use hotspare_config::Volume;
-use hotspare_daemon::{Exit, Failure, say};
-use std::io::BufReader;
-use std::os::unix::net::UnixStream;
+use hotspare_host::prelude::*;
 use std::time::Duration;
 
 /// Timeout for a reply from the local daemon.
@@ -17,35 +15,36 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a resize, which involves all replicas.
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits for the next reply, and prints `what` is awaited after one second.
-fn wait(
-    reader: &BufReader<UnixStream>,
+/// Sends a request and waits for the reply. Prints `what` is awaited after one second.
+fn call(
+    volume: &str,
+    request: &EngineRequest,
     what: &str,
     limit: Option<Duration>,
-) -> Result<(), Failure> {
+) -> Result<EngineReply> {
+    let mut client = connect(volume, request)?;
     let suffix = limit
         .map(|limit| format!(" (timeout {} s)", limit.as_secs()))
         .unwrap_or_default();
-    if hotspare_local::wait_readable(reader.get_ref(), limit, || {
-        eprintln!("hotspare-replicate: waiting for {what}{suffix}")
-    }) {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::TempFail,
-        format!("timed out waiting for {what}{suffix}"),
-    ))
+    let notice = || eprintln!("hotspare-replicate: waiting for {what}{suffix}");
+    ensure!(
+        hotspare_local::wait_readable(client.socket(), limit, notice),
+        TempFail,
+        "timed out waiting for {what}{suffix}"
+    );
+    receive(volume, &mut client)
 }
 
 /// Prints the replication status.
-pub fn status(volume: &str, json: bool) -> Result<Exit, Failure> {
-    let mut reader = connect(volume, &EngineRequest::Status)?;
-    wait(&reader, "the replication daemon", Some(REPLY_TIMEOUT))?;
-    let EngineReply::Status(status) = receive(&mut reader)? else {
-        return Err(Failure::new(
-            Exit::Protocol,
-            "invalid reply from the replication daemon",
-        ));
+pub fn status(volume: &str, json: bool) -> Result<Exit> {
+    let reply = call(
+        volume,
+        &EngineRequest::Status,
+        "the replication daemon",
+        Some(REPLY_TIMEOUT),
+    )?;
+    let EngineReply::Status(status) = reply else {
+        fail!(Protocol, "{INVALID_REPLY}");
     };
     if json {
         say!(
@@ -59,12 +58,10 @@ pub fn status(volume: &str, json: bool) -> Result<Exit, Failure> {
 }
 
 /// Verifies all replicas and prints the result.
-pub fn verify(volume: &str) -> Result<Exit, Failure> {
-    let mut reader = connect(volume, &EngineRequest::Verify)?;
+pub fn verify(volume: &str) -> Result<Exit> {
     let what =
         format!("verification to finish (for progress, run: hotspare volume status {volume})");
-    wait(&reader, &what, None)?;
-    match receive(&mut reader)? {
+    match call(volume, &EngineRequest::Verify, &what, None)? {
         EngineReply::Verified {
             compared,
             differ,
@@ -74,60 +71,41 @@ pub fn verify(volume: &str) -> Result<Exit, Failure> {
                 "volume {volume}: {}",
                 log::describe_verification(compared, differ, &missed)
             );
-            if differ > 0 {
-                Err(Failure::new(
-                    Exit::No,
-                    format!(
-                        "{message}\nFor the affected blocks, run: journalctl -u hotspare-replicate@{volume}"
-                    ),
-                ))
-            } else if missed.is_empty() {
-                say!("{message}");
-                Ok(Exit::Done)
-            } else {
-                Err(Failure::new(Exit::TempFail, message))
-            }
+            ensure!(
+                differ == 0,
+                No,
+                "{message}",
+                help = "For the affected blocks, run: journalctl -u hotspare-replicate@{volume}"
+            );
+            ensure!(missed.is_empty(), TempFail, "{message}");
+            say!("{message}");
+            Ok(Exit::Done)
         }
-        EngineReply::Refused { reason } => Err(Failure::new(
-            Exit::TempFail,
-            format!("volume {volume}: {reason}"),
-        )),
-        EngineReply::Serving { .. }
-        | EngineReply::Status(_)
-        | EngineReply::Resized { .. }
-        | EngineReply::Stalled => Err(Failure::new(
-            Exit::Protocol,
-            "invalid reply from the replication daemon",
-        )),
+        EngineReply::Refused { reason } => fail!(TempFail, "volume {volume}: {reason}"),
+        _ => fail!(Protocol, "{INVALID_REPLY}"),
     }
 }
 
 /// Suspends I/O to the local backing for a while.
-pub fn stall(volume: &str, seconds: u64) -> Result<Exit, Failure> {
-    match receive(&mut connect(volume, &EngineRequest::Stall { seconds })?)? {
+pub fn stall(volume: &str, seconds: u64) -> Result<Exit> {
+    match receive(
+        volume,
+        &mut connect(volume, &EngineRequest::Stall { seconds })?,
+    )? {
         EngineReply::Stalled => Ok(Exit::Done),
-        EngineReply::Refused { reason } => {
-            Err(Failure::new(Exit::No, format!("volume {volume}: {reason}")))
-        }
-        _ => Err(Failure::new(
-            Exit::Protocol,
-            "invalid reply from the replication daemon",
-        )),
+        EngineReply::Refused { reason } => Err(failure!(No, "volume {volume}: {reason}")),
+        _ => fail!(Protocol, "{INVALID_REPLY}"),
     }
 }
 
 /// Grows the volume to the capacity of its replicas.
-pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
+pub fn resize(volume: &Volume) -> Result<Exit> {
     let name = &volume.name;
-    let mut reader = connect(name, &EngineRequest::Resize)?;
-    wait(
-        &reader,
-        "all replicas to confirm the new size",
-        Some(RESIZE_TIMEOUT),
-    )?;
-    match receive(&mut reader)? {
+    let what = "all replicas to confirm the new size";
+    match call(name, &EngineRequest::Resize, what, Some(RESIZE_TIMEOUT))? {
         EngineReply::Resized { bytes } => {
             say!("volume {name}: resized to {bytes} bytes on all replicas");
+
             if let Some(key) = &volume.stack.key_file {
                 say!(
                     "Grow the LUKS container: cryptsetup resize --key-file {} {}",
@@ -149,13 +127,8 @@ pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
             }
             Ok(Exit::Done)
         }
-        EngineReply::Refused { reason } => {
-            Err(Failure::new(Exit::No, format!("volume {name}: {reason}")))
-        }
-        _ => Err(Failure::new(
-            Exit::Protocol,
-            "invalid reply from the replication daemon",
-        )),
+        EngineReply::Refused { reason } => Err(failure!(No, "volume {name}: {reason}")),
+        _ => fail!(Protocol, "{INVALID_REPLY}"),
     }
 }
 
@@ -176,6 +149,7 @@ fn print_status(status: &Status) {
     if let Some(WriteStall { node, milliseconds }) = &status.waits {
         say!("  writes have been waiting for the replica on {node} for {milliseconds} ms");
     }
+
     say!(
         "  {} bytes on {}, generation {}",
         status.bytes,
@@ -200,6 +174,7 @@ fn print_status(status: &Status) {
         "  {} bytes would need a resync if this node crashed now",
         status.after_a_crash
     );
+
     if let Some(usec) = status.write_usec {
         say!("  a write to this disk takes {:.1} ms", usec as f64 / 1e3);
     }
@@ -215,53 +190,55 @@ fn print_status(status: &Status) {
             create::initial_sync_advice(&status.volume)
         );
     }
-    for copy in &status.copies {
-        let how = match (copy.connected, copy.joined) {
-            (_, true) => "up to date",
-            (true, false) => "connected",
-            (false, false) => "disconnected",
-        };
-        let how = if copy.behind.is_some() && copy.joined {
-            "streaming"
-        } else {
-            how
-        };
-        let counts = copy.counts.map_or(
-            "",
-            |counts| if counts { ", in sync" } else { ", out of sync" },
-        );
+
+    status.copies.iter().for_each(print_replica);
+}
+
+fn print_replica(copy: &ReplicaStatus) {
+    let how = match (copy.connected, copy.joined) {
+        (_, true) if copy.behind.is_some() => "streaming",
+        (_, true) => "up to date",
+        (true, false) => "connected",
+        (false, false) => "disconnected",
+    };
+
+    let counts = copy.counts.map_or(
+        "",
+        |counts| if counts { ", in sync" } else { ", out of sync" },
+    );
+    say!(
+        "  {}: {how}{counts}; up to {} bytes may differ",
+        copy.node,
+        copy.differs
+    );
+
+    if let Some(ReplicationLag {
+        bytes,
+        milliseconds,
+        bytes_most,
+        milliseconds_most,
+    }) = copy.behind
+    {
         say!(
-            "  {}: {how}{counts}; up to {} bytes may differ",
-            copy.node,
-            copy.differs
+            "    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)"
         );
-        if let Some(ReplicationLag {
-            bytes,
-            milliseconds,
-            bytes_most,
-            milliseconds_most,
-        }) = copy.behind
-        {
-            say!(
-                "    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)"
-            );
-        }
-        if let Some(ResyncProgress {
-            bytes_left,
-            bytes_per_second,
-            seconds_left,
-        }) = copy.resync
-        {
-            let left = seconds_left.map_or("estimating time left".into(), |seconds| {
-                format!("{seconds} s left")
-            });
-            say!("    resyncing: {bytes_left} bytes left, {bytes_per_second} bytes/s, {left}");
-        }
-        if let Some(link) = copy.link {
-            say!("    link: {link}");
-        }
-        if let Some(usec) = copy.write_usec {
-            say!("    a write to its disk takes {:.1} ms", usec as f64 / 1e3);
-        }
+    }
+    if let Some(ResyncProgress {
+        bytes_left,
+        bytes_per_second,
+        seconds_left,
+    }) = copy.resync
+    {
+        let left = seconds_left.map_or("estimating time left".into(), |seconds| {
+            format!("{seconds} s left")
+        });
+        say!("    resyncing: {bytes_left} bytes left, {bytes_per_second} bytes/s, {left}");
+    }
+
+    if let Some(link) = copy.link {
+        say!("    link: {link}");
+    }
+    if let Some(usec) = copy.write_usec {
+        say!("    a write to its disk takes {:.1} ms", usec as f64 / 1e3);
     }
 }

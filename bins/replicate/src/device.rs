@@ -24,25 +24,27 @@ pub mod teardown;
 pub mod topology;
 mod ublk;
 
-use crate::control::{self, EngineReply, EngineRequest};
-use crate::control_client::{connect, receive};
+use crate::control::{self, EngineReply, EngineRequest, connect, receive};
 use crate::net::nbd::{self, Export, Mode};
 use crate::net::sockets::EventSender;
+use crate::threads;
 use flush::Stage;
 use hotspare_config::{Frontend, Volume};
-use hotspare_daemon::{Exit, Failure, block, clock, journal, notify, say};
+use hotspare_daemon::{block, clock, journal, notify};
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
 use hotspare_local::page::{LeaseState, LeaseWatch};
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_local::{Client, ControlReply, ControlRequest};
 use hotspare_volume::SectorSizes;
 use kernel::Transport;
-use nix::sys::signal::{SigSet, Signal};
 use relay::{Relay, RelayCommand};
-use std::io::BufReader;
+use std::fs;
+use std::net::Shutdown;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long the engine may be unresponsive, and then how long it may take to come back. systemd restarts it after 100
@@ -95,31 +97,25 @@ enum EngineUpdate {
 }
 
 /// Serves the volume until the process is stopped or the lease term ends.
-///
-/// # Errors
-/// Fails if the volume cannot be served, or can no longer be served.
-pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
-    let (volume, id, frontend) = (spec.name.as_str(), spec.id, spec.frontend);
-    let mut set = SigSet::empty();
-    [Signal::SIGTERM, Signal::SIGINT]
-        .into_iter()
-        .for_each(|signal| set.add(signal));
-    set.thread_block()
-        .map_err(Exit::OsErr.context("cannot handle signals"))?;
+pub fn serve(spec: &Volume, group: &str) -> Result<Exit> {
+    let volume = spec.name.as_str();
+    let id = spec.id;
+    let frontend = spec.frontend;
+    let signals = threads::block_stop_signals()?;
     journal::init();
     crate::memlock::lock();
-    let lease = LeaseWatch::open(group);
-    let lease =
-        lease.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
+
+    let lease = LeaseWatch::open(group).context(Exit::TempFail, format!("volume {volume}"))?;
     let _lock = lock_server(volume)?;
     remove_stale_devices(volume, id)?;
     if let Some(message) = cleanup::remove_leftovers(spec) {
         return Err(Failure::new(Exit::TempFail, message));
     }
+
     let (lost_sender, lost) = channel();
     let clients = Arc::new(AtomicUsize::new(0));
     let (relay, sender) = Relay::new(lost_sender, clients.clone())
-        .map_err(Exit::OsErr.context("cannot create the event loop"))?;
+        .context(Exit::OsErr, "cannot create the event loop")?;
     let server = Arc::new(DeviceServer {
         volume: volume.to_owned(),
         id,
@@ -135,27 +131,19 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
         device: OnceLock::new(),
         flushed: OnceLock::new(),
     });
-    let (stopped, followed) = (server.clone(), server.clone());
-    let (relayed, finder) = (server.clone(), server.clone());
-    spawn("relay", move || relayed.relay(relay))?;
-    spawn("engine", move || finder.reconnect_engine(&lost))?;
-    spawn("signals", move || {
-        let _ = set.wait();
-        if !stopped.is_set(&stopped.revoked)
-            && let Some(name) = stopped.device.get()
-        {
-            stopped
-                .flushed
-                .get_or_init(|| flush::flush(&stopped.volume, name, Stage::Final));
-        }
-        stopped.stopping.store(true, Ordering::Release);
-        stopped.shutdown_control(std::net::Shutdown::Write);
+
+    server.spawn("relay", move |server| server.relay(relay))?;
+    server.spawn("engine", move |server| server.reconnect_engine(&lost))?;
+    server.spawn("signals", move |server| {
+        let _ = signals.wait();
+        server.stop();
     })?;
-    spawn("lease", move || followed.watch_lease(lease))?;
+    server.spawn("lease", move |server| server.watch_lease(lease))?;
     if frontend != Frontend::Socket {
-        let (flusher, group) = (server.clone(), group.to_owned());
-        spawn("flush", move || flusher.serve_flush_requests(&group))?;
+        let group = group.to_owned();
+        server.spawn("flush", move |server| server.serve_flush_requests(&group))?;
     }
+
     let mut open = None;
     let ended = server.serve(frontend, &mut open);
     if let Some(device) = &mut open {
@@ -165,28 +153,19 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     if let Some(device) = &mut open {
         server.close(device);
     }
+
     if let Some(Err(error)) = server.flushed.get() {
-        return Err(Failure::new(
-            Exit::IoErr,
-            format!("cannot flush volume {volume}: {error}; writes that were not synced are lost"),
-        ));
+        fail!(
+            IoErr,
+            "cannot flush volume {volume}: {error}; writes that were not synced are lost"
+        );
     }
     ended
 }
 
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
-    let spawned = std::thread::Builder::new().name(name.into()).spawn(work);
-    spawned
-        .map(drop)
-        .map_err(Exit::OsErr.context("cannot start threads"))
-}
-
 /// Removes the devices of a server that was killed, for example by the gate when the lease expired. The kernel's NBD
 /// client would otherwise wait forever for its pending requests, and so would any unmount.
-///
-/// # Errors
-/// Fails if the kernel rejects the request.
-pub fn remove(volume: &str, id: u64) -> Result<Exit, Failure> {
+pub fn remove(volume: &str, id: u64) -> Result<Exit> {
     journal::init();
     match lock_server(volume) {
         Ok(_lock) => remove_stale_devices(volume, id).map(|()| Exit::Done),
@@ -196,41 +175,42 @@ pub fn remove(volume: &str, id: u64) -> Result<Exit, Failure> {
 }
 
 /// Takes the per-volume server lock. While it is held, any existing device of the volume is stale.
-fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
+fn lock_server(volume: &str) -> Result<fs::File> {
     let path = control::lock_path(volume);
-    let failed = || format!("cannot lock {}", path.display());
+
     // Anyone who can open the file can lock it, and an earlier release made it world-readable.
     let open = |()| {
-        std::fs::File::options()
+        fs::File::options()
             .append(true)
             .create(true)
             .mode(0o600)
             .open(&path)
     };
-    let lock = std::fs::create_dir_all(control::RUNTIME_DIR)
+    let lock = fs::create_dir_all(paths::REPLICAS_DIR)
         .and_then(open)
-        .map_err(Exit::CantCreate.context(failed()))?;
+        .cannot(Exit::CantCreate, "lock", &path)?;
     hotspare_daemon::permissions::close_to_others(&lock);
+
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(std::fs::TryLockError::WouldBlock) => {
-            let message = format!(
-                "volume {volume} is already served by another process\nSee: systemctl status \
-                 hotspare-volume@{volume}"
-            );
-            Err(Failure::new(Exit::TempFail, message))
-        }
-        Err(std::fs::TryLockError::Error(error)) => Err(Exit::OsErr.context(failed())(error)),
+        Err(fs::TryLockError::WouldBlock) => Err(failure!(
+            TempFail,
+            "volume {volume} is already served by another process",
+            help = "See: systemctl status hotspare-volume@{volume}"
+        )),
+        Err(fs::TryLockError::Error(error)) => Err(error).cannot(Exit::OsErr, "lock", path),
     }
 }
 
 /// Removes the devices of earlier lease terms, so that nothing can write through them (R3). A process that still has
 /// one open gets permanent I/O errors, and the kernel does not reuse its number.
-fn remove_stale_devices(volume: &str, id: u64) -> Result<(), Failure> {
+fn remove_stale_devices(volume: &str, id: u64) -> Result {
     for name in kernel::find_stale(volume, id) {
         let users = block::users(&kernel::dev(&name));
-        kernel::remove(&name)
-            .map_err(Exit::OsErr.context(format!("cannot remove the stale device /dev/{name}")))?;
+        kernel::remove(&name).context(
+            Exit::OsErr,
+            format!("cannot remove the stale device /dev/{name}"),
+        )?;
         if users.is_empty() {
             tracing::info!("{volume}: removed the stale device /dev/{name}");
         } else {
@@ -243,9 +223,30 @@ fn remove_stale_devices(volume: &str, id: u64) -> Result<(), Failure> {
     Ok(())
 }
 
+fn is_set(flag: &AtomicBool) -> bool {
+    flag.load(Ordering::Acquire)
+}
+
 impl DeviceServer {
-    fn is_set(&self, flag: &AtomicBool) -> bool {
-        flag.load(Ordering::Acquire)
+    fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        work: impl FnOnce(Arc<Self>) + Send + 'static,
+    ) -> Result {
+        let server = self.clone();
+        threads::start(name, move || work(server))
+    }
+
+    /// Begins a planned stop: flushes the device, and then lets the engine demote.
+    fn stop(&self) {
+        if !is_set(&self.revoked)
+            && let Some(name) = self.device.get()
+        {
+            self.flushed
+                .get_or_init(|| flush::flush(&self.volume, name, Stage::Final));
+        }
+        self.stopping.store(true, Ordering::Release);
+        self.shutdown_control(Shutdown::Write);
     }
 
     /// Promotes the engine, and again after each engine restart, until the lease term ends.
@@ -253,7 +254,7 @@ impl DeviceServer {
         self: &Arc<Self>,
         frontend: Frontend,
         open: &mut Option<kernel::Device>,
-    ) -> Result<Exit, Failure> {
+    ) -> Result<Exit> {
         let mut gone_since: Option<Instant> = None;
         let mut ready = false;
         loop {
@@ -271,11 +272,11 @@ impl DeviceServer {
                 }
                 Ok(())
             });
-            if self.is_set(&self.stopping) {
+            if is_set(&self.stopping) {
                 return Ok(Exit::Done);
             }
             let Err(failure) = answered else { continue };
-            let over = self.is_set(&self.revoked) || failure.exit != Exit::Unavailable;
+            let over = is_set(&self.revoked) || failure.exit != Exit::Unavailable;
             let away = gone_since.get_or_insert_with(Instant::now).elapsed();
             if over || !ready || away > ENGINE_TIMEOUT {
                 return Err(failure);
@@ -288,32 +289,32 @@ impl DeviceServer {
     fn run_promotion(
         &self,
         gone_since: &mut Option<Instant>,
-        mut then: impl FnMut(EngineUpdate) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let mut reader = connect(&self.volume, &EngineRequest::Serve)?;
+        mut then: impl FnMut(EngineUpdate) -> Result,
+    ) -> Result {
+        let mut client = connect(&self.volume, &EngineRequest::Serve)?;
         if gone_since.is_some() {
-            set_engine_timeout(&reader)?;
+            set_engine_timeout(&client)?;
         }
-        let socket = reader
-            .get_ref()
+        let socket = client
+            .socket()
             .try_clone()
-            .map_err(Exit::OsErr.context("cannot configure the control socket"))?;
-        *self.control.lock().unwrap_or_else(PoisonError::into_inner) = Some(socket);
-        if self.is_set(&self.stopping) {
-            self.shutdown_control(std::net::Shutdown::Write);
+            .context(Exit::OsErr, "cannot configure the control socket")?;
+        *threads::lock(&self.control) = Some(socket);
+        if is_set(&self.stopping) {
+            self.shutdown_control(Shutdown::Write);
         }
+
         loop {
-            match receive(&mut reader)? {
+            match receive(&self.volume, &mut client)? {
                 EngineReply::Serving { epoch } => {
                     *gone_since = None;
                     then(EngineUpdate::Serving(epoch))?;
                 }
                 EngineReply::Refused { reason } => {
-                    let message = format!("volume {}: {reason}", self.volume);
-                    return Err(Failure::new(Exit::TempFail, message));
+                    fail!(TempFail, "volume {}: {reason}", self.volume);
                 }
                 EngineReply::Status(status) => {
-                    set_engine_timeout(&reader)?; // the engine sends its status about once a second
+                    set_engine_timeout(&client)?; // the engine sends its status about once a second
                     then(EngineUpdate::Size(status.bytes))?;
                 }
                 EngineReply::Verified { .. }
@@ -340,7 +341,7 @@ impl DeviceServer {
     }
 
     /// Creates the block device and the NBD socket.
-    fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>, Failure> {
+    fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>> {
         let volume = &self.volume;
         let mut device = None;
         let unreachable = || Exit::Unavailable.context("cannot connect to the replication daemon");
@@ -348,6 +349,7 @@ impl DeviceServer {
         self.size.store(export.size, Ordering::Release);
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
+
         if frontend == Frontend::Socket {
             self.attach_engine().map_err(unreachable())?;
             say!("{}", control::nbd_path(volume).display()); // a closed stdout is not an error
@@ -361,7 +363,8 @@ impl DeviceServer {
                 "cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)"
             );
             let (made, transport) = kernel::Device::create(frontend, volume, self.id, export)
-                .map_err(Exit::OsErr.context(help))?;
+                .context(Exit::OsErr, help)?;
+
             self.clients.fetch_add(1, Ordering::AcqRel);
             match transport {
                 Transport::Socket(socket) => self.send(RelayCommand::Socket {
@@ -377,19 +380,17 @@ impl DeviceServer {
                 }
             }
             self.attach_engine().map_err(unreachable())?;
+
             self.device.get_or_init(|| made.name.clone());
             let made = device.insert(made);
             made.activate(volume)
-                .map_err(Exit::OsErr.context(format!("cannot activate /dev/{}", made.name)))?;
+                .context(Exit::OsErr, format!("cannot activate /dev/{}", made.name))?;
             say!("{}", made.path.display());
         }
-        let failed = Exit::CantCreate.context(format!(
-            "cannot create {}",
-            control::nbd_path(volume).display()
-        ));
-        let listener = control::bind(&control::nbd_path(volume), 0o600).map_err(failed)?;
-        let server = self.clone();
-        spawn("clients", move || {
+
+        let path = control::nbd_path(volume);
+        let listener = control::bind(&path, 0o600).cannot(Exit::CantCreate, "create", &path)?;
+        self.spawn("clients", move |server| {
             for client in crate::net::sockets::accepted(listener.incoming()) {
                 if let Err(error) = server.clone().accept(client) {
                     tracing::warn!("rejected an NBD client: {error}");
@@ -407,10 +408,7 @@ impl DeviceServer {
                 "too many connections ({open})"
             )))
         } else {
-            std::thread::Builder::new()
-                .name("greet".into())
-                .spawn(move || server.negotiate(client))
-                .map(drop)
+            threads::spawn("greet", move || server.negotiate(client)).map(drop)
         };
         if greeted.is_err() {
             self.clients.fetch_sub(1, Ordering::AcqRel);
@@ -423,15 +421,10 @@ impl DeviceServer {
         let sectors = self.sectors.get().copied().unwrap_or_default();
         let export = Export {
             size: self.size.load(Ordering::Acquire),
-            trims: self.is_set(&self.trims),
+            trims: is_set(&self.trims),
             sectors,
         };
-        match nbd::server_handshake(
-            &mut &client,
-            export,
-            !self.is_set(&self.revoked),
-            Mode::Requests,
-        ) {
+        match nbd::server_handshake(&mut &client, export, !is_set(&self.revoked), Mode::Requests) {
             Ok(Some(_)) => {
                 return self.send(RelayCommand::Socket {
                     socket: client,
@@ -446,7 +439,7 @@ impl DeviceServer {
 
     /// Connects the clients to the engine, by lending them if possible.
     fn attach_engine(&self) -> std::io::Result<()> {
-        let wanted = if self.is_set(&self.relays) {
+        let wanted = if is_set(&self.relays) {
             Mode::Requests
         } else {
             Mode::Lending
@@ -478,13 +471,13 @@ impl DeviceServer {
             Err(error) => format!("protocol error from the replication daemon: {error}"),
         };
         let failed = relay.fail_all();
-        if !self.is_set(&self.stopping) && !self.is_set(&self.revoked) {
+        if !is_set(&self.stopping) && !is_set(&self.revoked) {
             tracing::error!(
                 "{}: {why}; giving up the primary role and failing {failed} pending requests",
                 self.volume
             );
             self.revoked.store(true, Ordering::Release);
-            self.shutdown_control(std::net::Shutdown::Both);
+            self.shutdown_control(Shutdown::Both);
         }
     }
 
@@ -492,7 +485,7 @@ impl DeviceServer {
     /// engine hangs.
     fn reconnect_engine(&self, lost: &Receiver<()>) {
         while lost.recv().is_ok() {
-            while !self.is_set(&self.revoked) {
+            while !is_set(&self.revoked) {
                 std::thread::sleep(RETRY_DELAY); // avoid a tight reconnect loop
                 if self.attach_engine().is_ok() {
                     break;
@@ -504,7 +497,8 @@ impl DeviceServer {
     /// Flushes the device whenever the lease client prepares a switchover.
     fn serve_flush_requests(&self, group: &str) {
         loop {
-            let (mut client, mut flushed) = (hotspare_local::Client::leased(), None);
+            let mut client = Client::leased();
+            let mut flushed = None;
             while let Ok(client) = &mut client
                 && let Ok(ControlReply::Flush) = client.call(&ControlRequest::AwaitFlush {
                     group: group.to_owned(),
@@ -546,7 +540,7 @@ impl DeviceServer {
     /// sockets open after this process is killed.
     fn on_lease_expired(&self) {
         self.revoke();
-        self.shutdown_control(std::net::Shutdown::Both);
+        self.shutdown_control(Shutdown::Both);
     }
 
     fn revoke(&self) {
@@ -562,8 +556,8 @@ impl DeviceServer {
         }
     }
 
-    fn shutdown_control(&self, how: std::net::Shutdown) {
-        if let Some(socket) = &*self.control.lock().unwrap_or_else(PoisonError::into_inner) {
+    fn shutdown_control(&self, how: Shutdown) {
+        if let Some(socket) = &*threads::lock(&self.control) {
             let _ = socket.shutdown(how);
         }
     }
@@ -572,11 +566,10 @@ impl DeviceServer {
     ///
     /// The disconnect waits for any request that is blocked on the socket, which only a shutdown releases (R10).
     fn disconnect_if_idle(self: &Arc<Self>, device: &mut kernel::Device) {
-        if !self.is_set(&self.stopping) || self.is_set(&self.revoked) || !device.is_idle_nbd() {
+        if !is_set(&self.stopping) || is_set(&self.revoked) || !device.is_idle_nbd() {
             return;
         }
-        let server = self.clone();
-        let timer = spawn("disconnect", move || {
+        let timer = self.spawn("disconnect", move |server| {
             std::thread::sleep(DISCONNECT_TIMEOUT);
             server.revoke();
         });
@@ -605,11 +598,11 @@ impl DeviceServer {
 
 /// Treats an unresponsive engine as gone. An engine that is killed while one of its threads waits for a hung disk keeps
 /// its sockets open.
-fn set_engine_timeout(reader: &BufReader<UnixStream>) -> Result<(), Failure> {
-    reader
-        .get_ref()
+fn set_engine_timeout(client: &Client) -> Result {
+    client
+        .socket()
         .set_read_timeout(Some(ENGINE_TIMEOUT))
-        .map_err(Exit::OsErr.context("cannot configure the control socket"))
+        .context(Exit::OsErr, "cannot configure the control socket")
 }
 
 /// Connects to the engine's NBD socket and completes the handshake.
@@ -646,7 +639,7 @@ mod tests {
             flushed: OnceLock::new(),
         };
         server.on_lease_expired();
-        assert!(server.is_set(&server.revoked));
+        assert!(is_set(&server.revoked));
         assert_eq!(
             control.read(&mut [0]).unwrap(),
             0,

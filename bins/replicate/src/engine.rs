@@ -12,21 +12,22 @@
 //! 9/12 (R10), without relying on any other process.
 
 mod buffers;
-pub mod bus;
+mod bus;
 mod ids;
-pub mod leased;
-pub mod listener;
+mod leased;
+mod listener;
 pub mod log;
 mod progress;
 mod promotion;
 mod quality;
 mod report;
 mod requests;
+pub mod start;
 
 use crate::backoff;
 use crate::control::{self, EngineReply};
 use crate::net::clients::{Clients, Segment};
-use crate::net::events::EngineEvent;
+use crate::net::events::{EngineEvent, InSyncSet};
 use crate::net::export::ExportState;
 use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
@@ -37,9 +38,10 @@ use buffers::Buffers;
 use hotspare_backing::buffer::{Buffer, Shared};
 use hotspare_backing::job::Job;
 use hotspare_config::Config;
-use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet, Timestamp};
-use hotspare_daemon::{clock, notify};
+use hotspare_core::{NodeId, Timestamp};
+use hotspare_daemon::notify;
 use hotspare_local::ControlRequest;
+use hotspare_local::calls::Call;
 use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
 use hotspare_volume::{
@@ -90,53 +92,22 @@ struct Promotion {
     demote_by: Option<Duration>,
 }
 
-/// The in-sync set that the voters last reported.
-struct InSyncSet {
-    epoch: Epoch,
-    set_request: u64,
-    generation: u64,
-    acks: NodeSet,
-    chosen: NodeSet,
-    /// `None` if the lease client is too old to support checkpoints.
-    noted: Option<Checkpoint>,
-}
-
-/// Publishes the status on D-Bus.
-pub type StatusPublisher = tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>;
-
-/// The components of an [`Engine`].
-pub struct EngineParts {
-    pub config: Config,
-    pub group: String,
-    pub name: String,
-    pub backing: String,
-    pub me: NodeId,
-    pub volume: Volume,
-    pub crash_record: CrashRecord,
-    pub disk: Disk,
-    pub extents: usize,
-    pub served: ExportState,
-    pub size: Arc<AtomicU64>,
-    pub lease_requests: Sender<ControlRequest>,
-    pub publisher: StatusPublisher,
-}
-
 /// The replication daemon's event loop and its state.
-pub struct Engine {
-    pub config: Config,
-    pub group: String,
-    pub name: String,
-    pub backing: String,
-    pub me: NodeId,
-    pub volume: Volume,
+struct Engine {
+    config: Config,
+    group: String,
+    name: String,
+    backing: String,
+    me: NodeId,
+    volume: Volume,
     crash_record: CrashRecord,
-    pub disk: Disk,
-    pub lease_requests: Sender<ControlRequest>,
+    disk: Disk,
+    lease_requests: Sender<ControlRequest>,
     /// The status published on D-Bus.
-    publisher: StatusPublisher,
+    publisher: tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>,
     /// The size announced to clients, in bytes.
     size: Arc<AtomicU64>,
-    pub extents: usize,
+    extents: usize,
     /// Whether the NBD listener accepts clients.
     served: ExportState,
     clients: Clients,
@@ -149,7 +120,7 @@ pub struct Engine {
     /// Segments that have completed since then, and whether they succeeded.
     completed: Vec<(Segment, bool)>,
     /// Disk jobs that have not completed.
-    pub disk_jobs: usize,
+    disk_jobs: usize,
     serving: Option<Promotion>,
     copies: Option<InSyncSet>,
     /// Peers without discard support.
@@ -170,71 +141,14 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Creates an engine in the secondary role.
-    pub fn new(parts: EngineParts) -> Engine {
-        let EngineParts {
-            config,
-            group,
-            name,
-            backing,
-            me,
-            volume,
-            crash_record,
-            disk,
-            extents,
-            served,
-            size,
-            lease_requests,
-            publisher,
-        } = parts;
-        let last_event = if volume.status().restored {
-            log::rollback_advice(&name)
-        } else {
-            "started".into()
-        };
-        Engine {
-            config,
-            group,
-            name,
-            backing,
-            me,
-            volume,
-            crash_record,
-            disk,
-            lease_requests,
-            publisher,
-            clients: Clients::new(size.clone()),
-            size,
-            extents,
-            served,
-            connections: BTreeMap::new(),
-            next: FIRST_TOKEN,
-            time: clock::now(),
-            buffers: Buffers::default(),
-            completed: Vec::new(),
-            disk_jobs: 0,
-            serving: None,
-            copies: None,
-            peers_without_discard: BTreeSet::new(),
-            verifiers: Vec::new(),
-            resizers: Vec::new(),
-            progress: ResyncRates::default(),
-            quality: Quality::default(),
-            catching_up: false,
-            next_report: Duration::ZERO,
-            replica_state: None,
-            last_contact: None,
-            last_event,
-        }
-    }
-
     /// Runs until the daemon is asked to terminate.
-    pub fn run(&mut self, poll: &Poll, events: &Receiver<EngineEvent>) {
+    fn run(&mut self, poll: &Poll, events: &Receiver<EngineEvent>) {
         let _ = std::fs::remove_file(control::open_path(&self.name)); // left by a previous process
         let mut tick_at = Duration::ZERO;
         let mut ready = Vec::new();
         let mut ends_at = None;
         self.report_replica_state();
+
         loop {
             // Resume throttled clients first: no poll event announces input that is already buffered.
             let resumable = self.clients.resumable();
@@ -248,6 +162,7 @@ impl Engine {
                 &mut ready,
             );
             self.watch_lease();
+
             for number in resumable.into_iter().chain(ready.drain(..)) {
                 match number {
                     WAKER | RING => {}
@@ -262,6 +177,7 @@ impl Engine {
                 }
                 self.on_event(item, poll);
             }
+
             self.start_io(poll);
             loop {
                 let ends = self.disk.collect_completions();
@@ -270,6 +186,7 @@ impl Engine {
                 }
                 ends.into_iter().for_each(|end| self.on_event(end, poll));
             }
+
             if self.now() >= tick_at {
                 tick_at = self.now() + TICK;
                 self.try_promote();
@@ -282,6 +199,7 @@ impl Engine {
                 self.publish_status();
                 notify::ping_watchdog();
             }
+
             self.reply();
             self.finish_promotion();
             self.finish_demotion();
@@ -352,24 +270,30 @@ impl Engine {
             .iter()
             .find(|(_, (known, _))| *known == token)
             .map(|(key, _)| *key);
-        let Some((peer, session)) = key else {
-            let mut segments = Vec::new();
-            self.clients.ignore_discards =
-                !self.disk.trims() || !self.peers_without_discard.is_empty();
-            self.clients.read(token.0, poll, &mut segments);
-            for segment in segments {
-                self.next += 1;
-                let tag = RequestTag(self.next);
-                let request = Request {
-                    tag: tag.0,
-                    op: segment.op,
-                    range: segment.range,
-                };
-                self.buffers.segments.insert(tag, segment);
-                self.handle(Input::Request(request));
-            }
-            return;
-        };
+        match key {
+            Some((peer, session)) => self.read_peer(peer, session),
+            None => self.read_client(token, poll),
+        }
+    }
+
+    fn read_client(&mut self, token: Token, poll: &Poll) {
+        let mut segments = Vec::new();
+        self.clients.ignore_discards = !self.disk.trims() || !self.peers_without_discard.is_empty();
+        self.clients.read(token.0, poll, &mut segments);
+        for segment in segments {
+            self.next += 1;
+            let tag = RequestTag(self.next);
+            let request = Request {
+                tag: tag.0,
+                op: segment.op,
+                range: segment.range,
+            };
+            self.buffers.segments.insert(tag, segment);
+            self.handle(Input::Request(request));
+        }
+    }
+
+    fn read_peer(&mut self, peer: NodeId, session: SessionId) {
         let mut incoming = Vec::new();
         let (_, connection) = self
             .connections
@@ -384,6 +308,7 @@ impl Engine {
                 Message::ToPrimary(message) => PeerMessage::FromReplica(message),
             });
         });
+
         for incoming in incoming {
             if !self.connections.contains_key(&(peer, session)) {
                 return; // an earlier message closed the connection
@@ -419,6 +344,7 @@ impl Engine {
                 }
             }
         }
+
         if let Err(error) = read
             && self.connections.contains_key(&(peer, session))
         {
@@ -435,6 +361,7 @@ impl Engine {
             event,
             EngineEvent::Done { .. } | EngineEvent::Digested { .. }
         ));
+
         match event {
             EngineEvent::Client { stream, mode } => {
                 let added = match mode {
@@ -471,6 +398,7 @@ impl Engine {
                     self.drop_connection(peer, session);
                 }
                 self.peers_without_discard.remove(&peer);
+
                 self.next += 1;
                 let watched = connection.watch(poll, self.next);
                 self.connections
@@ -485,38 +413,18 @@ impl Engine {
                 }
             }
             EngineEvent::ChangingLink { peer, reason } => self.on_changing_link(peer, reason),
-            EngineEvent::InSyncSet {
-                epoch,
-                set_request,
-                generation,
-                acks,
-                chosen,
-                noted,
-            } => {
-                let set = |names: &[String]| {
-                    NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)))
-                };
-                let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else {
-                    return;
-                };
-                let noted = noted.map(Checkpoint::from_bits);
-                self.copies = Some(InSyncSet {
-                    epoch: Epoch(epoch),
-                    set_request,
-                    generation,
-                    acks,
-                    chosen,
-                    noted,
-                });
+            EngineEvent::InSyncSet(set) => {
+                self.copies = Some(set);
                 self.try_promote();
                 self.apply_in_sync_set();
             }
-            EngineEvent::Call {
+            EngineEvent::Call(Call::Request {
                 caller,
                 ask,
                 answer,
-            } => self.on_request(caller, &ask, answer),
-            EngineEvent::CallerClosed { caller } => {
+                ..
+            }) => self.on_request(caller, &ask, answer),
+            EngineEvent::Call(Call::HungUp { caller }) => {
                 let until = self.now() + CHECKPOINT_TIMEOUT;
                 if let Some(serving) = self
                     .serving
@@ -545,6 +453,7 @@ impl Engine {
             command,
             Command::Disk { .. } | Command::Meta { .. }
         ));
+
         match command {
             Command::Disk { id, task } => self.disk_task(TaskId(id), task),
             Command::Meta { id, at, bytes } => self.disk.enqueue(id, Job::Meta { at, bytes }),
@@ -676,21 +585,15 @@ impl Engine {
     fn journal(&mut self, event: Event) {
         self.last_event = log::log_event(&self.config, &self.group, &self.name, event);
         notify::status_soon(self.last_event.clone());
+
         match event {
             Event::Grown { size } => {
                 self.size.store(size, Ordering::Release);
                 self.next_report = Duration::ZERO; // notify the device server immediately
-                self.answer_all(
-                    |engine| &mut engine.resizers,
-                    &EngineReply::Resized { bytes: size },
-                );
+                answer_all(&mut self.resizers, &EngineReply::Resized { bytes: size });
             }
             Event::NotGrown { .. } => {
-                let reason = self.last_event.clone();
-                self.answer_all(
-                    |engine| &mut engine.resizers,
-                    &EngineReply::Refused { reason },
-                );
+                answer_all(&mut self.resizers, &EngineReply::refused(&self.last_event));
             }
             Event::Promoted { .. } => self
                 .serving
@@ -710,8 +613,7 @@ impl Engine {
                 self.answer(EngineReply::Serving { epoch: epoch.0 });
             }
             Event::PromotionRefused { .. } => {
-                let reason = self.last_event.clone();
-                self.answer(EngineReply::Refused { reason });
+                self.answer(EngineReply::refused(&self.last_event));
                 self.serving = None;
             }
             Event::Verified {
@@ -723,8 +625,8 @@ impl Engine {
                     .iter()
                     .map(|node| self.config.node_name(node).to_owned())
                     .collect();
-                self.answer_all(
-                    |engine| &mut engine.verifiers,
+                answer_all(
+                    &mut self.verifiers,
                     &EngineReply::Verified {
                         compared,
                         differ,
@@ -733,26 +635,13 @@ impl Engine {
                 );
             }
             Event::IoShutDown { .. } => {
-                let gone = EngineReply::Refused {
-                    reason: "aborted because this node is no longer primary".into(),
-                };
-                self.answer_all(|engine| &mut engine.verifiers, &gone);
-                self.answer_all(|engine| &mut engine.resizers, &gone);
+                let gone = EngineReply::refused("aborted because this node is no longer primary");
+                answer_all(&mut self.verifiers, &gone);
+                answer_all(&mut self.resizers, &gone);
                 let reason = "the lease expired or the disk failed; see the journal".into();
                 self.answer(EngineReply::Refused { reason });
             }
             _ => {}
-        }
-    }
-
-    /// Sends a reply to all callers in one waiting list.
-    fn answer_all(
-        &mut self,
-        who: impl Fn(&mut Engine) -> &mut Vec<ReplySender<EngineReply>>,
-        reply: &EngineReply,
-    ) {
-        for answer in std::mem::take(who(self)) {
-            let _ = answer.try_send(reply.clone());
         }
     }
 
@@ -778,5 +667,12 @@ impl Engine {
                 chosen,
             });
         }
+    }
+}
+
+/// Sends a reply to all waiting callers.
+fn answer_all(callers: &mut Vec<ReplySender<EngineReply>>, reply: &EngineReply) {
+    for caller in callers.drain(..) {
+        let _ = caller.try_send(reply.clone());
     }
 }

@@ -16,6 +16,7 @@ pub mod peer;
 pub mod request_log;
 pub mod sockets;
 
+use crate::threads;
 use dial::{PeerNetwork, listen};
 use dialer::Dialer;
 use std::io;
@@ -24,19 +25,14 @@ use std::sync::Arc;
 
 /// Starts the listener and dialer threads.
 ///
-/// # Errors
 /// Fails if the port is in use.
 pub fn connect_peers(network: Arc<PeerNetwork>) -> io::Result<()> {
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, network.port))
         .or_else(|_| TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, network.port)))?;
     for peer in network.peers.iter().filter(|peer| network.me < peer.id) {
         let dialer = Dialer::new(network.clone(), peer.clone());
-        std::thread::Builder::new()
-            .name("caller".into())
-            .spawn(move || dialer.run())?;
+        threads::spawn("caller", move || dialer.run())?;
     }
-    std::thread::Builder::new()
-        .name("listener".into())
-        .spawn(move || listen(&listener, &network))?;
+    threads::spawn("listener", move || listen(&listener, &network))?;
     Ok(())
 }

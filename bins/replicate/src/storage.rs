@@ -1,26 +1,29 @@
 //! A replica's storage: the backing disk, the metadata, and their creation.
 
-pub mod adopt;
+mod adopt;
 pub mod crash_record;
 pub mod create;
 pub mod disk;
 pub mod latency;
+pub mod open;
 pub mod udev;
 
 use hotspare_config::{BackingConfig, Group, Node, Volume};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 
 /// Returns the location of this node's replica.
 pub fn local_backing<'a>(
     group: &Group,
     volume: &'a Volume,
     me: &Node,
-) -> Result<&'a BackingConfig, Failure> {
+) -> Result<&'a BackingConfig> {
     volume.backings.get(&me.name).ok_or_else(|| {
-        let message = format!(
+        failure!(
+            Config,
             "{} is not a candidate of group {} and has no replica of \"{}\"",
-            me.name, group.name, volume.name
-        );
-        Failure::new(Exit::Config, message)
+            me.name,
+            group.name,
+            volume.name
+        )
     })
 }

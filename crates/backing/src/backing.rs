@@ -11,7 +11,7 @@ use crate::buffer::{ALIGN, Buffer};
 use crate::direct::DirectFile;
 use crate::external::ExternalMetadata;
 use hotspare_config::BackingConfig;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_volume::bitmap::DirtyBitmaps;
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::layout::{
@@ -53,21 +53,20 @@ fn geometry(size: u64) -> Geometry {
 impl Backing {
     /// Opens the backing exclusively.
     ///
-    /// # Errors
     /// Fails if it is missing, too small or in use.
-    pub fn open(place: &BackingConfig) -> Result<Backing, Failure> {
+    pub fn open(place: &BackingConfig) -> Result<Backing> {
         let path = place.path.as_path();
         let shown = path.display();
         let disk = DirectFile::open(path)?;
         let total = disk
             .length()
-            .map_err(Exit::IoErr.context(format!("cannot determine the size of {shown}")))?;
+            .context(Exit::IoErr, format!("cannot determine the size of {shown}"))?;
         let external = place
             .metadata
             .as_ref()
             .map(|file| ExternalMetadata::open(file, path))
-            .transpose();
-        let external = external.map_err(|why| Failure::new(Exit::DataErr, why))?;
+            .transpose()?;
+
         let mut backing = Backing {
             path: path.to_owned(),
             disk,
@@ -83,10 +82,10 @@ impl Backing {
                 layout::metadata_bytes(&geometry(BLOCK), PEERS_MAX)
             };
             let least = BLOCK + metadata;
-            return Err(Failure::new(
-                Exit::DataErr,
-                format!("{shown} has {total} bytes, but a replica needs at least {least}"),
-            ));
+            fail!(
+                DataErr,
+                "{shown} has {total} bytes, but a replica needs at least {least}"
+            );
         }
         Ok(backing)
     }
@@ -113,9 +112,6 @@ impl Backing {
     }
 
     /// Reads metadata.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn read_meta(&self, at: u64, length: usize) -> io::Result<Buffer> {
         let Some(external) = &self.external else {
             return self.disk.read(Range {
@@ -131,9 +127,6 @@ impl Backing {
     }
 
     /// Starts writing new metadata for the current size. The old metadata remains until [`Backing::finish`].
-    ///
-    /// # Errors
-    /// Returns I/O errors from the file system.
     pub fn begin(&mut self) -> io::Result<()> {
         self.capacity = self.capacity_of(self.total);
         self.external
@@ -143,34 +136,36 @@ impl Backing {
 
     /// Writes fresh metadata that marks every block out of sync on every peer. Continues after the sequence number
     /// `last` and returns the new one.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn write_all(&self, last: u64, content: &Superblock) -> io::Result<u64> {
         let geometry = content.geometry(self.capacity);
         // An invalid bitmap page counts as entirely dirty.
-        let (zeros, end) = (
-            Buffer::zeros(1 << 20),
-            layout::metadata_bytes(&geometry, content.peer_count()),
-        );
+        let zeros = Buffer::zeros(1 << 20);
+        let end = layout::metadata_bytes(&geometry, content.peer_count());
         for at in (layout::page_at(&geometry, 0, 0)..end).step_by(zeros.bytes().len()) {
             let length = usize::try_from(end - at)
                 .unwrap_or(usize::MAX)
                 .min(zeros.bytes().len());
             self.write_meta(at, &zeros.bytes()[..length])?;
         }
-        for sequence in [last + 1, last + 2] {
-            let (at, bytes) = layout::superblock(sequence, content);
-            self.write_meta(at, &bytes)?;
-        }
+
+        let sequence = self.write_superblocks(last, content)?;
         self.finish()?;
-        Ok(last + 2)
+        Ok(sequence)
+    }
+
+    /// Writes the superblock that follows the sequence number `last`, and returns its number.
+    pub fn write_superblock(&self, last: u64, content: &Superblock) -> io::Result<u64> {
+        let (at, bytes) = layout::superblock(last + 1, content);
+        self.write_meta(at, &bytes)?;
+        Ok(last + 1)
+    }
+
+    /// Replaces both superblocks.
+    fn write_superblocks(&self, last: u64, content: &Superblock) -> io::Result<u64> {
+        self.write_superblock(self.write_superblock(last, content)?, content)
     }
 
     /// Commits the new metadata.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
         self.external
             .as_ref()
@@ -179,9 +174,6 @@ impl Backing {
 
     /// Erases internal metadata after a switch to an external file, so that it is not trusted if that file is removed.
     /// Anything other than valid superblocks is user data and is left alone.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn erase_internal_metadata(&self) -> io::Result<()> {
         let sheets = Range {
             at: data_bytes(self.total),
@@ -204,7 +196,6 @@ impl Backing {
 
     /// Reads the superblock. Returns [`MetadataError::Absent`] if there is none.
     ///
-    /// # Errors
     /// The outer error is an I/O error, and the inner one means invalid metadata.
     pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), MetadataError>> {
         if self
@@ -221,24 +212,24 @@ impl Backing {
 
     /// Reads the superblock of a backing that may have grown from `noted` bytes. Returns the newer of those at the old
     /// and the new end.
-    ///
-    /// # Errors
-    /// Fails if the backing cannot be read.
     pub fn find(
         &mut self,
         noted: Option<u64>,
     ) -> io::Result<Result<(u64, Superblock), MetadataError>> {
-        let (at_end, end) = (self.superblock()?, self.capacity);
+        let at_end = self.superblock()?;
+        let end = self.capacity;
         let former = noted
             .filter(|noted| *noted < self.total)
             .map(|noted| self.capacity_of(noted));
         let Some(former) = former.filter(|capacity| *capacity >= BLOCK) else {
             return Ok(at_end);
         };
+
         self.capacity = former;
         if self.external.is_some() {
             return Ok(at_end); // external metadata does not move
         }
+
         let there = self.superblock()?;
         let older = matches!((&at_end, &there), (Ok((end, _)), Ok((there, _))) if end >= there);
         if older || there.is_err() {
@@ -250,9 +241,6 @@ impl Backing {
 
     /// Moves the metadata to the end of a grown backing. This is crash-safe, because the old copy is not touched.
     /// Returns the sequence number and whether anything moved.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn move_to_end(
         &mut self,
         sequence: u64,
@@ -273,9 +261,6 @@ impl Backing {
     }
 
     /// Rewrites all metadata with the bitmaps and samples of `former`. Returns the new sequence number.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn rewrite_metadata(
         &self,
         sequence: u64,
@@ -304,11 +289,7 @@ impl Backing {
                 self.write_meta(layout::page_at(&geometry, peer, page), &sheet)?;
             }
         }
-        for sequence in [sequence + 1, sequence + 2] {
-            let (at, bytes) = layout::superblock(sequence, content);
-            self.write_meta(at, &bytes)?;
-        }
-        Ok(sequence + 2)
+        self.write_superblocks(sequence, content)
     }
 
     /// Reads the peers' bitmaps. An unreadable page counts as entirely dirty.
@@ -329,9 +310,6 @@ impl Backing {
     }
 
     /// Writes metadata, durably.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn write_meta(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         match &self.external {
             Some(external) => external
@@ -348,8 +326,6 @@ impl Backing {
         }
     }
 
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         self.disk.read(range)
     }

@@ -5,12 +5,14 @@
 //! if that request outlives a killed process.
 
 use crate::buffer::{ALIGN, Buffer};
-use hotspare_daemon::{Exit, Failure, block};
+use hotspare_daemon::block;
+use hotspare_host::prelude::*;
 use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::sectors::LOGICAL_MAX;
 use hotspare_volume::{Range, SectorSizes};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
+use nix::sys::stat::{major, minor};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::unistd::{Whence, lseek};
 use rustix::fs::{
@@ -23,7 +25,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long to wait for a busy backing. A process that has just exited may still have I/O in flight.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,36 +59,29 @@ impl Drop for RangeLock<'_> {
 }
 
 /// Retries an operation while the backing is busy, up to the timeout.
-fn retry_while_busy<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Err(error)
-                if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {}
-            Err(error)
-                if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline => {}
-            other => return other,
-        }
-        std::thread::sleep(Duration::from_millis(20)); // there is no event to wait for
-    }
+fn retry_while_busy<T>(attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    use io::ErrorKind::{ResourceBusy, WouldBlock};
+    hotspare_host::wait::poll(TIMEOUT, 20, attempt, |result| {
+        !matches!(
+            result.as_ref().map_err(io::Error::kind),
+            Err(ResourceBusy | WouldBlock)
+        )
+    })
 }
 
 impl DirectFile {
     /// Opens `path` exclusively.
     ///
-    /// # Errors
     /// Fails if it is missing, in use, or neither a block device nor a file.
-    pub fn open(path: &Path) -> Result<DirectFile, Failure> {
+    pub fn open(path: &Path) -> Result<DirectFile> {
         let shown = path.display();
         let failed = || Exit::IoErr.context(format!("cannot open {shown}"));
         let kind = fs::metadata(path).map_err(failed())?.file_type();
         let is_device = kind.is_block_device();
         if !is_device && !kind.is_file() {
-            return Err(Failure::new(
-                Exit::Config,
-                format!("{shown} is neither a block device nor a file"),
-            ));
+            fail!(Config, "{shown} is neither a block device nor a file");
         }
+
         let open = |flags: OFlag| {
             OpenOptions::new()
                 .read(true)
@@ -102,6 +97,7 @@ impl DirectFile {
                 _ => Err(error),
             })
         };
+
         let in_use = |error: &io::Error| {
             let users = if is_device {
                 block::users(path)
@@ -113,12 +109,13 @@ impl DirectFile {
             } else {
                 users.join(", ")
             };
-            Failure::new(Exit::TempFail, format!("{shown} is in use: {who}"))
+            failure!(TempFail, "{shown} is in use: {who}")
         };
         let file = opened.map_err(|error| match error.kind() {
             io::ErrorKind::ResourceBusy => in_use(&error),
             _ => failed()(error),
         })?;
+
         // Devices rely on O_EXCL alone, because flock on a whole disk would stop udev from probing it.
         if !is_device {
             hotspare_daemon::permissions::close_to_others(&file);
@@ -126,10 +123,11 @@ impl DirectFile {
                 || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
             retry_while_busy(lock).map_err(|error| in_use(&error))?;
         }
+
         // For a device, fstatfs would describe /dev rather than the disk.
         let in_memory =
             !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
-        let (busy, free) = (Mutex::default(), Condvar::new());
+
         let is_reserved = !is_device
             && file
                 .metadata()
@@ -141,20 +139,17 @@ impl DirectFile {
             in_memory,
             unit: SECTOR,
             discards: false,
-            busy,
-            free,
+            busy: Mutex::default(),
+            free: Condvar::new(),
         };
         direct.discards = direct.supports_discard();
         direct.unit = direct
             .choose_unit()
-            .map_err(Exit::IoErr.context(format!("cannot read {shown}")))?;
+            .context(Exit::IoErr, format!("cannot read {shown}"))?;
         Ok(direct)
     }
 
     /// Returns the sector sizes, limited to those that a volume supports. Files get the defaults.
-    ///
-    /// # Errors
-    /// Fails if the ioctl fails.
     pub fn sectors(&self) -> io::Result<SectorSizes> {
         if !self.is_device {
             return Ok(SectorSizes::default());
@@ -220,14 +215,11 @@ impl DirectFile {
             let _ = modified.and_then(|time| self.file.set_modified(time)); // the probe must not look like a write
             return probe != Err(Errno::EOPNOTSUPP);
         }
+
         let Ok(number) = self.file.metadata().map(|device| device.rdev()) else {
             return false;
         };
-        let device = format!(
-            "/sys/dev/block/{}:{}",
-            nix::sys::stat::major(number),
-            nix::sys::stat::minor(number)
-        );
+        let device = sysfs_directory(number);
         // A partition shares the queue of its disk.
         let limit = ["", "/.."].iter().find_map(|up| {
             fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok()
@@ -236,9 +228,6 @@ impl DirectFile {
     }
 
     /// Returns the current size in bytes.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn length(&self) -> io::Result<u64> {
         if self.is_device {
             (&self.file).seek(SeekFrom::End(0))
@@ -286,7 +275,8 @@ impl DirectFile {
         if self.unit == SECTOR {
             return true; // overlapping requests are already serialised (R8)
         }
-        let (span, mut busy) = (self.span(range), self.writers());
+        let span = self.span(range);
+        let mut busy = self.writers();
         let free = !busy.iter().any(|other| other.overlaps(&span));
         busy.extend(free.then_some(span));
         free
@@ -295,7 +285,8 @@ impl DirectFile {
     /// Releases the lock on `range`.
     pub fn unlock(&self, range: Range) {
         if self.unit > SECTOR {
-            let (span, mut busy) = (self.span(range), self.writers());
+            let span = self.span(range);
+            let mut busy = self.writers();
             busy.retain(|other| *other != span);
             self.free.notify_all();
         }
@@ -312,8 +303,6 @@ impl DirectFile {
         RangeLock(self, span)
     }
 
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         let span = self.span(range);
         let mut whole = Buffer::for_overwrite(length(span));
@@ -326,8 +315,6 @@ impl DirectFile {
         ))
     }
 
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn write(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
         let _lock = self.lock(range);
         self.write_locked(range, bytes, durable)
@@ -371,17 +358,12 @@ impl DirectFile {
 
     /// Zeroes `range`, so that it reads the same on every replica. With `deallocate`, also frees the space if that is
     /// no more expensive.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn zero(&self, range: Range, deallocate: bool, durable: bool) -> io::Result<()> {
         let _lock = self.lock(range);
         // Write partial pages explicitly, because a file system would zero them through the page cache.
         let unit = self.unit.max(ALIGN as u64);
-        let (from, to) = (
-            range.at.next_multiple_of(unit),
-            range.end() - range.end() % unit,
-        );
+        let from = range.at.next_multiple_of(unit);
+        let to = range.end() - range.end() % unit;
         let parts = if from < to {
             vec![(range.at, from), (to, range.end())]
         } else {
@@ -391,6 +373,7 @@ impl DirectFile {
             let part = Range { at, len: end - at };
             self.write_locked(part, Buffer::zeros(length(part)).bytes(), false)?;
         }
+
         if from < to {
             self.zero_pages(
                 Range {
@@ -427,7 +410,8 @@ impl DirectFile {
     }
 
     fn allocate(&self, how: FallocateFlags, range: Range) -> nix::Result<()> {
-        let (at, length) = (range.at.cast_signed(), range.len.cast_signed());
+        let at = range.at.cast_signed();
+        let length = range.len.cast_signed();
         fallocate(
             &self.file,
             how | FallocateFlags::FALLOC_FL_KEEP_SIZE,
@@ -468,12 +452,14 @@ impl DirectFile {
     }
 
     /// Makes all completed writes durable.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn flush(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+}
+
+/// Returns the sysfs directory of the block device with this number.
+pub fn sysfs_directory(device: u64) -> String {
+    format!("/sys/dev/block/{}:{}", major(device), minor(device))
 }
 
 fn length(range: Range) -> usize {

@@ -6,9 +6,11 @@
 //! Internal metadata travels with its data. An external file could be applied to a replacement disk and declare it in
 //! sync. The header therefore identifies the disk, and the file is rejected with any other.
 
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use hotspare_volume::layout::METADATA_BLOCK;
 use nix::sys::stat::{major, minor};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -52,7 +54,8 @@ impl Header {
         let [MAGIC, _, disk, length] = lines[..] else {
             return None;
         };
-        let (disk, length) = (disk.strip_prefix("disk ")?, length.strip_prefix("length ")?);
+        let disk = disk.strip_prefix("disk ")?;
+        let length = length.strip_prefix("length ")?;
         Some(Header {
             disk: disk.to_owned(),
             length: length.parse().ok()?,
@@ -78,42 +81,40 @@ impl ExternalMetadata {
 
     /// Opens the metadata of `backing` at `path`, which need not exist yet.
     ///
-    /// # Errors
     /// Fails if the file is not a metadata file or the disk has no stable identity.
-    pub fn open(path: &Path, backing: &Path) -> Result<ExternalMetadata, String> {
+    pub fn open(path: &Path, backing: &Path) -> Result<ExternalMetadata> {
         let shown = path.display();
-        let disk =
-            disk_identity(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
+        let disk = disk_identity(backing).context(Exit::DataErr, backing.display())?;
         let disk = disk.ok_or_else(|| {
-            format!(
-                "{} has neither serial number nor UUID, so the metadata in {shown} cannot be tied to it\nRemove \
-                 `metadata`, or use a logical volume or a partition with a UUID.",
-                backing.display()
+            failure!(
+                DataErr,
+                "{} has neither serial number nor UUID, \
+                 so the metadata in {shown} cannot be tied to it",
+                backing.display(),
+                help = "Remove `metadata`, or use a logical volume or a partition with a \
+                        UUID."
             )
         })?;
-        let open = OpenOptions::new()
+
+        let file = File::options()
             .read(true)
             .write(true)
             .custom_flags(nix::libc::O_DSYNC)
             .open(path);
-        let (file, header) = match open {
-            Ok(file) => {
-                let mut bytes = [0; METADATA_BLOCK];
-                let header = file
-                    .read_exact_at(&mut bytes, 0)
-                    .ok()
-                    .and_then(|()| Header::read(&bytes));
-                let header = header.ok_or_else(|| {
-                    format!(
-                        "{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
-                     away and recreate this replica (see `hotspare volume create --help`)."
-                    )
-                })?;
-                (Some(file), Some(header))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, None),
-            Err(error) => return Err(format!("{shown}: {error}")),
-        };
+        let file = files::if_exists(file).context(Exit::DataErr, &shown)?;
+        let header = file.as_ref().and_then(|file| {
+            let mut bytes = [0; METADATA_BLOCK];
+            file.read_exact_at(&mut bytes, 0).ok()?;
+            Header::read(&bytes)
+        });
+        ensure!(
+            file.is_none() || header.is_some(),
+            DataErr,
+            "{shown} is not a metadata file, or is damaged",
+            help = "If another replica is in sync, move the file away and recreate this replica \
+                    (see `hotspare volume create --help`)."
+        );
+
         Ok(ExternalMetadata {
             path: path.to_owned(),
             backing: backing.to_owned(),
@@ -142,59 +143,54 @@ impl ExternalMetadata {
 
     /// Checks the identity of the disk.
     ///
-    /// # Errors
     /// Fails if the metadata belongs to another disk.
-    pub fn check_owner(&self) -> Result<(), String> {
+    pub fn check_owner(&self) -> Result {
         match &self.header {
-            Some(header) if header.disk != self.disk => Err(format!(
-                "{} belongs to the disk {}, but {} is {}\nIf the disk was replaced, recreate the replica with \
-                 --again (see `hotspare volume create --help`).",
+            Some(header) if header.disk != self.disk => fail!(
+                DataErr,
+                "{} belongs to the disk {}, but {} is {}",
                 self.path.display(),
                 header.disk,
                 self.backing.display(),
-                self.disk
-            )),
+                self.disk,
+                help = "If the disk was replaced, recreate the replica with --again (see \
+                        `hotspare volume create --help`)."
+            ),
             _ => Ok(()),
         }
     }
 
     /// Checks that the replica has no internal metadata as well, which could be older or newer.
-    ///
-    /// # Errors
-    /// Fails if a size was `noted` for internal metadata.
-    pub fn check_no_internal(&self, noted: Option<u64>) -> Result<(), String> {
-        noted.map_or(Ok(()), |_| {
-            Err(format!(
-                "the replica on {} has internal metadata, which conflicts with {}\nRemove `metadata`, or recreate \
-                 the replica with --again (see `hotspare volume create --help`).",
-                self.backing.display(),
-                self.path.display()
-            ))
-        })
+    pub fn check_no_internal(&self, noted: Option<u64>) -> Result {
+        ensure!(
+            noted.is_none(),
+            DataErr,
+            "the replica on {} has internal metadata, which conflicts with {}",
+            self.backing.display(),
+            self.path.display(),
+            help = "Remove `metadata`, or recreate the replica with --again (see \
+                    `hotspare volume create --help`)."
+        );
+        Ok(())
     }
 
     fn temporary_path(&self) -> PathBuf {
-        let mut name = self.path.clone().into_os_string();
-        name.push(".new");
-        name.into()
+        self.path.with_added_extension("new")
     }
 
     /// Starts a new file for a disk of `length` bytes. [`ExternalMetadata::finish`] moves it into place.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the file system.
     pub fn begin(&mut self, length: u64) -> io::Result<()> {
         let fresh = self.temporary_path();
         let _ = fs::remove_file(&fresh);
         fs::create_dir_all(self.directory())?;
-        let mut options = OpenOptions::new();
-        options
+
+        let mut file = File::options()
             .read(true)
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .custom_flags(nix::libc::O_DSYNC);
-        let mut file = options.open(&fresh)?;
+            .custom_flags(nix::libc::O_DSYNC)
+            .open(&fresh)?;
         let header = Header {
             disk: self.disk.clone(),
             length,
@@ -205,9 +201,6 @@ impl ExternalMetadata {
     }
 
     /// Replaces the old file atomically and durably.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
         self.file().sync_all()?;
         fs::rename(self.temporary_path(), &self.path)?;
@@ -229,10 +222,11 @@ fn disk_identity(backing: &Path) -> io::Result<Option<String>> {
             .and_then(|born| born.duration_since(UNIX_EPOCH).ok());
         return Ok(born.map(|born| format!("file {} born {}", found.ino(), born.as_nanos())));
     }
-    let (major, minor) = (major(found.rdev()), minor(found.rdev()));
-    Ok(udev_identity(
-        &fs::read_to_string(format!("/run/udev/data/b{major}:{minor}")).unwrap_or_default(),
-    ))
+    let major = major(found.rdev());
+    let minor = minor(found.rdev());
+    Ok(udev_identity(&files::read_or_empty(format!(
+        "/run/udev/data/b{major}:{minor}"
+    ))))
 }
 
 fn udev_identity(known: &str) -> Option<String> {
@@ -319,13 +313,15 @@ mod tests {
         let refused = ExternalMetadata::open(&path, &disk)
             .unwrap()
             .check_owner()
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("the disk was replaced"), "{refused}");
         fs::write(&path, b"something else").unwrap();
         assert!(
             ExternalMetadata::open(&path, &disk)
                 .err()
                 .unwrap()
+                .to_string()
                 .contains("is not a metadata file")
         );
         assert!(ExternalMetadata::open(&path, Path::new("/nonexistent")).is_err());

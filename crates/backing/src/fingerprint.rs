@@ -6,8 +6,8 @@
 use crate::backing::Backing;
 use crate::length;
 use blake2::{Blake2s256, Digest};
+use hotspare_host::files;
 use hotspare_volume::Range;
-use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -49,17 +49,15 @@ impl WriteCounter {
                 value: format!("{}.{}", file.mtime(), file.mtime_nsec()),
             });
         }
-        let device = format!(
-            "/sys/dev/block/{}:{}",
-            major(file.rdev()),
-            minor(file.rdev())
-        );
+
+        let device = crate::direct::sysfs_directory(file.rdev());
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         // A device that is created again gets a new sysfs inode along with new counters.
         let scope = format!("{} {}", boot.trim(), fs::metadata(&device).ok()?.ino());
         let stat = fs::read_to_string(format!("{device}/stat")).ok()?;
         let fields: Vec<&str> = stat.split_whitespace().collect();
-        let (written, discarded) = (fields.get(6)?, fields.get(13)?);
+        let written = fields.get(6)?;
+        let discarded = fields.get(13)?;
         Some(WriteCounter {
             scope,
             value: format!("{written} {discarded}"),
@@ -105,9 +103,6 @@ fn path(volume: &str) -> PathBuf {
 }
 
 /// Records the fingerprint. No I/O may be in flight.
-///
-/// # Errors
-/// Returns I/O errors from the backing or the state directory.
 pub fn record(backing: &Backing, volume: &str) -> io::Result<()> {
     backing.disk().file().sync_all()?; // or a power loss could change the data or the modification time
     let Some(fingerprint) = Fingerprint::read(backing)? else {
@@ -120,9 +115,7 @@ pub fn record(backing: &Backing, volume: &str) -> io::Result<()> {
 
 /// Returns whether the backing is known to have changed since [`record`].
 pub fn was_modified(backing: &Backing, volume: &str) -> bool {
-    let recorded = fs::read(path(volume))
-        .ok()
-        .and_then(|text| serde_json::from_slice::<Fingerprint>(&text).ok());
+    let recorded = files::read_json::<Fingerprint>(path(volume)).ok();
     let (Some(old), Ok(Some(new))) = (recorded, Fingerprint::read(backing)) else {
         return false;
     };
@@ -135,9 +128,6 @@ pub fn was_modified(backing: &Backing, volume: &str) -> bool {
 }
 
 /// Removes the fingerprint durably, before the daemon writes to the backing.
-///
-/// # Errors
-/// Returns I/O errors from the state directory.
 pub fn discard(volume: &str) -> io::Result<()> {
     match fs::remove_file(path(volume)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,16 +1,20 @@
 //! The disk below a replica, with its metadata.
 
+#[macro_use]
+extern crate hotspare_host;
+
 pub mod backing;
 pub mod buffer;
-pub mod direct;
+mod direct;
 pub mod external;
 pub mod fingerprint;
 pub mod job;
 pub mod length;
 pub mod offline;
-pub mod restored;
+mod restored;
 pub mod ring;
 pub mod signatures;
+
 use std::time::Duration;
 
 /// How long a disk may stall. Disks retry for many seconds before they report an error, which is not worth waiting for

@@ -5,7 +5,7 @@ use super::external::ExternalMetadata;
 use super::length;
 use hotspare_config::BackingConfig;
 use hotspare_core::{Epoch, NodeId};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::history::History;
 use hotspare_volume::layout::{self, METADATA_BLOCK, PEERS_MAX};
@@ -31,9 +31,6 @@ fn superblock_at(file: &File, offset: u64) -> io::Result<Option<Superblock>> {
 }
 
 /// Reads the metadata of an image: at its end, or else in the file `IMAGE.metadata`.
-///
-/// # Errors
-/// Returns I/O errors from the disk.
 pub fn image_superblock(image: &str) -> io::Result<Option<Superblock>> {
     match (
         internal_superblock(Path::new(image))?,
@@ -51,9 +48,6 @@ fn internal_superblock(path: &Path) -> io::Result<Option<Superblock>> {
 }
 
 /// Reads the metadata that belongs to the disk at `place`, which may have grown since it was written.
-///
-/// # Errors
-/// Returns I/O errors from the disk.
 pub fn superblock(place: &BackingConfig, volume: &str) -> io::Result<Option<Superblock>> {
     let external = place
         .metadata
@@ -71,10 +65,22 @@ pub fn superblock(place: &BackingConfig, volume: &str) -> io::Result<Option<Supe
     }
 }
 
+/// Returns whether `matches` accepts the pages for internal superblocks at the end of a disk, or at its former end at
+/// `noted` bytes. Works while the disk is in use.
+pub fn has_superblocks(path: &Path, noted: Option<u64>, matches: impl Fn(&[u8]) -> bool) -> bool {
+    let Ok(mut disk) = File::open(path) else {
+        return false;
+    };
+    disk.seek(SeekFrom::End(0))
+        .into_iter()
+        .chain(noted)
+        .any(|size| {
+            let mut pages = [0; 2 * METADATA_BLOCK];
+            disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && matches(&pages)
+        })
+}
+
 /// Erases the internal superblocks and the size record, so that the daemon waits until a replica is created again.
-///
-/// # Errors
-/// Returns I/O errors from the disk.
 pub fn erase_metadata(path: &Path, volume: &str) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let total = file.seek(SeekFrom::End(0))?;
@@ -86,28 +92,28 @@ pub fn erase_metadata(path: &Path, volume: &str) -> io::Result<()> {
 /// Records that what was copied onto an empty replica is a volume's data, with these sector sizes. `create --first`
 /// then keeps it even if it cannot tell where it ends. The replica stays inconsistent until then.
 ///
-/// # Errors
 /// Fails if the backing is in use, has no metadata or cannot be written.
-pub fn adopt_data(place: &BackingConfig, sectors: Option<SectorSizes>) -> Result<(), Failure> {
+pub fn adopt_data(place: &BackingConfig, sectors: Option<SectorSizes>) -> Result {
     let backing = Backing::open(place)?;
     let update = || {
         let (sequence, content) = backing
             .superblock()?
             .map_err(|why| io::Error::other(why.to_string()))?;
-        let (at, bytes) = layout::superblock(
-            sequence + 1,
-            &Superblock {
-                generation: ADOPTED,
-                sectors,
-                ..content
-            },
-        );
-        backing.write_meta(at, &bytes)
+        backing
+            .write_superblock(
+                sequence,
+                &Superblock {
+                    generation: ADOPTED,
+                    sectors,
+                    ..content
+                },
+            )
+            .map(drop)
     };
-    update().map_err(Exit::IoErr.context(format!(
-        "{}: cannot write the metadata",
-        place.path.display()
-    )))
+    update().context(
+        Exit::IoErr,
+        format!("{}: cannot write the metadata", place.path.display()),
+    )
 }
 
 /// Returns the superblock of a new replica.
@@ -116,23 +122,18 @@ pub fn new_superblock(
     volume: u64,
     node: NodeId,
     peers: [NodeId; PEERS_MAX],
-    whole: bool,
+    consistent: bool,
 ) -> Superblock {
-    let size = backing.capacity;
-    let block = BLOCK;
-    let generation = 0;
-    let min_epoch = Epoch(0);
-    let past = History::default();
     Superblock {
         volume,
         node,
         peers,
-        size,
-        block,
-        generation,
-        min_epoch,
-        consistent: whole,
-        history: past,
+        size: backing.capacity,
+        block: BLOCK,
+        generation: 0,
+        min_epoch: Epoch(0),
+        consistent,
+        history: History::default(),
         sectors: None,
     }
 }

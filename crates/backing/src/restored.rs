@@ -30,9 +30,6 @@ impl Backing {
     }
 
     /// Marks the replica as rolled back if the disk does not match its samples (R11). Returns the sequence number.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the file system.
     pub fn detect_rollback(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
         let differs = |sample: &Sample| {
             let bytes = self.read(sample.range);
@@ -55,9 +52,6 @@ impl Backing {
     }
 
     /// Marks the replica as rolled back and every block as dirty. Returns the new sequence number.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the disk.
     pub fn invalidate(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
         content.mark_rolled_back();
         if self.external().is_some() {

@@ -51,8 +51,6 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// # Errors
-    /// Fails if io_uring is unavailable or not permitted.
     pub fn new(backing: Arc<Backing>) -> io::Result<Ring> {
         Ok(Ring {
             ring: IoUring::new(ENTRIES)?,
@@ -65,7 +63,9 @@ impl Ring {
     pub fn enqueue(&mut self, id: u64, job: Job) -> Option<Job> {
         let mut buffer = None;
         let backing = self.backing.clone();
-        let (disk, file) = (backing.disk(), Fd(backing.disk().file().as_raw_fd()));
+        let disk = backing.disk();
+        let file = Fd(backing.disk().file().as_raw_fd());
+
         let entry = match &job {
             Job::Read(range) if disk.is_aligned(*range) => {
                 let length = u32::try_from(range.len).expect("segments are small");
@@ -83,10 +83,8 @@ impl Ring {
                 durable,
                 bytes: Some(bytes),
             } if disk.is_aligned(*range) && disk.try_lock(*range) => {
-                let (place, length) = (
-                    bytes.bytes().as_ptr(),
-                    u32::try_from(bytes.bytes().len()).expect("segments are small"),
-                );
+                let place = bytes.bytes().as_ptr();
+                let length = u32::try_from(bytes.bytes().len()).expect("segments are small");
                 let flags = if *durable { nix::libc::RWF_DSYNC } else { 0 };
                 opcode::Write::new(file, place, length)
                     .offset(range.at)
@@ -96,6 +94,7 @@ impl Ring {
             Job::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
             _ => return Some(job),
         };
+
         if !self.push(&entry.user_data(id)) {
             job.written()
                 .into_iter()

@@ -2,11 +2,12 @@
 //! containers, including those at the end of the disk. It uses libblkid through `wipefs`, which every systemd
 //! distribution has, to avoid linking a shared library.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
+use hotspare_host::process;
 use serde::Deserialize;
 use std::fmt;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 /// Bytes at the start of a disk that [`Signature::end`] needs.
 pub const PROBE_LEN: u64 = 128 << 10;
@@ -39,13 +40,10 @@ impl fmt::Display for Signature {
         };
         write!(f, "{}{what}", self.kind)?;
         // Escape the label, which may contain terminal control sequences.
-        let name = self.label.iter().map(|label| format!(" {label:?}")).next();
-        write!(
-            f,
-            "{}",
-            name.or_else(|| self.uuid.as_ref().map(|uuid| format!(" {uuid:?}")))
-                .unwrap_or_default()
-        )
+        match self.label.as_ref().or(self.uuid.as_ref()) {
+            Some(name) => write!(f, " {name:?}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -137,37 +135,31 @@ pub fn describe<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
         .join(" and ")
 }
 
-fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
-    let done = Command::new("wipefs")
+fn wipefs(arguments: &[&str], path: &Path) -> Result<Output> {
+    let output = Command::new("wipefs")
         .args(arguments)
         .arg(path)
         .env("LC_ALL", "C")
-        .stdin(Stdio::null())
-        .output();
-    let help = "cannot run wipefs (from util-linux) to check the disk for existing data";
-    let done = done.map_err(Exit::Unavailable.context(help))?;
-    if done.status.success() {
-        return Ok(done);
-    }
-    let output = String::from_utf8_lossy(&done.stderr);
-    Err(Failure::new(
-        Exit::IoErr,
-        format!(
-            "wipefs {}: {}: {}",
-            path.display(),
-            done.status,
-            output.trim()
-        ),
-    ))
+        .output()
+        .context(
+            Exit::Unavailable,
+            "cannot run wipefs (from util-linux) to check the disk for existing data",
+        )?;
+    ensure!(
+        output.status.success(),
+        IoErr,
+        "wipefs {}: {}: {}",
+        path.display(),
+        output.status,
+        process::text(&output.stderr).trim()
+    );
+    Ok(output)
 }
 
 /// Lists the signatures on `path`.
-///
-/// # Errors
-/// Fails if wipefs fails or its output is invalid.
-pub fn scan(path: &Path) -> Result<Vec<Signature>, Failure> {
+pub fn scan(path: &Path) -> Result<Vec<Signature>> {
     let output = wipefs(&["--json", "--output", "TYPE,USAGE,LABEL,UUID"], path)?.stdout;
-    parse(&output).map_err(Exit::Protocol.context("cannot parse the output of wipefs"))
+    parse(&output).context(Exit::Protocol, "cannot parse the output of wipefs")
 }
 
 fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
@@ -178,6 +170,7 @@ fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
     if output.trim_ascii().is_empty() {
         return Ok(Vec::new());
     }
+
     let mut all: Vec<Signature> = Vec::new();
     // wipefs prints labels as raw bytes, in any encoding.
     for signature in
@@ -195,10 +188,7 @@ fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
 }
 
 /// Erases the given signatures.
-///
-/// # Errors
-/// Fails if wipefs fails.
-pub fn erase(path: &Path, destroyed: &[&Signature]) -> Result<(), Failure> {
+pub fn erase(path: &Path, destroyed: &[&Signature]) -> Result {
     let mut kinds: Vec<&str> = destroyed
         .iter()
         .map(|signature| signature.kind.as_str())

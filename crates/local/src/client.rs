@@ -72,7 +72,6 @@ pub struct Client {
 
 /// Like `UnixStream::connect`, but with a timeout for connecting and sending.
 ///
-/// # Errors
 /// Returns `WouldBlock` if the daemon does not accept in time, or any other connection error.
 pub fn connect_with_timeout(path: &Path) -> io::Result<UnixStream> {
     let end = socket(
@@ -92,17 +91,11 @@ pub fn connect_with_timeout(path: &Path) -> io::Result<UnixStream> {
 
 impl Client {
     /// Connects to the lease client of this node.
-    ///
-    /// # Errors
-    /// If it does not run.
     pub fn leased() -> Result<Client, ControlError> {
         Client::connect(Path::new(LEASED), "hotspare-leased")
     }
 
     /// Connects to the daemon that listens at `path`.
-    ///
-    /// # Errors
-    /// If it does not run, hangs, or is for root alone.
     pub fn connect(path: &Path, daemon: &'static str) -> Result<Client, ControlError> {
         connect_with_timeout(path)
             .map(Client::over)
@@ -118,27 +111,18 @@ impl Client {
     }
 
     /// Sets the read timeout; `None` disables it.
-    ///
-    /// # Errors
-    /// If the socket is gone.
     pub fn set_timeout(&mut self, span: Option<Duration>) -> Result<(), ControlError> {
         Ok(self.reader.get_ref().set_read_timeout(span)?)
     }
 
-    /// Sends `ask`.
-    ///
-    /// # Errors
-    /// If the daemon is gone.
-    pub fn send(&mut self, ask: &ControlRequest) -> Result<(), ControlError> {
-        let mut line = serde_json::to_vec(ask)?;
+    /// Sends a request in the protocol of any of the daemons.
+    pub fn send(&mut self, request: &impl serde::Serialize) -> Result<(), ControlError> {
+        let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         Ok(self.reader.get_mut().write_all(&line)?)
     }
 
     /// Reads the next raw line.
-    ///
-    /// # Errors
-    /// If the daemon hung up or did not answer in time.
     pub fn line(&mut self) -> Result<String, ControlError> {
         let mut line = String::new();
         if self.reader.read_line(&mut line)? == 0 {
@@ -148,31 +132,22 @@ impl Client {
     }
 
     /// Reads the next reply.
-    ///
-    /// # Errors
-    /// If the daemon hung up, did not answer in time, or speaks another version.
     pub fn receive(&mut self) -> Result<ControlReply, ControlError> {
         Ok(serde_json::from_str(&self.line()?)?)
     }
 
-    /// Sends `ask` and waits for the answer.
-    ///
-    /// # Errors
-    /// As [`Client::send`] and [`Client::receive`].
-    pub fn call(&mut self, ask: &ControlRequest) -> Result<ControlReply, ControlError> {
+    /// Sends `request` and waits for the answer.
+    pub fn call(&mut self, request: &ControlRequest) -> Result<ControlReply, ControlError> {
         // A rejected connection receives its reason even if sending failed.
-        let sent = self.send(ask);
+        let sent = self.send(request);
         self.receive().map_err(|error| sent.err().unwrap_or(error))
     }
 
-    /// Waits up to `most` for a reply, and calls `waits` after one second.
-    ///
-    /// # Errors
-    /// Fails on timeout or if the socket is closed.
-    pub fn wait(&mut self, most: Duration, waits: impl FnOnce()) -> Result<(), ControlError> {
-        if self.reader.buffer().is_empty() && !wait_readable(self.socket(), Some(most), waits) {
+    /// Waits up to `limit` for a reply, and calls `on_delay` after one second.
+    pub fn wait(&mut self, limit: Duration, on_delay: impl FnOnce()) -> Result<(), ControlError> {
+        if self.reader.buffer().is_empty() && !wait_readable(self.socket(), Some(limit), on_delay) {
             return Err(ControlError::Slow {
-                seconds: most.as_secs(),
+                seconds: limit.as_secs(),
             });
         }
         self.set_timeout(Some(NOTICE_DELAY)) // the rest of it is on its way
@@ -185,8 +160,12 @@ impl Client {
     }
 }
 
-/// Returns whether `socket` becomes readable within `most` (`None` for no limit). Calls `waits` after one second.
-pub fn wait_readable(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) -> bool {
+/// Returns whether `socket` becomes readable within `limit` (`None` for no limit). Calls `on_delay` after one second.
+pub fn wait_readable(
+    socket: &UnixStream,
+    limit: Option<Duration>,
+    on_delay: impl FnOnce(),
+) -> bool {
     let within = |span: Option<Duration>| {
         let span = span.map_or(PollTimeout::NONE, |span| {
             PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX)
@@ -195,10 +174,10 @@ pub fn wait_readable(socket: &UnixStream, most: Option<Duration>, waits: impl Fn
             .is_ok_and(|count| count > 0)
     };
     within(Some(
-        most.map_or(NOTICE_DELAY, |most| most.min(NOTICE_DELAY)),
+        limit.map_or(NOTICE_DELAY, |limit| limit.min(NOTICE_DELAY)),
     )) || {
-        waits();
-        within(most.map(|most| most.saturating_sub(NOTICE_DELAY)))
+        on_delay();
+        within(limit.map(|limit| limit.saturating_sub(NOTICE_DELAY)))
     }
 }
 

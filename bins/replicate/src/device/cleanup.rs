@@ -3,7 +3,8 @@
 use super::{kernel, lock_server, teardown};
 use hotspare_config::Volume;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::{Exit, Failure, journal};
+use hotspare_daemon::journal;
+use hotspare_host::prelude::*;
 use hotspare_local::{Client, ControlRequest};
 use std::time::Duration;
 
@@ -26,11 +27,11 @@ pub fn remove_leftovers(volume: &Volume) -> Option<String> {
 
 /// Retries until nothing stands in the way of a takeover.
 ///
-/// # Errors
 /// Fails if the volume is being served.
-pub fn run(volume: &Volume, group: &str) -> Result<Exit, Failure> {
+pub fn run(volume: &Volume, group: &str) -> Result<Exit> {
     journal::init();
-    let (mut client, mut logged) = (None, String::new());
+    let mut client = None;
+    let mut logged = String::new();
     loop {
         let lock = lock_server(&volume.name)?;
         // Removing a mapping waits for its I/O, so the device below must fail it. The device may be busy until then.
@@ -46,6 +47,7 @@ pub fn run(volume: &Volume, group: &str) -> Result<Exit, Failure> {
             ))
         });
         drop(lock);
+
         let Some(problem) = problem else {
             return Ok(Exit::Done);
         };
@@ -53,6 +55,7 @@ pub fn run(volume: &Volume, group: &str) -> Result<Exit, Failure> {
             tracing::warn!("this node is not eligible: {problem}");
             logged.clone_from(&problem);
         }
+
         // The reason applies for as long as the connection is open.
         let request = ControlRequest::Reasons {
             group: group.to_owned(),

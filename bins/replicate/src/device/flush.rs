@@ -9,13 +9,13 @@
 use super::topology::{self, BlockDevice};
 use super::{ioctl, teardown};
 use hotspare_daemon::{block, notify};
-use hotspare_host::child;
+use hotspare_host::{child, files};
 use nix::libc::{EBUSY, O_EXCL, O_NOCTTY, O_NONBLOCK};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// The internal flag that runs the helper.
@@ -47,9 +47,6 @@ impl Stage {
 }
 
 /// Flushes the device `name`, for as long as it makes progress.
-///
-/// # Errors
-/// Fails if the flush stalls or the helper fails.
 pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
     let device = BlockDevice::new(name);
     // Field 7 of the I/O statistics counts the sectors of completed writes.
@@ -59,9 +56,11 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
             .and_then(|stat| stat.split_whitespace().nth(6)?.parse::<u64>().ok())
             .unwrap_or(0)
     };
-    let (start, mut written, mut last_progress) = (sectors(), 0, Instant::now());
-    let mut helper = Command::new("/proc/self/exe")
-        .args([FLAG, stage.argument(), name])
+    let start = sectors();
+    let mut written = 0;
+    let mut last_progress = Instant::now();
+
+    let mut helper = cmd!("/proc/self/exe", FLAG, stage.argument(), name)
         .stdin(Stdio::null())
         .spawn()?;
     while last_progress.elapsed() < stage.stall_timeout() {
@@ -75,6 +74,7 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
                 Err(io::Error::other(format!("helper failed ({status})")))
             };
         }
+
         let total = sectors().saturating_sub(start);
         if total > written {
             if written == 0 {
@@ -84,6 +84,7 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
             notify::status(&format!("flushing: {} MiB written", written >> 11));
         }
     }
+
     let _ = helper.kill();
     let _ = std::thread::Builder::new().spawn(move || helper.wait());
     Err(io::Error::new(
@@ -126,7 +127,9 @@ fn open_without_blocking(path: &Path) -> io::Result<File> {
 
 fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
     let synced = ioctl::sync_holder(&File::open(device.node())?);
-    let has_holders = !topology::entries(device.sysfs().join("holders")).is_empty();
+    let has_holders = files::names(device.sysfs().join("holders"))
+        .next()
+        .is_some();
     // The test claims an idle device for a moment, which could disturb a running service.
     let claim = || {
         File::options()
@@ -137,6 +140,7 @@ fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
     let busy = stage == Stage::Final
         && !has_holders
         && claim().is_err_and(|error| error.raw_os_error() == Some(EBUSY));
+
     if !["ext4", "xfs"]
         .iter()
         .any(|kind| Path::new("/sys/fs").join(kind).join(&device.name).exists())
@@ -154,6 +158,7 @@ fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
             nix::unistd::syncfs(&directory)?;
         }
     }
+
     if busy {
         shut_down(device);
     }
@@ -174,6 +179,7 @@ fn shut_down(device: &BlockDevice) {
             users.join(", ")
         );
     }
+
     let paths = paths
         .into_iter()
         .flatten()

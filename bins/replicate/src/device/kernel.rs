@@ -4,15 +4,17 @@ use super::driver::{self, Driver, KernelSupport};
 use super::queue::Queue;
 use super::topology::{self, BlockDevice};
 use super::{netlink, ublk};
+use crate::control::runtime_file;
 use crate::net::nbd::Export;
 use hotspare_config::Frontend;
 use hotspare_daemon::block;
+use hotspare_host::{files, paths, wait};
 use std::fs;
 use std::io;
 use std::ops::Range;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long udev may take to create the symlink.
 const UDEV_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +52,7 @@ fn label(volume: &str) -> String {
 
 /// Returns the file from which udev imports the properties.
 fn label_path(name: &str) -> PathBuf {
-    Path::new(crate::control::RUNTIME_DIR).join(format!("{name}.device"))
+    runtime_file(name, "device")
 }
 
 /// Returns the device node for a kernel name.
@@ -93,9 +95,6 @@ fn connect_at_free_index<T>(
 
 impl Device {
     /// Creates a device for `volume` with the geometry of `export`.
-    ///
-    /// # Errors
-    /// Fails if the driver is missing or rejects the device.
     pub fn create(
         frontend: Frontend,
         volume: &str,
@@ -103,33 +102,18 @@ impl Device {
         export: Export,
     ) -> io::Result<(Device, Transport)> {
         let path = Path::new("/dev/hotspare").join(volume);
-        let attach = |chosen: Driver| -> io::Result<(String, Transport)> {
-            match chosen {
-                Driver::Ublk => {
-                    let (index, queue) = ublk::create(id, export)?;
-                    Ok((format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))))
-                }
-                Driver::Nbd => {
-                    let connect =
-                        |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
-                    let exists =
-                        |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
-                    let (index, socket) = connect_at_free_index(id, exists, connect)?;
-                    Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
-                }
-            }
-        };
         let (preferred, fallback) =
             driver::choose(frontend, export.sectors, KernelSupport::probe());
-        let (name, transport) = attach(preferred).or_else(|error| {
+        let (name, transport) = Self::attach(preferred, volume, id, export).or_else(|error| {
             let Some(fallback) = fallback else {
                 return Err(error);
             };
             tracing::warn!(
                 "{volume}: cannot use the preferred block driver, trying the other one: {error}"
             );
-            attach(fallback)
+            Self::attach(fallback, volume, id, export)
         })?;
+
         let device = Device {
             name,
             path,
@@ -139,11 +123,30 @@ impl Device {
         Ok((device, transport))
     }
 
+    /// Creates the device with one driver, and returns its kernel name.
+    fn attach(
+        chosen: Driver,
+        volume: &str,
+        id: u64,
+        export: Export,
+    ) -> io::Result<(String, Transport)> {
+        match chosen {
+            Driver::Ublk => {
+                let (index, queue) = ublk::create(id, export)?;
+                Ok((format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))))
+            }
+            Driver::Nbd => {
+                let connect =
+                    |index: Option<u32>| netlink::connect(index, &identifier(volume), export);
+                let exists = |index: u32| Path::new(&format!("/sys/block/{NBD}{index}")).exists();
+                let (index, socket) = connect_at_free_index(id, exists, connect)?;
+                Ok((format!("{NBD}{index}"), Transport::Socket(socket)))
+            }
+        }
+    }
+
     /// Starts the device and waits for udev to link it as /dev/hotspare/VOLUME, so that units can depend on it. Without
     /// udev, creates the link itself. Requests must already be served, because the kernel and udev probe the device.
-    ///
-    /// # Errors
-    /// Fails if the device cannot be started or linked.
     pub fn activate(&self, volume: &str) -> io::Result<()> {
         let _ = fs::remove_file(&self.path);
         if self.name.starts_with(UBLK) {
@@ -154,28 +157,25 @@ impl Device {
             .unwrap_or_default();
         fs::write(owner_path(&self.name), format!("{volume} {number}"))?;
         fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
+
         let device = dev(&self.name);
-        let deadline = Instant::now() + UDEV_TIMEOUT;
-        while Path::new("/run/udev/control").exists() && Instant::now() < deadline {
+        // Polling is simpler than monitoring all udev events.
+        for () in wait::attempts(UDEV_TIMEOUT, 10)
+            .take_while(|()| Path::new("/run/udev/control").exists())
+        {
             if fs::canonicalize(&self.path).is_ok_and(|found| found == device) {
                 return Ok(());
             }
-            std::thread::sleep(Duration::from_millis(10)); // polling is simpler than monitoring all udev events
         }
+
         fs::create_dir_all("/dev/hotspare")?;
-        std::os::unix::fs::symlink(&device, &self.path).or_else(|error| {
-            if error.kind() == io::ErrorKind::AlreadyExists {
-                Ok(())
-            } else {
-                Err(error)
-            }
-        })
+        match std::os::unix::fs::symlink(&device, &self.path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            result => result,
+        }
     }
 
     /// Sets the size in bytes. The kernel notifies udev.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
     pub fn resize(&self, volume: &str, size: u64) -> io::Result<()> {
         let index = index(&self.name)?;
         if self.name.starts_with(UBLK) {
@@ -203,9 +203,6 @@ impl Device {
     }
 
     /// Removes the device. Pending and future I/O fails.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
     pub fn remove(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.open) {
             remove(&self.name)?;
@@ -224,9 +221,6 @@ impl Drop for Device {
 }
 
 /// Removes the device `name`. Pending and future I/O fails.
-///
-/// # Errors
-/// Fails if the kernel rejects the request.
 pub fn remove(name: &str) -> io::Result<()> {
     let index = index(name)?;
     if name.starts_with(UBLK) {
@@ -241,12 +235,12 @@ pub fn remove(name: &str) -> io::Result<()> {
 
 /// Lists the devices of `volume` that an earlier server left, using the owner tag that the kernel stores.
 pub fn find_stale(volume: &str, id: u64) -> Vec<String> {
-    let entries = fs::read_dir("/sys/block").into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let of_nbd = names.filter(|name| name.starts_with(NBD)).filter(|name| {
-        fs::read_to_string(format!("/sys/block/{name}/backend"))
-            .is_ok_and(|backend| backend.trim() == identifier(volume))
-    });
+    let of_nbd = files::names("/sys/block")
+        .filter(|name| name.starts_with(NBD))
+        .filter(|name| {
+            fs::read_to_string(format!("/sys/block/{name}/backend"))
+                .is_ok_and(|backend| backend.trim() == identifier(volume))
+        });
     of_nbd
         .chain(
             ublk::find_stale(id)
@@ -258,22 +252,20 @@ pub fn find_stale(volume: &str, id: u64) -> Vec<String> {
 
 /// Returns the file that records which volume last used the device `name`, and the device's number.
 fn owner_path(name: &str) -> PathBuf {
-    Path::new(crate::control::RUNTIME_DIR).join(format!("{name}.owner"))
+    runtime_file(name, "owner")
 }
 
 /// Lists the devices that earlier servers of `volume` used, including those that only live on in a mount or mapping. The
 /// kernel reuses a name or number only after its last user is gone, so one that is in use again is no longer ours.
 pub fn retired(volume: &str, id: u64) -> Vec<BlockDevice> {
-    let removed = topology::entries(crate::control::RUNTIME_DIR)
-        .into_iter()
-        .filter_map(|file| {
-            let device = BlockDevice::new(file.strip_suffix(".owner")?);
-            let record = fs::read_to_string(owner_path(&device.name)).ok()?;
-            let (owner, number) = record.split_once(' ')?;
-            let number = topology::parse_number(number)
-                .filter(|_| !Path::new("/sys/dev/block").join(number).exists());
-            (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
-        });
+    let removed = files::names(paths::REPLICAS_DIR).filter_map(|file| {
+        let device = BlockDevice::new(file.strip_suffix(".owner")?);
+        let record = fs::read_to_string(owner_path(&device.name)).ok()?;
+        let (owner, number) = record.split_once(' ')?;
+        let number = topology::parse_number(number)
+            .filter(|_| !Path::new("/sys/dev/block").join(number).exists());
+        (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
+    });
     removed
         .chain(
             find_stale(volume, id)

@@ -29,9 +29,6 @@ pub struct Lender {
 
 impl Lender {
     /// Adds a client after its handshake, under the poll token `number`.
-    ///
-    /// # Errors
-    /// Fails if no file descriptor is available.
     pub fn add(
         &mut self,
         socket: UnixStream,

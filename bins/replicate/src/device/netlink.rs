@@ -64,6 +64,7 @@ fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
+
     let length = u32::try_from(HEADER + GENERIC + attributes.len()).expect("short");
     let mut bytes = length.to_ne_bytes().to_vec();
     bytes.extend([family.to_ne_bytes(), (REQUEST | ACK).to_ne_bytes()].concat());
@@ -71,6 +72,7 @@ fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
     bytes.extend([command, 1, 0, 0]);
     bytes.extend(attributes);
     socket.send(&bytes, 0)?;
+
     let mut answer = Vec::new();
     loop {
         let (buffer, _) = socket.recv_from_full()?;
@@ -109,9 +111,6 @@ fn family() -> io::Result<u16> {
 
 /// Creates a device tagged with `identifier`, at `index` or else at any free one. Returns its index and the socket on
 /// which its requests arrive.
-///
-/// # Errors
-/// Fails if the NBD driver is missing or rejects the device.
 pub fn connect(
     index: Option<u32>,
     identifier: &str,
@@ -121,6 +120,7 @@ pub fn connect(
     for socket in [&ours, &theirs] {
         SockRef::from(socket).set_send_buffer_size(SEND_BUFFER)?;
     }
+
     let fd = u32::try_from(theirs.as_raw_fd()).map_err(io::Error::other)?;
     let item = attribute(
         NBD_SOCK_ITEM | NESTED,
@@ -147,6 +147,7 @@ pub fn connect(
             format!("{identifier}\0").as_bytes(),
         ),
     ];
+
     let answer = request(family()?, NBD_CMD_CONNECT, &attributes.concat())?;
     let index = find(&answer, NBD_ATTR_INDEX).and_then(|index| index.first_chunk());
     Ok((
@@ -158,9 +159,6 @@ pub fn connect(
 }
 
 /// Sets the size in bytes. The kernel notifies udev.
-///
-/// # Errors
-/// Fails if the kernel rejects the request.
 pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
     let attributes = [
         attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()),
@@ -174,9 +172,6 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
 }
 
 /// Disconnects the device. Pending and future I/O fails.
-///
-/// # Errors
-/// Fails if the kernel rejects the request.
 pub fn disconnect(index: u32) -> io::Result<()> {
     request(
         family()?,

@@ -144,9 +144,6 @@ pub struct Queue {
 
 impl Queue {
     /// Creates the queue for the ublk character device `device`.
-    ///
-    /// # Errors
-    /// Fails if the ring or the descriptor mapping cannot be created.
     pub fn new(device: File) -> io::Result<Queue> {
         let ring = IoUring::builder()
             .setup_coop_taskrun()
@@ -194,7 +191,8 @@ impl Queue {
     /// Reads the request with this tag.
     fn read_request(&mut self, tag: u16) -> Option<RawRequest> {
         let head = self.descriptors.read(tag).head(tag)?;
-        let (kind, length) = (RawRequest::kind(&head), RawRequest::length(&head));
+        let kind = RawRequest::kind(&head);
+        let length = RawRequest::length(&head);
         let moved = if kind == READ || kind == WRITE {
             length
         } else {

@@ -121,37 +121,29 @@ pub struct Relay {
 impl Relay {
     /// Creates a relay and its command sender. `lost` is notified when the engine disconnects, and `open` counts the
     /// clients.
-    ///
-    /// # Errors
-    /// Fails if no file descriptor is available.
     pub fn new(
         lost: Sender<()>,
         open: Arc<AtomicUsize>,
     ) -> io::Result<(Relay, EventSender<RelayCommand>)> {
         let (poll, sender, commands) = Poll::new()?;
-        let (sessions, pending) = (BTreeMap::new(), BTreeMap::new());
-        let (engine, lender, revoked, device_gone) = (None, Some(Lender::default()), false, false);
-        Ok((
-            Relay {
-                poll,
-                commands,
-                sessions,
-                open,
-                engine,
-                lender,
-                lost,
-                pending,
-                next: ENGINE,
-                revoked,
-                device_gone,
-            },
-            sender,
-        ))
+        let relay = Relay {
+            poll,
+            commands,
+            sessions: BTreeMap::new(),
+            open,
+            engine: None,
+            lender: Some(Lender::default()),
+            lost,
+            pending: BTreeMap::new(),
+            next: ENGINE,
+            revoked: false,
+            device_gone: false,
+        };
+        Ok((relay, sender))
     }
 
     /// Runs until the kernel's device is gone.
     ///
-    /// # Errors
     /// Fails on a protocol error from the engine.
     pub fn run(&mut self) -> io::Result<()> {
         let mut ready = Vec::new();
@@ -178,6 +170,7 @@ impl Relay {
                     },
                 }
             }
+
             self.flush();
             while let Some(client) = self.next_resumable() {
                 self.read_requests(client);
@@ -287,6 +280,7 @@ impl Relay {
                 .and_then(|client| self.add_session(Box::new(client), device));
             self.check_added(added, device);
         }
+
         let is_read =
             |_: &u64, pending: &mut PendingRequest| RawRequest::kind(&pending.request.head) == READ;
         for (_, mut read) in self.pending.extract_if(.., is_read).collect::<Vec<_>>() {
@@ -382,6 +376,7 @@ impl Relay {
             session.refuse(header.handle);
             return Ok(());
         }
+
         session.track(&request);
         self.next += 1;
         set_handle(&mut request.head, self.next);
@@ -432,6 +427,7 @@ impl Relay {
                 };
                 self.deliver(partial.head, Payload::Owned(partial.buffer));
             }
+
             while let Some(head) = engine
                 .inbox
                 .rest()
@@ -443,6 +439,7 @@ impl Relay {
                 if word(0) != REPLY_MAGIC {
                     return Err(protocol_error("bad magic in an NBD reply"));
                 }
+
                 let reads = self
                     .pending
                     .get(&handle(&head))
@@ -459,10 +456,12 @@ impl Relay {
                     engine.inbox.skip(whole);
                     continue;
                 }
+
                 engine.inbox.skip(REPLY_HEADER_LEN);
                 engine.partial = Some(PartialMessage::new(head, length));
                 break;
             }
+
             if engine.partial.is_some() {
                 continue;
             }

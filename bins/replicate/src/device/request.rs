@@ -94,14 +94,10 @@ pub enum Payload<'a> {
 /// A source of requests: an NBD socket or a ublk queue.
 pub trait Client {
     /// Registers the client with `poll` under the token `number`.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()>;
 
     /// Returns the next request, or `None` if there is none yet.
     ///
-    /// # Errors
     /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     fn next(&mut self) -> io::Result<Option<RawRequest>>;
 
@@ -112,8 +108,5 @@ pub trait Client {
     fn waiting(&self) -> usize;
 
     /// Sends queued replies. `reads` selects whether to poll for more requests.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
     fn flush(&mut self, reads: bool) -> io::Result<()>;
 }

@@ -25,9 +25,6 @@ pub struct Session {
 
 impl Session {
     /// Registers the client with `poll` under the token `number`.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn new(
         mut client: Box<dyn Client + Send>,
         device: bool,
@@ -57,7 +54,6 @@ impl Session {
 
     /// Returns the next request, or `None` if there is none or the client is at its limit.
     ///
-    /// # Errors
     /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     pub fn next(&mut self) -> io::Result<Option<RawRequest>> {
         let room = self.has_room();
@@ -74,7 +70,8 @@ impl Session {
     }
 
     pub fn track(&mut self, request: &RawRequest) {
-        (self.count, self.memory_cost) = (self.count + 1, self.memory_cost + request.memory_cost());
+        self.count += 1;
+        self.memory_cost += request.memory_cost();
     }
 
     /// Replies to a tracked request and stops tracking it.
@@ -85,7 +82,8 @@ impl Session {
         mut head: [u8; REPLY_HEADER_LEN],
         data: Payload<'_>,
     ) {
-        (self.count, self.memory_cost) = (self.count - 1, self.memory_cost - request.memory_cost());
+        self.count -= 1;
+        self.memory_cost -= request.memory_cost();
         set_handle(&mut head, handle);
         if let Some(client) = &mut self.client {
             client.answer(&head, data);
@@ -100,9 +98,6 @@ impl Session {
     }
 
     /// Sends buffered replies.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
     pub fn flush(&mut self) -> io::Result<()> {
         let room = self.has_room();
         let Some(client) = &mut self.client else {

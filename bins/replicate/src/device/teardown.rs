@@ -2,15 +2,16 @@
 //! its mount point, so either would break the next takeover.
 
 use super::ioctl;
-use super::topology::{self, BlockDevice, MountEntry};
-use crate::tools::run;
+use super::topology::{self, BlockDevice};
 use hotspare_daemon::block;
+use hotspare_host::Run;
+use hotspare_host::files;
+use hotspare_host::mounts::MountEntry;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// Removes everything on top of `root`, and describes what could not be removed.
 pub fn tear_down(root: &BlockDevice) -> Vec<String> {
@@ -23,6 +24,7 @@ pub fn tear_down(root: &BlockDevice) -> Vec<String> {
     for mount in mounts() {
         let _ = unmount(&mount); // it may have gone with its parent; the result is checked below
     }
+
     let mut leftovers: Vec<String> = mounts()
         .map(|mount| format!("cannot unmount {}", mount.target.display()))
         .collect();
@@ -50,8 +52,7 @@ pub fn tear_down(root: &BlockDevice) -> Vec<String> {
 pub fn other_namespace(device: &BlockDevice) -> Option<(String, PathBuf)> {
     let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
     let mut seen = std::collections::BTreeSet::from([None, namespace("self")]);
-    topology::entries("/proc")
-        .into_iter()
+    files::names("/proc")
         .filter(|pid| seen.insert(namespace(pid)))
         .find_map(|pid| {
             let mount = topology::mounts(&pid)
@@ -74,7 +75,7 @@ fn unmount(mount: &MountEntry) -> io::Result<()> {
     let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", top.as_raw_fd()))?;
     if info.lines().any(|line| {
         line.strip_prefix("mnt_id:")
-            .is_some_and(|id| id.trim() == mount.id)
+            .is_some_and(|id| id.trim().parse() == Ok(mount.id))
     }) {
         ioctl::detach_mount(&top)?;
     }
@@ -84,7 +85,7 @@ fn unmount(mount: &MountEntry) -> io::Result<()> {
 /// Removes a stacked device. The volume's own device and partitions need nothing.
 fn remove(device: &BlockDevice) -> io::Result<()> {
     if let Some(name) = device.attribute("dm/name") {
-        run(Command::new("dmsetup").args(["remove", "--", &name]))?;
+        cmd!("dmsetup", "remove", "--", name).read()?;
     } else if device.sysfs().join("loop").exists() {
         ioctl::detach_loop(&File::open(device.node())?)?;
     } else if device.sysfs().join("md").exists() {

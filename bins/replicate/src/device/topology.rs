@@ -4,11 +4,11 @@
 //! the `slaves` links and mount sources, which keep its name.
 
 use super::ioctl;
+use hotspare_host::files;
+use hotspare_host::mounts::{self, MountEntry};
 use nix::sys::stat::makedev;
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, File};
-use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -41,12 +41,7 @@ impl BlockDevice {
     }
 
     pub fn attribute(&self, name: &str) -> Option<String> {
-        Some(
-            fs::read_to_string(self.sysfs().join(name))
-                .ok()?
-                .trim()
-                .to_owned(),
-        )
+        files::value(self.sysfs().join(name))
     }
 
     /// Returns whether `name` is this device or one of its partitions.
@@ -59,9 +54,9 @@ impl BlockDevice {
     /// compared as well.
     pub fn backs(&self, mount: &MountEntry) -> bool {
         let Some(source) = mount.source.strip_prefix("/dev/") else {
-            return self.number == Some(mount.number);
+            return self.number == Some(mount.device);
         };
-        self.number == Some(mount.number)
+        self.number == Some(mount.device)
             || self.contains(source)
             || fs::metadata(&mount.source).is_ok_and(|node| self.number == Some(node.rdev()))
     }
@@ -73,14 +68,6 @@ pub fn parse_number(text: &str) -> Option<u64> {
     Some(makedev(major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Lists the names in a directory, or none if it is missing.
-pub fn entries(directory: impl AsRef<Path>) -> Vec<String> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect()
-}
-
 /// A device and what it is built on.
 struct Dependencies {
     device: BlockDevice,
@@ -89,24 +76,25 @@ struct Dependencies {
     loop_backing: Option<u64>,
 }
 
+fn dependencies(name: String) -> Dependencies {
+    let device = BlockDevice::new(&name);
+    let file = device
+        .sysfs()
+        .join("loop")
+        .exists()
+        .then(|| File::open(device.node()).ok())
+        .flatten();
+    let loop_backing = file.and_then(|file| ioctl::loop_backing(&file).ok());
+    Dependencies {
+        slaves: files::names(device.sysfs().join("slaves")).collect(),
+        loop_backing,
+        device,
+    }
+}
+
 /// Lists `root` and every device that depends on it, each before the devices that it is built on.
 pub fn top_down(root: &BlockDevice) -> Vec<BlockDevice> {
-    let read = |name: &String| {
-        let device = BlockDevice::new(name);
-        let file = device
-            .sysfs()
-            .join("loop")
-            .exists()
-            .then(|| File::open(device.node()).ok())
-            .flatten();
-        let loop_backing = file.and_then(|file| ioctl::loop_backing(&file).ok());
-        Dependencies {
-            slaves: entries(device.sysfs().join("slaves")),
-            loop_backing,
-            device,
-        }
-    };
-    let all: Vec<Dependencies> = entries("/sys/class/block").iter().map(read).collect();
+    let all: Vec<_> = files::names("/sys/class/block").map(dependencies).collect();
     let mut order = Vec::new();
     visit(root, &all, &mut BTreeSet::new(), &mut order);
     order
@@ -134,46 +122,11 @@ fn visit(
     order.push(lower.clone());
 }
 
-/// A line of /proc/PID/mountinfo.
-pub struct MountEntry {
-    pub id: String,
-    pub number: u64,
-    pub target: PathBuf,
-    pub source: String,
-}
-
 /// Lists the mounts in the namespace of a process, newest first. `pid` may be "self".
 pub fn mounts(pid: &str) -> Vec<MountEntry> {
-    let table = fs::read(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-    table
-        .rsplit(|byte| *byte == b'\n')
-        .filter_map(parse_mount)
-        .collect()
-}
-
-fn parse_mount(line: &[u8]) -> Option<MountEntry> {
-    let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    let text = |index: usize| {
-        fields
-            .get(index)
-            .map(|field| String::from_utf8_lossy(field).into_owned())
-    };
-    let separator = fields.iter().position(|field| *field == b"-")?;
-    // The kernel writes spaces, tabs, newlines and backslashes as octal escapes.
-    let mut parts = fields.get(4)?.split(|byte| *byte == b'\\');
-    let mut target = parts.next()?.to_vec();
-    for part in parts {
-        let (code, rest) = part.split_at_checked(3)?;
-        target.push(u8::from_str_radix(std::str::from_utf8(code).ok()?, 8).ok()?);
-        target.extend(rest);
-    }
-    let target = OsString::from_vec(target).into();
-    Some(MountEntry {
-        id: text(0)?,
-        number: parse_number(&text(2)?)?,
-        target,
-        source: text(separator + 2)?,
-    })
+    let mut all = mounts::of_process(pid).unwrap_or_default();
+    all.reverse();
+    all
 }
 
 #[cfg(test)]
@@ -189,9 +142,10 @@ mod tests {
 
     #[test]
     fn mounts_are_matched_by_number_or_source() {
-        let mount =
-            parse_mount(br"90 22 259:7 /sub /srv/my\040data rw shared:9 - ext4 /dev/ublkb10p1 rw")
-                .unwrap();
+        let mount = mounts::parse(
+            br"90 22 259:7 /sub /srv/my\040data rw shared:9 - ext4 /dev/ublkb10p1 rw",
+        )
+        .remove(0);
         assert_eq!(mount.target, Path::new("/srv/my data"));
         assert!(
             device("ublkb10", None).backs(&mount)

@@ -4,12 +4,12 @@
 use super::queue::{BUFFER, DEPTH, Queue, command_code};
 use crate::net::nbd::Export;
 use bytemuck::{Pod, Zeroable};
+use hotspare_host::files;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
 
 /// Timeout of a control command, in seconds, so that a hung command cannot hang this process.
 const TIMEOUT: u64 = 30;
@@ -90,10 +90,7 @@ fn control_command(
     bytes: Option<&mut [u8]>,
     data: u64,
 ) -> io::Result<()> {
-    let control = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open("/dev/ublk-control")?;
+    let control = open("/dev/ublk-control")?;
     let mut ring: IoUring<squeue::Entry128, cqueue::Entry> = IoUring::builder().build(2)?;
     let mut buffer = bytes.as_deref().unwrap_or_default().to_vec();
     let length = u16::try_from(buffer.len()).expect("short");
@@ -102,6 +99,7 @@ fn control_command(
     } else {
         buffer.as_mut_ptr().expose_provenance() as u64
     };
+
     let mut payload = [0; 80];
     payload[..4].copy_from_slice(&index.to_ne_bytes());
     payload[4..6].copy_from_slice(&u16::MAX.to_ne_bytes()); // no queue
@@ -112,6 +110,7 @@ fn control_command(
         .cmd(payload)
         .build();
     push(&mut ring, &entry);
+
     let time = Timespec::new().sec(if command == DELETE {
         DELETE_TIMEOUT
     } else {
@@ -126,6 +125,7 @@ fn control_command(
             .submitter()
             .submit_with_args(1, &SubmitArgs::new().timespec(&time));
     }
+
     let done = ring.completion().next();
     let Some(done) = done else {
         std::mem::forget((ring, buffer, control)); // the kernel may still write there
@@ -149,9 +149,6 @@ fn push(ring: &mut IoUring<squeue::Entry128, cqueue::Entry>, entry: &squeue::Ent
 }
 
 /// Returns the driver's feature flags.
-///
-/// # Errors
-/// Fails if the driver is missing or too old to report them.
 fn features() -> io::Result<u64> {
     let mut bytes = [0; 8];
     match control_command(GET_FEATURES, 0, Some(&mut bytes), 0) {
@@ -170,12 +167,8 @@ pub fn is_supported() -> bool {
 
 /// Lists the devices of the volume `id`, in any state.
 pub fn find_stale(id: u64) -> Vec<u32> {
-    let entries = fs::read_dir("/sys/class/ublk-char")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let indices = names.filter_map(|name| name.trim_start_matches("ublkc").parse().ok());
+    let indices = files::names("/sys/class/ublk-char")
+        .filter_map(|name| name.trim_start_matches("ublkc").parse().ok());
     indices
         .filter(|index| {
             let mut info = DeviceInfo::zeroed();
@@ -186,9 +179,6 @@ pub fn find_stale(id: u64) -> Vec<u32> {
 }
 
 /// Creates a device for the volume `id` without starting it. Returns its index and queue.
-///
-/// # Errors
-/// Fails if the driver is missing or rejects the device.
 pub fn create(id: u64, export: Export) -> io::Result<(u32, Queue)> {
     if features()? & F_IOCTL_ENCODE == 0 {
         return Err(io::Error::new(
@@ -196,12 +186,12 @@ pub fn create(id: u64, export: Export) -> io::Result<(u32, Queue)> {
             "the kernel's ublk driver is too old",
         ));
     }
-    let (index, buffer) = (u32::MAX, BUFFER); // let the kernel pick the index
+
     let mut info = DeviceInfo {
         queues: 1,
         depth: DEPTH,
-        buffer,
-        index,
+        buffer: BUFFER,
+        index: u32::MAX, // let the kernel pick one
         flags: F_IOCTL_ENCODE,
         owner_id: id,
         ..Zeroable::zeroed()
@@ -234,35 +224,25 @@ fn queue(index: u32, export: Export) -> io::Result<Queue> {
         Some(bytemuck::bytes_of_mut(&mut parameters)),
         0,
     )?;
-    Queue::new(open(index)?)
+    Queue::new(open(&format!("/dev/ublkc{index}"))?)
 }
 
-fn open(index: u32) -> io::Result<File> {
-    OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(PathBuf::from(format!("/dev/ublkc{index}")))
+fn open(path: &str) -> io::Result<File> {
+    File::options().read(true).write(true).open(path)
 }
 
 /// Starts the device. Its requests must already be served, because the kernel scans for partitions.
-///
-/// # Errors
-/// Fails if the kernel rejects the request.
 pub fn start(index: u32) -> io::Result<()> {
     control_command(START, index, None, u64::from(std::process::id()))
 }
 
 /// Sets the size in bytes.
-///
-/// # Errors
-/// Fails if the kernel rejects or does not support the command.
 pub fn resize(index: u32, size: u64) -> io::Result<()> {
     control_command(UPDATE_SIZE, index, None, size >> 9)
 }
 
 /// Stops the device, failing pending and future I/O. It disappears when its last user closes it.
 ///
-/// # Errors
 /// Fails if the kernel rejects the command or the device is still open.
 pub fn remove(index: u32) -> io::Result<()> {
     control_command(STOP, index, None, 0)?;

@@ -1,6 +1,7 @@
 //! Publishes the replica's status on D-Bus, on a best-effort basis and without blocking the engine.
 
 use crate::control::Status;
+use crate::threads;
 use hotspare_bus::replicate1::{self, Replicate1};
 use std::io;
 use std::time::Duration;
@@ -31,23 +32,19 @@ pub fn properties(status: &Status) -> Replicate1 {
 }
 
 /// Starts the D-Bus thread.
-///
-/// # Errors
-/// Fails if the thread cannot be spawned.
 pub fn start(volume: &str) -> io::Result<Sender<Replicate1>> {
     let (sender, events) = channel(Replicate1::default());
     let volume = volume.to_owned();
-    std::thread::Builder::new()
-        .name("bus".into())
-        .spawn(move || {
-            match tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-            {
-                Ok(runtime) => runtime.block_on(publish(&volume, events)),
-                Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
-            }
-        })?;
+    threads::spawn(
+        "bus",
+        move || match tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+        {
+            Ok(runtime) => runtime.block_on(publish(&volume, events)),
+            Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
+        },
+    )?;
     Ok(sender)
 }
 

@@ -1,7 +1,9 @@
 //! The connection to the local lease client, which receives the replica's state and reports the in-sync set.
 
-use crate::net::events::EngineEvent;
+use crate::net::events::{EngineEvent, InSyncSet};
 use crate::net::sockets::EventSender;
+use crate::threads;
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -13,13 +15,11 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
 /// after each reconnect.
 pub fn follow(
-    group: &str,
-    volume: &str,
+    group: String,
+    volume: String,
     lease_requests: &Receiver<ControlRequest>,
     events: &EventSender<EngineEvent>,
 ) {
-    let group = group.to_owned();
-    let volume = volume.to_owned();
     let mut replica_state = ControlRequest::Volume {
         group,
         volume,
@@ -60,53 +60,19 @@ fn run_connection(
     let Ok(socket) = client.socket().try_clone() else {
         return Some(());
     };
-    let incoming = client.send(replica_state);
+    let sent = client.send(replica_state);
     let events = events.clone();
-    let mut reader = Client::over(socket);
-    let listening = std::thread::Builder::new()
-        .name("from-leased".into())
-        .spawn(move || {
-            while let Ok(reply) = reader.receive() {
-                match reply {
-                    ControlReply::Copies {
-                        epoch,
-                        set_request,
-                        generation,
-                        acks,
-                        chosen,
-                        noted,
-                    } => {
-                        let Ok(generation) = generation.parse() else {
-                            continue;
-                        };
-                        if events
-                            .send(EngineEvent::InSyncSet {
-                                epoch,
-                                set_request,
-                                generation,
-                                acks,
-                                chosen,
-                                noted,
-                            })
-                            .is_err()
-                        {
-                            return;
-                        }
-                    }
-                    ControlReply::Error { reason, .. } => {
-                        tracing::warn!("error from hotspare-leased: {reason}")
-                    }
-                    _ => {}
-                }
-            }
-        });
+    let listening = threads::spawn("from-leased", move || {
+        forward_replies(Client::over(socket), &events)
+    });
     let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}"))
     else {
         return Some(());
     };
-    let mut good = incoming.is_ok();
+
+    let mut is_open = sent.is_ok();
     let mut findings = None;
-    while good && !listening.is_finished() {
+    while is_open && !listening.is_finished() {
         match lease_requests.recv_timeout(RETRY_DELAY) {
             Ok(request @ ControlRequest::Reasons { .. }) => {
                 findings = send_findings(findings, &request)
@@ -115,13 +81,54 @@ fn run_connection(
                 if matches!(request, ControlRequest::Volume { .. }) {
                     *replica_state = request.clone();
                 }
-                good = client.send(&request).is_ok();
+                is_open = client.send(&request).is_ok();
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return None,
         }
     }
+
     let _ = client.socket().shutdown(std::net::Shutdown::Both);
     let _ = listening.join();
     Some(())
+}
+
+/// Passes each in-sync set to the engine, until it exits or the connection closes.
+fn forward_replies(mut client: Client, events: &EventSender<EngineEvent>) {
+    let nodes =
+        |names: &[String]| NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)));
+
+    while let Ok(reply) = client.receive() {
+        match reply {
+            ControlReply::Copies {
+                epoch,
+                set_request,
+                generation,
+                acks,
+                chosen,
+                noted,
+            } => {
+                let (Ok(generation), Some(acks), Some(chosen)) =
+                    (generation.parse(), nodes(&acks), nodes(&chosen))
+                else {
+                    continue;
+                };
+                let set = InSyncSet {
+                    epoch: Epoch(epoch),
+                    set_request,
+                    generation,
+                    acks,
+                    chosen,
+                    noted: noted.map(Checkpoint::from_bits),
+                };
+                if events.send(EngineEvent::InSyncSet(set)).is_err() {
+                    return;
+                }
+            }
+            ControlReply::Error { reason, .. } => {
+                tracing::warn!("error from hotspare-leased: {reason}")
+            }
+            _ => {}
+        }
+    }
 }

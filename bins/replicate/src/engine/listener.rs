@@ -3,13 +3,11 @@
 use crate::control::path;
 use crate::net::events::EngineEvent;
 use crate::net::sockets::EventSender;
-use hotspare_local::calls::{self, Call};
+use crate::threads;
+use hotspare_local::calls;
 use std::io;
 
 /// Starts the thread that serves the control socket of `volume`.
-///
-/// # Errors
-/// Fails if the socket or the thread cannot be created.
 pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -18,28 +16,13 @@ pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> 
         let _inside = runtime.enter();
         calls::listen(&path(volume), 0o600)?
     };
+
     let pass_on = async move {
         while let Some(call) = calls.recv().await {
-            let passed = events.send(match call {
-                Call::Request {
-                    caller,
-                    ask,
-                    answer,
-                    ..
-                } => EngineEvent::Call {
-                    caller,
-                    ask,
-                    answer,
-                },
-                Call::HungUp { caller } => EngineEvent::CallerClosed { caller },
-            });
-            if passed.is_err() {
+            if events.send(EngineEvent::Call(call)).is_err() {
                 return;
             }
         }
     };
-    std::thread::Builder::new()
-        .name("callers".into())
-        .spawn(move || runtime.block_on(pass_on))
-        .map(drop)
+    threads::spawn("callers", move || runtime.block_on(pass_on)).map(drop)
 }

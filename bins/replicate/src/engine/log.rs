@@ -2,7 +2,7 @@
 
 use hotspare_config::Config;
 use hotspare_core::NodeId;
-use hotspare_daemon::{Priority, message_id, record};
+use hotspare_daemon::{Priority, record};
 use hotspare_volume::{Event, PromotionError, ResizeError, SessionRefusal};
 
 /// Logs `event` and returns the message.
@@ -24,10 +24,12 @@ fn describe(
     event: Event,
 ) -> (&'static str, Priority, Option<NodeId>, String) {
     use Priority::{Error, Info, Notice, Warning};
+    use hotspare_daemon::message_id::*;
     let name = |node| config.node_name(node);
+
     match event {
         Event::Promoted { epoch } => (
-            message_id::VOLUME_PROMOTED,
+            VOLUME_PROMOTED,
             Info,
             None,
             format!("promoted to primary, epoch {epoch}"),
@@ -37,23 +39,23 @@ fn describe(
                 "serving, epoch {epoch}: in-sync replicas were reconciled in {} ms",
                 after.as_millis()
             );
-            (message_id::VOLUME_SERVING, Notice, None, text)
+            (VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
             let text = format!(
                 "cannot promote this replica in epoch {epoch}: {}",
                 describe_promotion_error(volume, why)
             );
-            (message_id::VOLUME_REFUSED, Error, None, text)
+            (VOLUME_REFUSED, Error, None, text)
         }
         Event::Frozen { peer } => (
-            message_id::VOLUME_FROZEN,
+            VOLUME_FROZEN,
             Warning,
             Some(peer),
             format!("writes are waiting for the replica on {}", name(peer)),
         ),
         Event::Thawed { after } => (
-            message_id::VOLUME_THAWED,
+            VOLUME_THAWED,
             Notice,
             None,
             format!("writes resumed after {} ms", after.as_millis()),
@@ -63,7 +65,7 @@ fn describe(
                 "the replica on {} is out of sync; continuing without it",
                 name(peer)
             );
-            (message_id::REPLICA_DROPPED, Warning, Some(peer), text)
+            (REPLICA_DROPPED, Warning, Some(peer), text)
         }
         Event::ResyncBegins {
             peer,
@@ -74,10 +76,10 @@ fn describe(
                 "resyncing {blocks} blocks (up to {bytes} bytes) to {}",
                 name(peer)
             );
-            (message_id::REPLICA_RESYNC, Info, Some(peer), text)
+            (REPLICA_RESYNC, Info, Some(peer), text)
         }
         Event::Joined { peer } => (
-            message_id::REPLICA_JOINED,
+            REPLICA_JOINED,
             Notice,
             Some(peer),
             format!("the replica on {} is up to date", name(peer)),
@@ -88,14 +90,14 @@ fn describe(
                 name(peer),
                 describe_refusal(volume, why)
             );
-            (message_id::REPLICA_REFUSED, Error, Some(peer), text)
+            (REPLICA_REFUSED, Error, Some(peer), text)
         }
         Event::TooSlow { peer } => {
             let text = format!(
                 "the replica on {} is not responding; disconnected",
                 name(peer)
             );
-            (message_id::REPLICA_SLOW, Warning, Some(peer), text)
+            (REPLICA_SLOW, Warning, Some(peer), text)
         }
         Event::LagExceeded { peer, lag } => {
             let text = format!(
@@ -104,10 +106,10 @@ fn describe(
                 lag.bytes,
                 lag.span.as_millis()
             );
-            (message_id::REPLICA_SLOW, Warning, Some(peer), text)
+            (REPLICA_SLOW, Warning, Some(peer), text)
         }
         Event::Deposed { by } => (
-            message_id::VOLUME_ENDED,
+            VOLUME_ENDED,
             Warning,
             None,
             format!("superseded by epoch {by}"),
@@ -116,16 +118,16 @@ fn describe(
             let text = format!(
                 "stopped serving I/O: failing {requests} pending requests and all further ones"
             );
-            (message_id::VOLUME_ENDED, Info, None, text)
+            (VOLUME_ENDED, Info, None, text)
         }
         Event::Demoted { epoch } => (
-            message_id::VOLUME_ENDED,
+            VOLUME_ENDED,
             Info,
             None,
             format!("demoted to standby after epoch {epoch}"),
         ),
         Event::DiskFailed => (
-            message_id::VOLUME_DISK,
+            VOLUME_DISK,
             Error,
             None,
             "I/O error on the backing disk".into(),
@@ -140,10 +142,10 @@ fn describe(
                 "the backing disk has not responded for {} ms: {then}",
                 after.as_millis()
             );
-            (message_id::VOLUME_DISK, Error, None, text)
+            (VOLUME_DISK, Error, None, text)
         }
         Event::MetaFailed => (
-            message_id::VOLUME_DISK,
+            VOLUME_DISK,
             Error,
             None,
             "cannot write the metadata; retrying".into(),
@@ -151,29 +153,29 @@ fn describe(
         Event::GrowthBegins { from, to } => {
             let text =
                 format!("growing from {from} to {to} bytes: zeroing the new space on all replicas");
-            (message_id::VOLUME_GROWN, Info, None, text)
+            (VOLUME_GROWN, Info, None, text)
         }
         Event::Grown { size } => (
-            message_id::VOLUME_GROWN,
+            VOLUME_GROWN,
             Notice,
             None,
             format!("resized to {size} bytes on all replicas"),
         ),
         Event::NotGrown { why } => (
-            message_id::VOLUME_GROWN,
+            VOLUME_GROWN,
             Warning,
             None,
             format!("cannot resize: {}", describe_resize_error(config, why)),
         ),
         Event::VerifyBegins => (
-            message_id::REPLICAS_VERIFIED,
+            REPLICAS_VERIFIED,
             Info,
             None,
             "verifying all up-to-date replicas".into(),
         ),
         Event::Differs { peer, at, len } => {
             let text = format!("{len} bytes at offset {at} differ on {}", name(peer));
-            (message_id::REPLICA_DIFFERS, Error, Some(peer), text)
+            (REPLICA_DIFFERS, Error, Some(peer), text)
         }
         Event::Verified {
             compared,
@@ -187,7 +189,7 @@ fn describe(
                 _ => Error,
             };
             (
-                message_id::REPLICAS_VERIFIED,
+                REPLICAS_VERIFIED,
                 priority,
                 None,
                 describe_verification(compared, differ, &missed),
@@ -199,14 +201,14 @@ fn describe(
                  is not eligible until a full resync has finished",
                 name(by)
             );
-            (message_id::REPLICA_RESYNC, Error, Some(by), text)
+            (REPLICA_RESYNC, Error, Some(by), text)
         }
         Event::Inconsistent { peer } => {
             let text = format!(
                 "inconsistent until the resync from {} has finished",
                 name(peer)
             );
-            (message_id::REPLICA_RESYNC, Notice, Some(peer), text)
+            (REPLICA_RESYNC, Notice, Some(peer), text)
         }
     }
 }
@@ -230,13 +232,17 @@ pub fn describe_verification(compared: u64, differ: u64, missed: &[impl AsRef<st
 fn describe_resize_error(config: &Config, why: ResizeError) -> String {
     let name = |node| config.node_name(node);
     match why {
-        ResizeError::NotPrimary => {
-            "this node is not the primary; run the command on the primary, which `hotspare status` shows".into()
-        }
+        ResizeError::NotPrimary => "this node is not the primary; run the command on the primary, \
+             which `hotspare status` shows"
+            .into(),
         ResizeError::InProgress => "a resize is already in progress".into(),
-        ResizeError::Missing(node) => format!("the replica on {} is disconnected or out of date", name(node)),
+        ResizeError::Missing(node) => format!(
+            "the replica on {} is disconnected or out of date",
+            name(node)
+        ),
         ResizeError::NoCapacity(node) => format!(
-            "the replica on {} has no spare capacity; enlarge its backing and restart its replication daemon",
+            "the replica on {} has no spare capacity; enlarge its backing and \
+             restart its replication daemon",
             name(node)
         ),
         ResizeError::Failed => "I/O error while zeroing the new space".into(),
@@ -277,7 +283,8 @@ fn describe_refusal(volume: &str, why: SessionRefusal) -> String {
         SessionRefusal::OtherVolume => "it belongs to another volume".into(),
         SessionRefusal::NoCapacity(room) => {
             format!(
-                "its capacity is only {room} bytes; enlarge its backing and restart its replication daemon"
+                "its capacity is only {room} bytes; enlarge its backing and \
+             restart its replication daemon"
             )
         }
         SessionRefusal::Inconsistent => {

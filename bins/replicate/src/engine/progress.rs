@@ -14,6 +14,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ResyncRates(BTreeMap<NodeId, Sample>);
 
 /// One measurement of resync progress.
+#[derive(Clone, Copy)]
 struct Sample {
     at: Duration,
     left: u64,
@@ -26,24 +27,20 @@ impl ResyncRates {
         self.0
             .retain(|node, _| left.iter().any(|(other, _)| other == node));
         for (node, left) in left {
-            let seen = self.0.entry(*node).or_insert(Sample {
+            let fresh = Sample {
                 at: now,
                 left: *left,
                 rate: 0,
-            });
+            };
+            let seen = self.0.entry(*node).or_insert(fresh);
             let span = now.saturating_sub(seen.at);
             if *left > seen.left {
-                *seen = Sample {
-                    at: now,
-                    left: *left,
-                    rate: 0,
-                }; // the resync restarted
+                *seen = fresh; // the resync restarted
             } else if span >= SAMPLE_INTERVAL {
                 let rate = u128::from(seen.left - left) * 1000 / span.as_millis();
                 *seen = Sample {
-                    at: now,
-                    left: *left,
                     rate: u64::try_from(rate).unwrap_or(u64::MAX),
+                    ..fresh
                 };
             }
         }

@@ -79,6 +79,7 @@ impl Engine {
         {
             return NodeSet::default();
         }
+
         let Ok(links) = links::query(LINKS_TIMEOUT) else {
             return NodeSet::default();
         };
@@ -126,14 +127,16 @@ impl Engine {
         let Some(serving) = &mut self.serving else {
             return;
         };
+
         let standing = serving.lease.check(ahead(serving, self.time));
         if standing == LeaseState::Expired {
             self.clients.fail_lent(); // before the refusal makes the device server shut the sockets down
-            let _ = serving.answer.try_send(EngineReply::Refused {
-                reason: "the lease expired".into(),
-            });
+            let _ = serving
+                .answer
+                .try_send(EngineReply::refused("the lease expired"));
             return self.demote("the lease expired");
         }
+
         let hold = standing == LeaseState::Expiring;
         if hold != std::mem::replace(&mut serving.suspended, hold) {
             tracing::warn!(

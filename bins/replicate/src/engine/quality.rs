@@ -98,6 +98,7 @@ impl Engine {
                 .or_default()
                 .record(now, latency);
         }
+
         for (_, connection) in self.connections.values_mut() {
             connection.report_traffic();
             if let Some(latency) = sample.filter(|_| self.serving.is_none()) {
@@ -106,10 +107,12 @@ impl Engine {
                 });
             }
         }
+
         self.quality
             .disks
             .retain(|node, _| *node == self.me || self.serving.is_some());
         self.quality.slow_disks = self.find_slow_disks();
+
         let Quality {
             slow_disks,
             link_changes,
@@ -150,6 +153,7 @@ impl Engine {
         let Some(&(fastest, fastest_node)) = disks.iter().min() else {
             return BTreeMap::new();
         };
+
         let describe = |latency: Duration, node| {
             let text = format!(
                 "the disk of volume {} is slow on {}: a write takes {} ms there, and {} ms on {}",
@@ -161,6 +165,7 @@ impl Engine {
             );
             Reason::new(Cause::SlowDisk, text)
         };
+
         let slow = disks.into_iter().filter_map(|(latency, node)| {
             let known = self.quality.slow_disks.get(&node);
             let reason = || known.cloned().unwrap_or_else(|| describe(latency, node));

@@ -73,6 +73,7 @@ impl Engine {
             self.write_latency(node)
                 .map(|latency| latency.as_micros() as u64)
         };
+
         let behind = |node: &NodeId| {
             let (_, lag) = lags.iter().find(|(other, _)| other == node)?;
             let (bytes_most, milliseconds_most) =
@@ -84,6 +85,7 @@ impl Engine {
                 milliseconds_most,
             })
         };
+
         let chosen = self
             .copies
             .as_ref()
@@ -110,6 +112,7 @@ impl Engine {
                     .find(|(other, _)| other == node)
                     .map(|(node, left)| self.progress.estimate(*node, *left)),
             });
+
         Status {
             volume: self.name.clone(),
             group: self.group.clone(),

@@ -13,6 +13,8 @@ impl Engine {
         request: &EngineRequest,
         answer: ReplySender<EngineReply>,
     ) {
+        let refuse = |reason: &str| drop(answer.try_send(EngineReply::refused(reason)));
+
         match request {
             EngineRequest::Status => {
                 drop(answer.try_send(EngineReply::Status(Box::new(self.status()))))
@@ -22,9 +24,7 @@ impl Engine {
                 self.handle(Input::Verify);
             }
             EngineRequest::Resize if !self.resizers.is_empty() => {
-                let _ = answer.try_send(EngineReply::Refused {
-                    reason: "a resize is already in progress".into(),
-                });
+                refuse("a resize is already in progress")
             }
             EngineRequest::Resize => {
                 self.resizers.push(answer);
@@ -35,12 +35,10 @@ impl Engine {
                 self.disk.stall(Duration::from_secs(*seconds));
                 let _ = answer.try_send(EngineReply::Stalled);
             }
-            EngineRequest::Verify => {
-                let reason =
-                    "this node is not the primary\nRun the command on the primary, which `hotspare status` shows."
-                        .into();
-                let _ = answer.try_send(EngineReply::Refused { reason });
-            }
+            EngineRequest::Verify => refuse(
+                "this node is not the primary\n\
+                 Run the command on the primary, which `hotspare status` shows.",
+            ),
             EngineRequest::Serve
                 if self
                     .serving
@@ -51,17 +49,15 @@ impl Engine {
                 self.on_request(caller, request, answer);
             }
             EngineRequest::Serve if self.serving.is_some() => {
-                let reason = "the volume is already served on this node".into();
-                let _ = answer.try_send(EngineReply::Refused { reason });
+                refuse("the volume is already served on this node")
             }
             EngineRequest::Serve => match LeaseWatch::open(&self.group) {
                 Ok(lease) => {
-                    let since = self.now();
                     self.serving = Some(Promotion {
                         caller,
                         answer,
                         lease,
-                        since,
+                        since: self.now(),
                         suspended: false,
                         promoted: false,
                         needs_in_sync_set: false,
@@ -69,9 +65,7 @@ impl Engine {
                     });
                     self.try_promote();
                 }
-                Err(why) => drop(answer.try_send(EngineReply::Refused {
-                    reason: why.to_string(),
-                })),
+                Err(why) => refuse(&why.to_string()),
             },
         }
     }

@@ -109,9 +109,6 @@ impl Clients {
     }
 
     /// Adds a client after its handshake, and returns its poll token.
-    ///
-    /// # Errors
-    /// Fails if the connection limit is reached or the socket cannot be registered.
     pub fn add(&mut self, stream: UnixStream, poll: &Poll) -> io::Result<u64> {
         self.insert(Connection::new(stream)?, false, poll)
     }
@@ -132,6 +129,7 @@ impl Clients {
             connection.close();
             return Err(error);
         }
+
         let client = Client {
             connection: Some(connection),
             lent,
@@ -144,9 +142,6 @@ impl Clients {
     }
 
     /// Accepts the clients that the device server lends on `channel`.
-    ///
-    /// # Errors
-    /// Fails if the channel cannot be registered.
     pub fn add_lender(&mut self, channel: UnixStream, poll: &Poll) -> io::Result<()> {
         self.return_lent();
         let number = self.new_token();
@@ -212,6 +207,7 @@ impl Clients {
         {
             client.disconnect(&error);
         }
+
         while self.zeroing_in_flight < MAX_ZEROING_SEGMENTS
             && let Some(segment) = self.zeroing.pop_front()
         {
@@ -260,10 +256,9 @@ impl Clients {
                 client.stalled = !room;
                 return Ok(());
             };
-            let (ranges, failure) = (
-                header.segments(),
-                header.failure(self.size.load(Ordering::Acquire)),
-            );
+
+            let ranges = header.segments();
+            let failure = header.failure(self.size.load(Ordering::Acquire));
             let Some(op) = header.op.filter(|_| !ranges.is_empty()) else {
                 connection.answer(id, nbd::INVALID, Vec::new()); // unsupported or empty
                 continue;
@@ -276,16 +271,17 @@ impl Clients {
                 connection.answer(id, 0, Vec::new());
                 continue;
             }
-            (client.in_flight, client.memory_cost) = (
-                client.in_flight + 1,
-                client.memory_cost + header.memory_cost(),
-            );
+
+            client.in_flight += 1;
+            client.memory_cost += header.memory_cost();
             self.next += 1;
             self.requests.insert(
                 self.next,
                 PendingRequest::new(number, id, &header, ranges.len()),
             );
-            let (parent, mut rest) = (self.next, payload);
+
+            let parent = self.next;
+            let mut rest = payload;
             let new = ranges.into_iter().enumerate().map(|(place, range)| {
                 let part =
                     rest.split_off(..usize::try_from(range.len).expect("segments are small"));
@@ -313,6 +309,7 @@ impl Clients {
         if matches!(segment.op, Op::Write { what, .. } if what != WriteKind::Data) {
             self.zeroing_in_flight = self.zeroing_in_flight.saturating_sub(1);
         }
+
         let Some(parent) = self.requests.get_mut(&segment.parent) else {
             return;
         };
@@ -324,16 +321,16 @@ impl Clients {
         if parent.left > 0 {
             return;
         }
+
         let Some(parent) = self.requests.remove(&segment.parent) else {
             return;
         };
         let Some(client) = self.open.get_mut(&parent.client) else {
             return;
         };
-        (client.in_flight, client.memory_cost) = (
-            client.in_flight - 1,
-            client.memory_cost - parent.memory_cost,
-        );
+        client.in_flight -= 1;
+        client.memory_cost -= parent.memory_cost;
+
         let Some(connection) = &mut client.connection else {
             return;
         };
@@ -367,7 +364,8 @@ impl Clients {
 
 impl PendingRequest {
     fn new(client: u64, id: u64, header: &RequestHeader, count: usize) -> PendingRequest {
-        let (reads, memory_cost) = (header.op == Some(Op::Read), header.memory_cost());
+        let reads = header.op == Some(Op::Read);
+        let memory_cost = header.memory_cost();
         let segments = if reads { vec![None; count] } else { Vec::new() };
         PendingRequest {
             client,

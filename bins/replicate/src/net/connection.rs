@@ -76,9 +76,6 @@ fn is_transient(error: &io::Error) -> bool {
 
 impl Connection {
     /// Starts a connection that ends with this process.
-    ///
-    /// # Errors
-    /// Fails if its memory cannot be mapped.
     pub fn new(stream: UnixStream) -> io::Result<Connection> {
         let mut connection = Connection::resume(stream, &request_log::create()?)?;
         connection.resumable = false;
@@ -87,9 +84,6 @@ impl Connection {
     }
 
     /// Continues a connection where the previous owner of `log`, if any, left it.
-    ///
-    /// # Errors
-    /// Fails if the log cannot be mapped.
     pub fn resume(stream: UnixStream, log: &File) -> io::Result<Connection> {
         let mut connection = Connection {
             stream,
@@ -114,9 +108,6 @@ impl Connection {
     }
 
     /// Registers the socket with `poll` under the token `number`.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
         self.registration = Some(poll.register(&self.stream, number, Interest::READ)?);
         Ok(())
@@ -125,7 +116,6 @@ impl Connection {
     /// Returns the next request, or `None` if there is none yet. Without `room`, returns only requests that the previous
     /// owner may have started.
     ///
-    /// # Errors
     /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     pub fn next(&mut self, room: bool) -> io::Result<Option<Incoming<'_>>> {
         loop {
@@ -135,11 +125,13 @@ impl Connection {
                 received,
                 ..
             } = self.log.positions();
-            let (at, started) = (self.parsed, self.parsed < admitted);
+            let at = self.parsed;
+            let started = self.parsed < admitted;
             if !room && !started {
                 self.more = true;
                 return Ok(None);
             }
+
             let mut end = at + HEADER_LEN;
             if let Some(mut head) = self.log.input(area)[at..received]
                 .first_chunk::<HEADER_LEN>()
@@ -159,6 +151,7 @@ impl Connection {
                     return Ok(Some(self.admit(header, at..end)));
                 }
             }
+
             if !self.receive(end - received)? {
                 return Ok(None);
             }
@@ -172,8 +165,9 @@ impl Connection {
             ..positions
         });
         let kept = if self.resumable { span.clone() } else { 0..0 };
-        (self.parsed, self.retained, self.next_id) =
-            (span.end, self.retained + kept.len(), self.next_id + 1);
+        self.parsed = span.end;
+        self.retained += kept.len();
+        self.next_id += 1;
         self.unanswered.insert(
             self.next_id,
             Unanswered {
@@ -231,6 +225,7 @@ impl Connection {
         if received - needed < (3 * needed).clamp(GARBAGE.start, GARBAGE.end) {
             return;
         }
+
         let mut to = 0;
         for Unanswered { span, .. } in self.unanswered.values_mut() {
             self.log.copy_input(area, span.clone(), to);
@@ -307,9 +302,6 @@ impl Connection {
     }
 
     /// Sends as many replies as the socket accepts.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
     pub fn flush(&mut self) -> io::Result<()> {
         while self.waiting() > 0 {
             let positions = self.log.positions();
@@ -336,9 +328,6 @@ impl Connection {
     }
 
     /// Polls for writability while replies wait, and for requests if `reads` is set.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn update_interest(&mut self, reads: bool) -> io::Result<()> {
         let interest = Interest {
             reads,

@@ -4,6 +4,7 @@ use crate::net::events::EngineEvent;
 use crate::net::origins::PeerOrigins;
 use crate::net::peer::{PeerConnection, SessionEvent};
 use crate::net::sockets::{EventSender, accepted};
+use crate::threads;
 use hotspare_config::Node;
 use hotspare_core::NodeId;
 use hotspare_wire::stream::{self, Decryptor, Encryptor, HEADER_BYTES, Initiator, PeerFeatures};
@@ -14,7 +15,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Timeout for connecting and for the handshake.
@@ -42,7 +43,7 @@ struct PendingHandshakes(Arc<Mutex<VecDeque<(u64, TcpStream)>>>);
 impl PendingHandshakes {
     fn insert(&self, number: u64, socket: &TcpStream) -> io::Result<()> {
         let socket = socket.try_clone()?;
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = threads::lock(&self.0);
         if all.len() >= MAX_PENDING_HANDSHAKES
             && let Some((_, oldest)) = all.pop_front()
         {
@@ -54,7 +55,7 @@ impl PendingHandshakes {
 
     /// Removes a connection. Returns false if it was evicted.
     fn remove(&self, number: u64) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = threads::lock(&self.0);
         let before = all.len();
         all.retain(|(known, _)| *known != number);
         all.len() < before
@@ -63,44 +64,43 @@ impl PendingHandshakes {
 
 pub(super) fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
     let origins = PeerOrigins::default();
-    let (pending, last) = (
-        PendingHandshakes::default(),
-        Arc::new(Mutex::new(String::new())),
-    );
+    let pending = PendingHandshakes::default();
+    let last = Arc::new(Mutex::new(String::new()));
     for (number, socket) in (0..).zip(accepted(listener.incoming())) {
         if pending.insert(number, &socket).is_err() {
             continue;
         }
+
         let origins = origins.clone();
-        let (network, last, all) = (network.clone(), last.clone(), pending.clone());
-        let spawned = std::thread::Builder::new()
-            .name("peer".into())
-            .spawn(move || {
-                let handshake = accept(&network, &origins, &socket);
-                let stayed = all.remove(number);
-                match handshake {
-                    Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
-                    Ok(_) => {}
-                    // The port test of `hotspare push` only connects. A peer that gives up logs its own reason.
-                    Err(error)
-                        if matches!(
-                            error.kind(),
-                            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
-                        ) => {}
-                    Err(error) => {
-                        let from = socket
-                            .peer_addr()
-                            .map_or("an unknown address".into(), |address| {
-                                address.ip().to_string()
-                            });
-                        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-                        warn_once(
-                            &mut last,
-                            format!("rejected a connection from {from}: {error}"),
-                        );
-                    }
+        let network = network.clone();
+        let last = last.clone();
+        let all = pending.clone();
+        let spawned = threads::spawn("peer", move || {
+            let handshake = accept(&network, &origins, &socket);
+            let stayed = all.remove(number);
+            match handshake {
+                Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
+                Ok(_) => {}
+                // The port test of `hotspare push` only connects. A peer that gives up logs its own reason.
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+                    ) => {}
+                Err(error) => {
+                    let from = socket
+                        .peer_addr()
+                        .map_or("an unknown address".into(), |address| {
+                            address.ip().to_string()
+                        });
+                    let mut last = threads::lock(&last);
+                    warn_once(
+                        &mut last,
+                        format!("rejected a connection from {from}: {error}"),
+                    );
                 }
-            });
+            }
+        });
         if spawned.is_err() {
             pending.remove(number);
         }
@@ -137,27 +137,40 @@ pub(super) fn initiate(
 ) -> io::Result<Receiver<SessionEvent>> {
     configure_socket(&socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
+
     let (call, first): (Initiator, _) =
         stream::initiate(&network.key, &network.cluster, &peer.key, network.volume)
             .map_err(io::Error::other)?;
     (&socket).write_all(&first)?;
     let noise = read_frame(&mut &socket)?;
-    let (mut seal, unseal, protocol_features) = call.finish(&noise).map_err(io::Error::other)?;
+    let (mut seal, unseal, features) = call.finish(&noise).map_err(io::Error::other)?;
+
     let mut hello = Vec::new();
     seal.encrypt(&PeerFeatures::local().first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
+
     let (call, events) = channel();
     hand_over(
         network,
         socket,
-        (peer.id, seal, unseal, protocol_features),
+        Handshake {
+            peer: peer.id,
+            seal,
+            unseal,
+            features,
+        },
         Some(call),
     )?;
     Ok(events)
 }
 
 /// The result of a handshake: the peer, the session keys and the peer's features.
-type Handshake = (NodeId, Encryptor, Decryptor, PeerFeatures);
+struct Handshake {
+    peer: NodeId,
+    seal: Encryptor,
+    unseal: Decryptor,
+    features: PeerFeatures,
+}
 
 fn accept(
     network: &PeerNetwork,
@@ -166,6 +179,7 @@ fn accept(
 ) -> io::Result<Handshake> {
     configure_socket(socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
+
     let mut head = [0; HEADER_BYTES];
     (&*socket).read_exact(&mut head)?;
     let (volume, length) =
@@ -173,6 +187,7 @@ fn accept(
     if volume != network.volume || length > 256 {
         return Err(io::Error::other("the handshake is for another volume"));
     }
+
     let mut noise = vec![0; length];
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
@@ -181,24 +196,24 @@ fn accept(
     let peer = network.peers.iter().find(|peer| peer.key == key);
     let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
+
     let first = read_frame(&mut &*socket)?;
     let mut seen = vec![0; first.len()];
     let length = unseal
         .decrypt(&first, &mut seen)
         .map_err(io::Error::other)?;
     origins.admit(peer, socket.peer_addr()?.ip())?;
-    Ok((
-        peer.id,
+    Ok(Handshake {
+        peer: peer.id,
         seal,
         unseal,
-        PeerFeatures::from_record(&seen[..length]),
-    ))
+        features: PeerFeatures::from_record(&seen[..length]),
+    })
 }
 
 /// Reads a frame with a two-byte length prefix.
 fn read_frame(wire: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut length = [0; 2];
-    wire.read_exact(&mut length)?;
+    let length = super::nbd::read_array(wire)?;
     let mut bytes = vec![0; usize::from(u16::from_be_bytes(length))];
     wire.read_exact(&mut bytes)?;
     Ok(bytes)
@@ -211,12 +226,17 @@ fn hand_over(
     handshake: Handshake,
     call: Option<Sender<SessionEvent>>,
 ) -> io::Result<()> {
-    let (peer, mut seal, mut unseal, protocol_features) = handshake;
-    protocol_features.negotiate_cipher(&mut seal, &mut unseal);
+    let Handshake {
+        peer,
+        mut seal,
+        mut unseal,
+        features,
+    } = handshake;
+    features.negotiate_cipher(&mut seal, &mut unseal);
     socket.set_read_timeout(None)?;
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
-    let connection = PeerConnection::new(socket, seal, unseal, protocol_features, call);
-    let counts = protocol_features.has_history();
+    let connection = PeerConnection::new(socket, seal, unseal, features, call);
+    let counts = features.has_history();
     network.sender.send(EngineEvent::Connected {
         peer,
         session,

@@ -51,6 +51,7 @@ impl Dialer {
         let mut failures = Backoff::default();
         let mut fast_until = Instant::now();
         let mut link = 0;
+
         while let Some(addresses) = self.peer.links.get(link).map(resolver::cached) {
             let dialed = link;
             for address in addresses {
@@ -64,12 +65,11 @@ impl Dialer {
                         seen.clear();
                         if synced {
                             fast_until = Instant::now() + FAST_RECONNECT_PERIOD;
-                        }
-                        failures = if synced {
-                            Backoff::default()
+                            failures = Backoff::default();
                         } else {
-                            failures.after(began.elapsed())
-                        };
+                            failures = failures.after(began.elapsed());
+                        }
+
                         let pause = failures.pause(MAX_RECONNECT_DELAY);
                         if !pause.is_zero() {
                             tracing::warn!(
@@ -91,6 +91,7 @@ impl Dialer {
                     break;
                 }
             }
+
             link = (link + 1) % self.peer.links.len();
             if link == 0 {
                 std::thread::sleep(if Instant::now() < fast_until {
@@ -116,6 +117,7 @@ impl Dialer {
                 synced = true;
                 continue;
             };
+
             let now = self.started.elapsed();
             if self.peer.links.len() < 2 || self.chooser.is_busy(now, bytes) {
                 continue;
@@ -127,6 +129,7 @@ impl Dialer {
             let Some(next) = self.chooser.choose(now, *link, &links) else {
                 continue;
             };
+
             let moved = self.connect_link(next).and_then(|socket| {
                 self.announce_move(&links[*link], &links[next])?;
                 let deadline = Instant::now() + DRAIN_TIMEOUT;
@@ -152,6 +155,7 @@ impl Dialer {
                 }
             }
         }
+
         self.chooser
             .record_disconnect(self.started.elapsed(), self.peer.links[*link].to_string());
         Ok(synced)

@@ -1,12 +1,12 @@
 //! Events that other threads send to the engine's loop.
 
-use crate::control::{EngineReply, EngineRequest};
+use crate::control::EngineRequest;
 use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
 use hotspare_backing::buffer::Shared;
-use hotspare_core::NodeId;
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
+use hotspare_local::calls::Call;
 use std::os::unix::net::UnixStream;
-use tokio::sync::mpsc::Sender as ReplySender;
 
 /// An input to the engine's loop.
 pub enum EngineEvent {
@@ -34,21 +34,18 @@ pub enum EngineEvent {
         peer: NodeId,
         reason: Option<String>,
     },
-    InSyncSet {
-        epoch: u64,
-        set_request: u64,
-        generation: u64,
-        acks: Vec<String>,
-        chosen: Vec<String>,
-        noted: Option<u64>,
-    },
-    Call {
-        caller: u64,
-        ask: EngineRequest,
-        answer: ReplySender<EngineReply>,
-    },
-    CallerClosed {
-        caller: u64,
-    },
+    InSyncSet(InSyncSet),
+    Call(Call<EngineRequest>),
     Terminate,
+}
+
+/// The in-sync set that the voters last reported.
+pub struct InSyncSet {
+    pub epoch: Epoch,
+    pub set_request: u64,
+    pub generation: u64,
+    pub acks: NodeSet,
+    pub chosen: NodeSet,
+    /// `None` if the lease client is too old to support checkpoints.
+    pub noted: Option<Checkpoint>,
 }

@@ -31,7 +31,6 @@ impl Inbox {
 
     /// Reads once, passes each complete message to `take` without its length prefix, and returns their total length.
     ///
-    /// # Errors
     /// Fails on a connection or protocol error, or if `take` fails. The inbox must not be used afterwards.
     pub fn read(
         &mut self,

@@ -17,9 +17,6 @@ use std::os::unix::net::UnixStream;
 
 /// Sends sockets and their logs in one message, so that the engine resumes them together. `device` is the index of
 /// the kernel's device among them.
-///
-/// # Errors
-/// Fails if the engine has exited or does not read the channel.
 pub fn lend<'a>(
     channel: &UnixStream,
     clients: impl Iterator<Item = (&'a UnixStream, &'a File)>,
@@ -32,10 +29,8 @@ pub fn lend<'a>(
         .flat_map(|(socket, log)| [socket.as_raw_fd(), log.as_raw_fd()])
         .collect();
     if !descriptors.is_empty() {
-        let (rights, flags) = (
-            [ControlMessage::ScmRights(&descriptors)],
-            MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL,
-        );
+        let rights = [ControlMessage::ScmRights(&descriptors)];
+        let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
         sendmsg::<()>(
             channel.as_raw_fd(),
             &[IoSlice::new(&[position])],
@@ -48,16 +43,12 @@ pub fn lend<'a>(
 }
 
 /// Receives the next message, if there is one, and resumes its connections.
-///
-/// # Errors
-/// Fails if the channel has ended or a log cannot be mapped.
 #[allow(unsafe_code)]
 pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
-    let (mut byte, mut space) = ([0], nix::cmsg_space!([RawFd; 2 * (CONNECTIONS_MAX + 1)]));
-    let (mut data, flags) = (
-        [IoSliceMut::new(&mut byte)],
-        MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC,
-    );
+    let mut byte = [0];
+    let mut space = nix::cmsg_space!([RawFd; 2 * (CONNECTIONS_MAX + 1)]);
+    let mut data = [IoSliceMut::new(&mut byte)];
+    let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC;
     let message = match recvmsg::<()>(channel.as_raw_fd(), &mut data, Some(&mut space), flags) {
         Err(Errno::EAGAIN | Errno::EINTR) => return Ok(Vec::new()),
         Ok(message) if message.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -66,12 +57,14 @@ pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
     let Some(ControlMessageOwned::ScmRights(descriptors)) = message.cmsgs()?.next() else {
         return Err(protocol_error("the device server sent no socket"));
     };
+
     // SAFETY: the kernel has just created these descriptors for this process.
     let descriptors: Vec<OwnedFd> = descriptors
         .into_iter()
         .map(|raw| unsafe { OwnedFd::from_raw_fd(raw) })
         .collect();
-    let (mut descriptors, mut connections) = (descriptors.into_iter(), Vec::new());
+    let mut descriptors = descriptors.into_iter();
+    let mut connections = Vec::new();
     while let (Some(socket), Some(log)) = (descriptors.next(), descriptors.next()) {
         let connection = Connection::resume(socket.into(), &log.into())?;
         if connections.len() + 1 == usize::from(byte[0]) {

@@ -71,9 +71,6 @@ pub enum Mode {
 
 /// Performs the server side of the handshake, and agrees to lending only if that is `offered`. Returns `None` if the
 /// client aborts cleanly.
-///
-/// # Errors
-/// Fails if the peer is not a supported NBD client.
 pub fn server_handshake(
     wire: &mut &UnixStream,
     export: Export,
@@ -94,6 +91,7 @@ pub fn server_handshake(
             "the NBD client does not support fixed newstyle negotiation",
         ));
     }
+
     loop {
         if read_array::<8>(wire)? != *b"IHAVEOPT" {
             return Err(protocol_error("bad magic in an NBD option"));
@@ -107,6 +105,7 @@ pub fn server_handshake(
         }
         let mut data = vec![0; length as usize];
         wire.read_exact(&mut data)?;
+
         match option {
             1 if !serving => return Err(protocol_error("the volume is not served on this node")),
             1 => {
@@ -158,14 +157,12 @@ pub fn server_handshake(
 }
 
 /// Performs the client side of the handshake. Returns the export, and the `wanted` mode if the server supports it.
-///
-/// # Errors
-/// Fails if the peer is not an NBD server or has no export.
 pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Export, Mode)> {
     let greeting: [u8; 18] = read_array(wire)?;
     if greeting[..16] != *b"NBDMAGICIHAVEOPT" {
         return Err(protocol_error("bad magic in the NBD handshake"));
     }
+
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
     let [flags, lend, go, length] = [flags, LEND_OPTION, 7, 6].map(u32::to_be_bytes);
     let lend = if wanted == Mode::Lending {
@@ -174,7 +171,10 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
         Vec::new()
     };
     wire.write_all(&[flags.as_slice(), &lend, b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
-    let (mut export, mut sectors, mut mode) = (None, SectorSizes::default(), Mode::Requests);
+
+    let mut export = None;
+    let mut sectors = SectorSizes::default();
+    let mut mode = Mode::Requests;
     loop {
         let head: [u8; 20] = read_array(wire)?;
         let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
@@ -183,6 +183,7 @@ pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Exp
         }
         let mut data = vec![0; word(16) as usize];
         wire.read_exact(&mut data)?;
+
         match (word(12), export) {
             (1, _) if word(8) == LEND_OPTION => mode = Mode::Lending,
             _ if word(8) == LEND_OPTION => {} // an earlier release
@@ -293,21 +294,19 @@ impl RequestHeader {
 }
 
 /// Parses a request header. Returns `None` for a disconnect request.
-///
-/// # Errors
-/// Fails on bad magic or an oversized request.
 pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader>> {
     let word = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight"));
     if u32::from_be_bytes(head[..4].try_into().expect("four")) != REQUEST_MAGIC {
         return Err(protocol_error("bad magic in an NBD request"));
     }
+
     let [flags, kind] = [4, 6].map(|at| u16::from_be_bytes([head[at], head[at + 1]]));
-    let (handle, at, length) = (
-        word(8),
-        word(16),
-        u32::from_be_bytes(head[24..].try_into().expect("four")),
-    );
-    let (durable, keeps_space) = (flags & 1 != 0, flags & NO_HOLE != 0);
+    let handle = word(8);
+    let at = word(16);
+    let length = u32::from_be_bytes(head[24..].try_into().expect("four"));
+    let durable = flags & 1 != 0;
+    let keeps_space = flags & NO_HOLE != 0;
+
     let write = |what| Some(Op::Write { what, durable });
     let op = match kind {
         0 => Some(Op::Read),
@@ -319,6 +318,7 @@ pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader
         6 => write(WriteKind::Discard), // discarded ranges read as zeros
         _ => None,
     };
+
     let header = RequestHeader {
         handle,
         op,

@@ -1,12 +1,13 @@
 //! Keeps a booted image of a peer's disk from replacing that peer's replica (M3).
 
+use crate::threads;
 use hotspare_config::Node;
 use hotspare_core::NodeId;
 use hotspare_daemon::resolver;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The configured link from which each peer last connected.
 #[derive(Clone, Default)]
@@ -16,7 +17,7 @@ impl PeerOrigins {
     /// Checks the source of an authenticated connection. A peer that has used a configured link must keep doing so.
     pub fn admit(&self, peer: &Node, source: IpAddr) -> io::Result<()> {
         let source = source.to_canonical();
-        let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut origins = threads::lock(&self.0);
         if peer
             .links
             .iter()

@@ -27,7 +27,7 @@ pub struct PeerConnection {
     socket: TcpStream,
     seal: Encryptor,
     /// The protocol features that the peer supports.
-    protocol_features: PeerFeatures,
+    features: PeerFeatures,
     inbox: Inbox,
     out: SendQueue,
     /// Whether `out` holds a message that the peer waits for.
@@ -46,13 +46,13 @@ impl PeerConnection {
         socket: TcpStream,
         seal: Encryptor,
         unseal: Decryptor,
-        protocol_features: PeerFeatures,
+        features: PeerFeatures,
         dialer: Option<Sender<SessionEvent>>,
     ) -> PeerConnection {
         PeerConnection {
             socket,
             seal,
-            protocol_features,
+            features,
             inbox: Inbox::new(unseal),
             out: SendQueue::default(),
             urgent: false,
@@ -63,8 +63,6 @@ impl PeerConnection {
         }
     }
 
-    /// # Errors
-    /// Fails if the socket cannot be registered.
     pub fn watch(&self, poll: &Poll, number: u64) -> io::Result<()> {
         self.socket.set_nonblocking(true)?;
         poll.add(&self.socket, number)
@@ -72,7 +70,7 @@ impl PeerConnection {
 
     pub fn send_to_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
         if let ToReplica::Hello { sectors, .. } = &mut message
-            && !self.protocol_features.has_sector_size()
+            && !self.features.has_sector_size()
             && let Some(unsaid) = sectors.take()
             && unsaid.logical() != SectorSizes::default().logical()
         {
@@ -82,16 +80,18 @@ impl PeerConnection {
                 SectorSizes::default()
             );
         }
+
         // An older release would hash the whole range. One sector is enough for it to report a mismatch.
         if let ToReplica::Check {
             range,
             digest: HOLE,
             ..
         } = &mut message
-            && !self.protocol_features.finds_holes()
+            && !self.features.finds_holes()
         {
             range.len = SECTOR;
         }
+
         // Flush progress only lets the peer clear bits, so it shares a packet with the next message.
         self.urgent |= match &message {
             ToReplica::Durable(progress) => {
@@ -99,9 +99,10 @@ impl PeerConnection {
             }
             _ => true,
         };
+
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         self.traffic += bytes.len() as u64;
-        let encode = if self.protocol_features.needs_checksums() {
+        let encode = if self.features.needs_checksums() {
             encode_to_replica
         } else {
             encode_without_checksums
@@ -112,8 +113,7 @@ impl PeerConnection {
     }
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
-        if matches!(message, ToPrimary::Retained { .. })
-            && !self.protocol_features.accepts_retained_report()
+        if matches!(message, ToPrimary::Retained { .. }) && !self.features.accepts_retained_report()
         {
             return; // an older release would close the connection, and compares all dirty blocks anyway
         }
@@ -128,9 +128,6 @@ impl PeerConnection {
     }
 
     /// Passes received messages to `take`, in order. Reads at most one buffer per call, for fairness.
-    ///
-    /// # Errors
-    /// Fails on a connection or protocol error.
     pub fn read(&mut self, extents: usize, mut take: impl FnMut(Message<'_>)) -> io::Result<()> {
         self.traffic += self.inbox.read(&mut self.socket, |message| {
             take(decode(message, extents).map_err(io::Error::other)?);
@@ -168,9 +165,6 @@ impl PeerConnection {
     }
 
     /// Sends as much as the socket accepts.
-    ///
-    /// # Errors
-    /// Fails if the connection is closed.
     pub fn flush(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
         if !self.urgent {
             return Ok(());

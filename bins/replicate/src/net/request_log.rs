@@ -69,9 +69,6 @@ pub struct RequestLog(*mut u8);
 unsafe impl Send for RequestLog {}
 
 /// Creates the file of an empty log.
-///
-/// # Errors
-/// Fails if no file descriptor is available.
 pub fn create() -> io::Result<File> {
     let file = File::from(memfd_create("hotspare-requests", MemfdFlags::CLOEXEC)?);
     file.set_len(LENGTH as u64)?;
@@ -80,8 +77,6 @@ pub fn create() -> io::Result<File> {
 
 #[allow(unsafe_code)]
 impl RequestLog {
-    /// # Errors
-    /// Fails if `file` is not a log or cannot be mapped.
     pub fn open(file: &File) -> io::Result<RequestLog> {
         if file.metadata()?.len() != LENGTH as u64 {
             return Err(io::Error::other("the request log has the wrong size"));
@@ -94,9 +89,6 @@ impl RequestLog {
     }
 
     /// Allocates the first bytes of each area without changing them, so that requests never wait for memory.
-    ///
-    /// # Errors
-    /// Fails if memory is short.
     pub fn reserve(&self, input: usize, output: usize) -> io::Result<()> {
         for (area, length) in [input, input, output].into_iter().enumerate() {
             // SAFETY: the range is within the mapping, and its content is not accessed.
@@ -145,10 +137,8 @@ impl RequestLog {
             receive,
             send,
         } = &self.header().slots[self.current()];
-        let (received, sent) = (
-            positions.received + receive.msg_len as usize,
-            positions.sent + send.msg_len as usize,
-        );
+        let received = positions.received + receive.msg_len as usize;
+        let sent = positions.sent + send.msg_len as usize;
         Positions {
             received,
             sent,
@@ -191,7 +181,6 @@ impl RequestLog {
 
     /// Appends up to `most` bytes from `socket` to the input, and returns their number.
     ///
-    /// # Errors
     /// Returns socket errors, including [`io::ErrorKind::WouldBlock`].
     pub fn receive(&mut self, socket: &UnixStream, most: usize) -> io::Result<usize> {
         let Positions { area, received, .. } = self.positions();
@@ -200,7 +189,8 @@ impl RequestLog {
                 slot.receive.msg_hdr.msg_iov,
                 slot.receive.msg_hdr.msg_iovlen,
             ) = (place, 1);
-            let (call, flags) = (&raw mut slot.receive, libc::MSG_DONTWAIT as _);
+            let call = &raw mut slot.receive;
+            let flags = libc::MSG_DONTWAIT as _;
             // SAFETY: the message names one buffer within the mapping, and its other fields are zero.
             unsafe { libc::recvmmsg(socket.as_raw_fd(), call, 1, flags, ptr::null_mut()) }
         })?;
@@ -209,7 +199,6 @@ impl RequestLog {
 
     /// Sends as much of the queued output as `socket` accepts.
     ///
-    /// # Errors
     /// Returns socket errors, including [`io::ErrorKind::WouldBlock`].
     pub fn send(&mut self, socket: &UnixStream) -> io::Result<()> {
         let Positions { sent, queued, .. } = self.positions();

@@ -78,7 +78,6 @@ impl RecvBuffer {
 
     /// Reads once. Returns whether more data may be available.
     ///
-    /// # Errors
     /// Returns socket errors, and [`io::ErrorKind::UnexpectedEof`] if the peer has closed the connection.
     pub fn fill(&mut self, from: &mut impl Read) -> io::Result<bool> {
         let Some(length) = read_some(from, self.reserve(RECORD))? else {
@@ -90,9 +89,6 @@ impl RecvBuffer {
 }
 
 /// Reads once into `place`. Returns `None` if the read would block.
-///
-/// # Errors
-/// As [`RecvBuffer::fill`].
 pub fn read_some(from: &mut impl Read, place: &mut [u8]) -> io::Result<Option<usize>> {
     if place.is_empty() {
         return Ok(None);
@@ -163,9 +159,6 @@ impl SendQueue {
     }
 
     /// Sends as much as the socket accepts.
-    ///
-    /// # Errors
-    /// Returns socket errors.
     pub fn flush(&mut self, to: &mut impl Write) -> io::Result<()> {
         self.unflushed = 0;
         while !self.chunks.is_empty() {
@@ -232,8 +225,6 @@ impl<T> Clone for EventSender<T> {
 }
 
 impl<T> EventSender<T> {
-    /// # Errors
-    /// Fails if the loop has exited.
     pub fn send(&self, events: T) -> io::Result<()> {
         self.events
             .send(events)
@@ -260,8 +251,6 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// # Errors
-    /// Returns epoll errors.
     pub fn change(&mut self, interest: Interest) -> io::Result<()> {
         if std::mem::replace(&mut self.interest, interest) != interest {
             self.epoll
@@ -303,9 +292,6 @@ pub const WAKER: u64 = 0;
 
 impl Poll {
     /// Creates a poller and a channel that wakes it.
-    ///
-    /// # Errors
-    /// Fails if no file descriptor is available.
     pub fn new<T>() -> io::Result<(Poll, EventSender<T>, Receiver<T>)> {
         let waker = Arc::new(EventFd::from_value_and_flags(
             0,
@@ -331,9 +317,6 @@ impl Poll {
     }
 
     /// Registers `what` for readability under the token `number`.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn add(&self, what: impl AsFd, number: u64) -> io::Result<()> {
         Ok(self
             .epoll
@@ -341,17 +324,11 @@ impl Poll {
     }
 
     /// Changes the events that `what` is polled for.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn change(&self, what: impl AsFd, number: u64, interest: Interest) -> io::Result<()> {
         Ok(self.epoll.modify(what, &mut interest.event(number))?)
     }
 
     /// Polls `socket` under the token `number`, for as long as the result lives.
-    ///
-    /// # Errors
-    /// Returns epoll errors.
     pub fn register(
         &self,
         socket: impl AsFd,
@@ -372,18 +349,18 @@ impl Poll {
     pub fn wait(&self, limit: Duration, ready: &mut Vec<u64>) {
         ready.clear();
         let least = Duration::from_millis(u64::from(!limit.is_zero()));
-        let (waits, limit) = (
-            !limit.is_zero(),
-            EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO),
-        );
+        let waits = !limit.is_zero();
+        let limit = EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO);
         let mut events = [EpollEvent::empty(); 32];
         let mut count = 0;
         let mut wait = |limit| {
             count = self.epoll.wait(&mut events, limit).unwrap_or(0); // treat EINTR as no events
             count > 0
         };
+
         if let Some(state) = &self.busy_poll {
-            let (began, mut busy_poll) = (Instant::now(), state.get());
+            let began = Instant::now();
+            let mut busy_poll = state.get();
             if !(waits && busy_poll.spin(Instant::now, || wait(EpollTimeout::ZERO))) {
                 wait(limit);
             }
@@ -392,6 +369,7 @@ impl Poll {
         } else {
             wait(limit);
         }
+
         ready.extend(events[..count].iter().map(EpollEvent::data));
         if ready.contains(&WAKER) {
             let _ = self.waker.read();

@@ -1,18 +1,14 @@
 //! Follows the renaming of a volume. The metadata holds only a hash of the old name, but this node's state files are
 //! named after it, so the replica can be recognised and kept.
 
-use crate::control;
 use hotspare_backing::backing::Backing;
 use hotspare_backing::length;
 use hotspare_config::{Config, Volume};
+use hotspare_host::{files, paths};
 use hotspare_volume::Superblock;
 use std::io;
-use std::path::Path;
 
 /// Reassigns the replica to `volume` if that is its new name. Returns the superblock's sequence number.
-///
-/// # Errors
-/// Returns I/O errors from the disk.
 pub fn follow_rename(
     config: &Config,
     volume: &Volume,
@@ -35,9 +31,10 @@ pub fn follow_rename(
 
 /// Returns the replica's old volume name, if it belonged to this cluster and is no longer configured.
 fn former_name(config: &Config, content: &Superblock) -> Option<String> {
-    let names = [length::directory(), control::RUNTIME_DIR.into()]
+    let names = [length::directory(), paths::REPLICAS_DIR.into()]
         .into_iter()
-        .flat_map(|dir| file_stems(&dir));
+        .flat_map(files::list)
+        .filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
     find_old_name(config, content.volume, names)
 }
 
@@ -49,26 +46,8 @@ fn find_old_name(
     names.find(|name| Volume::id_of(&config.cluster, name) == id && config.volume(name).is_none())
 }
 
-/// Lists the file stems in a directory.
-fn file_stems(dir: &Path) -> Vec<String> {
-    let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    files
-        .filter_map(|file| {
-            Some(
-                Path::new(&file.file_name())
-                    .file_stem()?
-                    .to_str()?
-                    .to_owned(),
-            )
-        })
-        .collect()
-}
-
 /// Reassigns the replica to the volume `id` and returns the new sequence number. After a power loss in between, it
 /// still belongs to the old volume and needs a full resync.
-///
-/// # Errors
-/// Returns I/O errors from the disk.
 fn rename(backing: &Backing, sequence: u64, content: &mut Superblock, id: u64) -> io::Result<u64> {
     let bits = backing.bits(content);
     content.volume = id;

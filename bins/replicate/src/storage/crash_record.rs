@@ -42,9 +42,6 @@ fn identity(backing: &Backing) -> Option<[u8; IDENTITY_BYTES]> {
 impl CrashRecord {
     /// Replaces the record at `path` with an empty one. Also returns the previous words if they apply to `backing`. The
     /// backing is open, so the previous engine has exited and its I/O has completed.
-    ///
-    /// # Errors
-    /// Returns I/O errors from the runtime directory.
     #[allow(unsafe_code)]
     pub fn replace(path: &Path, backing: &Backing) -> io::Result<(CrashRecord, Vec<u64>)> {
         let former = match fs::read(path) {
@@ -62,6 +59,7 @@ impl CrashRecord {
         let words = words
             .map(|word| u64::from_ne_bytes(word.try_into().expect("a chunk has eight bytes")))
             .collect();
+
         let mut file = File::options()
             .read(true)
             .write(true)
@@ -70,6 +68,7 @@ impl CrashRecord {
         let mut content = identity.to_vec();
         content.resize(LENGTH, 0);
         file.write_all(&content)?; // this allocates the pages, so a full file system cannot cause SIGBUS later
+
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: this creates a new mapping, which aliases nothing that is in use.
         let start = unsafe {

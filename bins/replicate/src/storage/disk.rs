@@ -3,6 +3,7 @@
 
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
+use crate::threads;
 use blake2::{Blake2s256, Digest};
 use hotspare_backing::backing::Backing;
 use hotspare_backing::buffer::Shared;
@@ -12,7 +13,7 @@ use hotspare_volume::geometry::BLOCK;
 use hotspare_volume::{HOLE, WriteKind};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 /// Size of the thread pool without and with io_uring.
@@ -36,23 +37,21 @@ pub struct Disk {
 
 impl Disk {
     /// Creates the ring and starts the threads.
-    ///
-    /// # Errors
-    /// Fails if a thread cannot be spawned.
     pub fn start(
         backing: Backing,
         sender: &EventSender<EngineEvent>,
         poll: &Poll,
     ) -> io::Result<Disk> {
         let backing = Arc::new(backing);
-        let ring = Ring::new(backing.clone());
-        if let Err(error) = &ring {
-            tracing::info!("io_uring is unavailable ({error}); using a thread pool");
-        }
-        let ring = ring.ok();
+        let ring = Ring::new(backing.clone())
+            .inspect_err(|error| {
+                tracing::info!("io_uring is unavailable ({error}); using a thread pool")
+            })
+            .ok();
         if let Some(ring) = &ring {
             poll.add(ring, RING)?;
         }
+
         let (queue, jobs) = channel();
         let jobs = Arc::new(Mutex::new(jobs));
         for n in 0..if ring.is_some() {
@@ -60,11 +59,14 @@ impl Disk {
         } else {
             THREADS
         } {
-            let (jobs, backing, sender) = (jobs.clone(), backing.clone(), sender.clone());
-            std::thread::Builder::new()
-                .name(format!("disk-{n}"))
-                .spawn(move || run_worker(&jobs, &backing, &sender))?;
+            let jobs = jobs.clone();
+            let backing = backing.clone();
+            let sender = sender.clone();
+            threads::spawn(&format!("disk-{n}"), move || {
+                run_worker(&jobs, &backing, &sender)
+            })?;
         }
+
         Ok(Disk {
             backing,
             jobs: queue,
@@ -143,6 +145,7 @@ impl Disk {
                 .for_each(|(id, job)| self.enqueue(id, job));
             self.submit();
         }
+
         let inline = self
             .inline
             .drain(..)
@@ -151,6 +154,7 @@ impl Disk {
         if let Some(ring) = &mut self.ring {
             ring.collect_completions(&mut self.completions);
         }
+
         let mut events = Vec::new();
         for (id, end) in self.completions.drain(..) {
             match end {
@@ -172,7 +176,7 @@ fn run_worker(
     sender: &EventSender<EngineEvent>,
 ) {
     loop {
-        let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        let next = threads::lock(jobs).recv();
         let Ok((id, job)) = next else { return };
         let end = match job {
             Job::FindHole(range) if backing.disk().is_hole(range) => {

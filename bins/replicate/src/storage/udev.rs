@@ -1,15 +1,12 @@
 //! Identifies backing disks for udev (`units/udev/63-zz-hotspare-copies.rules`). A file system, partition table or LVM
 //! label on a backing belongs to the volume and must be hidden, or a mount by UUID would bypass replication.
 
-use hotspare_backing::backing::data_bytes;
-use hotspare_backing::length;
+use hotspare_backing::{length, offline};
 use hotspare_config::{BackingConfig, Config, Node, PATH, Volume};
 use hotspare_core::NodeId;
-use hotspare_daemon::{active_config, identity, say};
-use hotspare_volume::layout::{METADATA_BLOCK, MetadataError, either_superblock, read_superblocks};
-use std::fs::{self, File};
-use std::io::{Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
+use hotspare_daemon::{active_config, identity};
+use hotspare_volume::layout::{MetadataError, either_superblock, read_superblocks};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -108,27 +105,15 @@ fn has_replica(
         // At boot, the file's file system may not be mounted yet. Then even its grandparent directory is missing.
         return metadata.exists() || metadata.ancestors().nth(2).is_some_and(|dir| !dir.exists());
     }
-    let Ok(mut disk) = File::open(device) else {
-        return false;
-    };
-    let Ok(length) = disk.seek(SeekFrom::End(0)) else {
-        return false;
-    };
-    // The disk may have grown since the metadata was written.
-    [Some(length), noted].into_iter().flatten().any(|length| {
-        let mut sheets = vec![0; 2 * METADATA_BLOCK];
-        let read = disk.read_exact_at(&mut sheets, data_bytes(length));
-        read.is_ok()
-            && match either_superblock(&sheets) {
-                // One valid superblock suffices. If the other is damaged, no daemon holds the disk to prevent a mount.
-                Some(content) => {
-                    content.volume == volume.id && owner.is_none_or(|node| content.node == node)
-                }
-                None => matches!(
-                    read_superblocks(&sheets),
-                    Err(MetadataError::OtherVersion(_))
-                ),
+
+    offline::has_superblocks(device, noted, |pages| {
+        match either_superblock(pages) {
+            // One valid superblock suffices. If the other is damaged, no daemon holds the disk to prevent a mount.
+            Some(content) => {
+                content.volume == volume.id && owner.is_none_or(|node| content.node == node)
             }
+            None => matches!(read_superblocks(pages), Err(MetadataError::OtherVersion(_))),
+        }
     })
 }
 
@@ -138,7 +123,9 @@ mod tests {
     use hotspare_backing::backing::{Backing, internal_metadata};
     use hotspare_core::Epoch;
     use hotspare_volume::geometry::BLOCK;
+    use hotspare_volume::layout::METADATA_BLOCK;
     use hotspare_volume::{Superblock, layout};
+    use std::fs::File;
 
     #[test]
     fn backing_is_identified_by_configuration_and_metadata() {

@@ -3,16 +3,13 @@
 use super::existing::query_record;
 use super::{CreateOptions, create};
 use crate::storage::local_backing;
-use hotspare_backing::backing::data_bytes;
-use hotspare_backing::{length, signatures};
+use hotspare_backing::{length, offline, signatures};
 use hotspare_config::{BackingConfig, Group, Node, Volume};
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use hotspare_local::Client;
-use hotspare_volume::layout::{self, METADATA_BLOCK};
-use std::fs::File;
-use std::io::{Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
+use hotspare_volume::layout;
+use std::time::Duration;
 
 /// How long a lease client that has just started may take to learn from the voters that the volume has data.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,22 +19,15 @@ pub fn has_metadata(backing: &BackingConfig, volume: &str) -> bool {
     if let Some(file) = &backing.metadata {
         return file.exists();
     }
-    let Ok(mut disk) = File::open(&backing.path) else {
-        return false;
-    };
-    let sizes = [
-        disk.seek(SeekFrom::End(0)).ok(),
+    offline::has_superblocks(
+        &backing.path,
         length::recorded(&length::directory(), volume),
-    ];
-    sizes.into_iter().flatten().any(|size| {
-        let mut pages = vec![0; 2 * METADATA_BLOCK];
-        disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && layout::has_signature(&pages)
-    })
+        layout::has_signature,
+    )
 }
 
 /// Creates this node's replica unless it exists.
 ///
-/// # Errors
 /// Fails without writing if the backing has a foreign signature.
 pub fn create_if_blank(
     cluster: &str,
@@ -45,22 +35,25 @@ pub fn create_if_blank(
     volume: &Volume,
     me: &Node,
     mut options: CreateOptions<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit> {
     let backing = local_backing(group, volume, me)?;
-    let (path, name) = (backing.path.display(), &volume.name);
+    let path = backing.path.display();
+    let name = &volume.name;
     if has_metadata(backing, name) {
         say!("{path} already contains a replica; nothing to do");
         return Ok(Exit::Done);
     }
+
     let found = signatures::scan(&backing.path)?;
-    if !found.is_empty() {
-        let message = format!(
-            "cannot create a replica on {path}: it is not blank ({})\n\
-             For the ways to keep or discard its data, run: hotspare volume create {name}",
-            signatures::describe(&found)
-        );
-        return Err(Failure::new(Exit::CantCreate, message));
-    }
+    ensure!(
+        found.is_empty(),
+        CantCreate,
+        "cannot create a replica on {path}: it is not blank ({})",
+        signatures::describe(&found),
+        help = "For the ways to keep or discard its data, run: hotspare volume create \
+                {name}"
+    );
+
     if options.first && has_data_elsewhere(cluster, group, volume, me) {
         say!("volume {name} may already have data; ignoring --first");
         options = CreateOptions {
@@ -89,12 +82,14 @@ fn has_data_elsewhere(cluster: &str, group: &Group, volume: &Volume, me: &Node) 
     if group.volumes.iter().any(exists) {
         return false;
     }
-    let deadline = Instant::now() + VOTER_TIMEOUT;
-    while query_record(cluster, group).copies.is_empty() {
-        if Instant::now() >= deadline || Client::leased().is_err() {
-            return false;
+
+    for () in wait::attempts(VOTER_TIMEOUT, 200) {
+        if !query_record(cluster, group).copies.is_empty() {
+            return true;
         }
-        std::thread::sleep(Duration::from_millis(200));
+        if Client::leased().is_err() {
+            break;
+        }
     }
-    true
+    false
 }

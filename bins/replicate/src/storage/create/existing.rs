@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Timeout for querying the in-sync set.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Metadata pages to inspect: the superblocks and one bitmap page per peer.
-const SHEETS: usize = 2 + PEERS_MAX;
+const PAGES: usize = 2 + PEERS_MAX;
 
 /// The replica found on a backing.
 pub enum ExistingReplica {
@@ -27,9 +27,6 @@ pub enum ExistingReplica {
 
 impl ExistingReplica {
     /// Searches the end of `backing`, and its previous end at `noted` bytes.
-    ///
-    /// # Errors
-    /// Fails if the backing cannot be read.
     pub fn find(backing: &mut Backing, noted: Option<u64>) -> io::Result<ExistingReplica> {
         let why = match backing.find(noted)? {
             Ok((_, content)) => return Ok(ExistingReplica::Valid(content)),
@@ -40,13 +37,13 @@ impl ExistingReplica {
             noted.filter(|noted| *noted < backing.total),
         ];
         for total in ends.into_iter().flatten() {
-            let sheets = read_pages(backing, backing.capacity_of(total))?;
+            let pages = read_pages(backing, backing.capacity_of(total))?;
             if backing.external().is_some_and(ExternalMetadata::exists)
-                || layout::has_signature(&sheets)
+                || layout::has_signature(&pages)
             {
                 return Ok(ExistingReplica::Damaged(
                     why,
-                    layout::either_superblock(&sheets),
+                    layout::either_superblock(&pages),
                 ));
             }
         }
@@ -81,7 +78,7 @@ fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
         None => Ok(backing
             .read(Range {
                 at,
-                len: (SHEETS * METADATA_BLOCK) as u64,
+                len: (PAGES * METADATA_BLOCK) as u64,
             })?
             .bytes()
             .to_vec()),
@@ -128,12 +125,14 @@ pub fn unique_data_reason(
     me: &Node,
     record: &VoterRecord,
 ) -> Option<String> {
-    let (content, in_sync) = (existing.content(), &record.copies);
+    let content = existing.content();
+    let in_sync = &record.copies;
     if !existing.was_used()
         || content.is_some_and(|content| !content.consistent && !content.history.restored)
     {
         return None;
     }
+
     let mine = content.is_none_or(|content| (content.volume, content.node) == (volume.id, me.id));
     if mine && in_sync.iter().any(|name| *name != me.name) {
         // The record dates from the last lease term. Only a current primary is known to still have its replica.
@@ -147,6 +146,7 @@ pub fn unique_data_reason(
     if mine && !in_sync.is_empty() {
         return Some("the voters list no other replica as in sync".into());
     }
+
     let equal = content.is_some_and(|content| {
         let bits = backing.bits(content);
         (0..content.peer_count()).any(|peer| bits.count(peer) == 0)
