@@ -9,7 +9,7 @@ components=${COMPONENTS:-core monitor fence volumes databases scripts cockpit}
 lib=$dest$prefix/lib
 for component in $components; do
     case $component in
-    core) programs="hotspare hotspare-arbiter hotspare-gate hotspare-generator hotspare-leased vip-claim" ;;
+    core) programs="hotspare hotspare-arbiter hotspare-footprint hotspare-gate hotspare-generator hotspare-health hotspare-leased vip-claim" ;;
     monitor) programs="hotspare-heartbeat hotspare-probe" ;;
     fence) programs=hotspare-fence ;;
     volumes) programs=hotspare-replicate ;;

@@ -14,7 +14,7 @@ if [ -e "$lib/systemd/system-generators/hotspare-generator" ] && { [ "$lib" -ef 
 fi
 from=$tree/built
 mkdir "$from"
-for program in hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim; do
+for program in hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-footprint hotspare-gate hotspare-generator hotspare-health hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim; do
     : >"$from/$program"
 done
 FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh packaging/install.sh

@@ -70,7 +70,7 @@ rustPlatform.buildRustPackage {
     mv $out/bin built
     FROM=built PREFIX=$out DESTDIR= sh packaging/install.sh
     ${lib.optionalString withLab "for name in blocks client history register volume; do install -m 755 target/*/release/examples/lab-$name $out/bin; done"}
-    install -D -m 755 -t $arbiter/bin built/hotspare built/hotspare-arbiter
+    install -D -m 755 -t $arbiter/bin built/hotspare built/hotspare-arbiter built/hotspare-health
     install -D -m 644 -t $arbiter/lib/systemd/system units/system/hotspare-{arbiter,health,quorum-warning}.service units/system/hotspare.slice
     substituteInPlace $arbiter/lib/systemd/system/hotspare-{arbiter,health,quorum-warning}.service --replace-fail @BINDIR@ $arbiter/bin
   '';

@@ -9,7 +9,7 @@ from lab import ADDR, NODES, VIP, sh
 from stacks.base import Stack
 
 REPO = Path(os.environ.get("HOTSPARE", "."))
-PROGRAMS = "hotspare hotspare-arbiter hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe vip-claim"
+PROGRAMS = "hotspare hotspare-arbiter hotspare-footprint hotspare-gate hotspare-generator hotspare-health hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe vip-claim"
 RESTART = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=on-failure\nRestartSec=10ms\n"
 
 

@@ -41,7 +41,7 @@ UNUSED_LAYER_SECONDS = 2 * 24 * 3600  # longer than any run
 STOCK = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light,curl,jq,apt,nftables,openssh-server,openssh-client"
 NODES = ["alpha", "beta", "witness", "client"]
 VIP4, VIP6 = "192.0.2.100", "2001:db8:1::100"
-PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
+PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-footprint hotspare-gate hotspare-generator hotspare-health hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume", "lab-witness")
 INSTALLED_SOURCES = ("docs", "integrations", "kdl-examples", "packaging", "units")  # the directories that packaging/install.sh reads
 

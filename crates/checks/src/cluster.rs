@@ -1,21 +1,18 @@
 //! Checks the local daemons and their view of the cluster.
 
 use super::Report;
+use hotspare_bus::{Unit, unit};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::JoinStage;
+use hotspare_host::systemctl;
 use hotspare_local::status::voter::{ClusterStatus, VotingState};
-use hotspare_local::{ControlReply, ControlRequest};
-use hotspare_node::active::{drift, running_config};
+use hotspare_local::{ControlReply, ControlRequest, FenceStatus};
+use hotspare_node::active::{self, drift, running_config};
 use hotspare_node::control;
-use hotspare_node::process::output;
 
 pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
-    let loaded = |unit| {
-        output("systemctl", &["show", "-p", "LoadState", "--value", unit])
-            .is_some_and(|state| state.trim() == "loaded")
-    };
     let mut wanted = Vec::new();
-    if loaded("hotspare-heartbeat.service") {
+    if unit::is_loaded("hotspare-heartbeat.service") {
         wanted.push("hotspare-heartbeat.service");
     } else {
         report.passed(
@@ -23,41 +20,32 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
             "hotspare-heartbeat (component monitor) is not installed, so links are not monitored",
         );
     }
-    wanted.extend(
-        config
-            .runs_voter(&me.name)
-            .then_some("hotspare-arbiter.service"),
-    );
-    wanted.extend(
-        config
-            .groups_of(&me.name)
-            .next()
-            .map(|_| "hotspare-leased.service"),
-    );
+    if config.runs_voter(&me.name) {
+        wanted.push("hotspare-arbiter.service");
+    }
+    if config.groups_of(&me.name).next().is_some() {
+        wanted.push("hotspare-leased.service");
+    }
+
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
         report.bad(
             "daemon",
             "the daemons cannot start because the user hotspare does not exist: systemd-sysusers",
         );
     }
-    crate::components::missing(config)
-        .iter()
-        .for_each(|line| report.bad("component", line.as_str()));
-    let pulled = output("systemctl", &["is-enabled", "hotspare.target"]).is_some();
+    for line in crate::components::missing(config) {
+        report.bad("component", line);
+    }
+
+    let is_pulled_in = systemctl::is_enabled("hotspare.target");
     for unit in wanted {
-        let state = output(
-            "systemctl",
-            &["show", "-p", "ActiveState,UnitFileState", "--value", unit],
-        )
-        .unwrap_or_default();
-        let words: Vec<&str> = state.split_whitespace().collect();
-        let enabled = pulled || words.iter().any(|word| word.starts_with("enabled"));
-        if words.first() != Some(&"active") {
+        let properties = Unit::read(unit).unwrap_or_default();
+        if properties.state() != "active" {
             report.bad(
                 "daemon",
                 format!("{unit} is not running: systemctl enable --now hotspare.target"),
             );
-        } else if enabled {
+        } else if is_pulled_in || properties.get("UnitFileState").starts_with("enabled") {
             report.passed("daemon", format!("{unit} is running"));
         } else {
             report.warn(
@@ -81,28 +69,27 @@ pub fn joining(report: &mut Report) {
         if let VotingState::Refused { refused } = &group.state {
             report.bad("voter", format!("{name}: {refused}"));
         }
-        let VotingState::Joining {
-            joining,
-            waits_for: waits,
-        } = &group.state
-        else {
+
+        let VotingState::Joining { joining, waits_for } = &group.state else {
             continue;
         };
-        if waits.is_empty() {
+        if waits_for.is_empty() {
             report.warn(
                 "voter",
-                format!("not voting on {name} yet: recovering state from the other voters, which takes 66 s"),
+                format!(
+                    "not voting on {name} yet: recovering state from the other voters, \
+                     which takes 66 s"
+                ),
             );
         } else {
-            let (waits, why) = (
-                waits.join(", "),
-                match joining {
-                    JoinStage::Returning => {
-                        "the peer may have continued alone while this node was off. If the peer is permanently lost, see `hotspare force --help`"
-                    }
-                    _ => "all voters must be online to form a new cluster",
-                },
-            );
+            let waits = waits_for.join(", ");
+            let why = match joining {
+                JoinStage::Returning => {
+                    "the peer may have continued alone while this node was off. If the \
+                     peer is permanently lost, see `hotspare force --help`"
+                }
+                _ => "all voters must be online to form a new cluster",
+            };
             report.bad(
                 "voter",
                 format!("not voting on {name} yet: waiting for {waits}; {why}"),
@@ -116,9 +103,11 @@ pub fn reachable(report: &mut Report) {
     let Ok(ControlReply::Status(status)) = control::call(&ControlRequest::Status) else {
         return;
     };
-    if hotspare_node::active::has_voter_mismatch(&status) {
+    let has_mismatch = active::has_voter_mismatch(&status);
+    if has_mismatch {
         report.bad("voter", hotspare_local::OTHER_VOTERS);
     }
+
     for group in &status.groups {
         for node in &group.candidates {
             for reason in node
@@ -134,6 +123,7 @@ pub fn reachable(report: &mut Report) {
             }
         }
     }
+
     let mut unreachable: Vec<&str> = Vec::new();
     let voters = status.groups.iter().flat_map(|group| &group.voters);
     for voter in voters.filter(|voter| !voter.answering && !voter.refuses) {
@@ -141,64 +131,68 @@ pub fn reachable(report: &mut Report) {
             unreachable.push(&voter.name);
         }
     }
-    let arbiter = hotspare_node::active::voter_status();
-    let config = hotspare_node::node::config();
-    let disks = config
-        .as_ref()
-        .zip(arbiter.as_ref())
-        .map(|(config, own)| disk_problems(config, own, &unreachable));
-    for text in disks.into_iter().flatten() {
-        report.warn("voter", text);
-    }
-    for name in &unreachable {
-        if config
-            .as_ref()
-            .is_some_and(|config| config.quorum_disk(name).is_some())
-        {
-            let cause = arbiter
-                .as_ref()
-                .and_then(|status| status.quorum_disk_problem(name));
-            let cause = cause.unwrap_or_else(|| "its device does not answer".into());
-            report.warn(
-                "voter",
-                format!("quorum disk {name} is unreachable: {cause}"),
-            );
-            continue;
-        }
-        report.warn(
-            "voter",
-            format!("{name} is unreachable; check that it is up, that its arbiter is running, and that no firewall drops UDP"),
-        );
-    }
-    if unreachable.is_empty() && !hotspare_node::active::has_voter_mismatch(&status) {
+    explain_voters(&unreachable, report);
+    if unreachable.is_empty() && !has_mismatch {
         report.passed("voter", "all voters are reachable");
     }
-    for line in &status.fences {
-        match (line.tried_s, line.wrong.is_empty()) {
-            (None, _) => report.warn(
+
+    for FenceStatus {
+        node,
+        tried_s,
+        wrong,
+        ..
+    } in &status.fences
+    {
+        match tried_s {
+            None => report.warn(
                 "fence",
                 format!(
-                    "the fence devices of {} have not been tested since boot: hotspare-fence test",
-                    line.node
+                    "the fence devices of {node} have not been tested since boot: \
+                     hotspare-fence test"
                 ),
             ),
-            (Some(age), true) => {
+            Some(age) if wrong.is_empty() => {
                 let age = hotspare_ui::format::span(age * 1000);
                 report.passed(
                     "fence",
-                    format!(
-                        "the fence devices of {} passed their last test {age} ago",
-                        line.node
-                    ),
+                    format!("the fence devices of {node} passed their last test {age} ago"),
                 )
             }
-            (Some(_), false) => {
-                report.bad("fence", format!("{}: {}", line.node, line.wrong.join("; ")))
-            }
+            Some(_) => report.bad("fence", format!("{node}: {}", wrong.join("; "))),
         }
     }
+
     for group in status.groups.iter().filter(|group| !group.quorum) {
         report.bad("quorum", format!("group {} has no quorum", group.name));
+    }
+}
+
+/// Warns of each voter that is `unreachable` or cannot vote.
+fn explain_voters(unreachable: &[&str], report: &mut Report) {
+    let arbiter = active::voter_status();
+    let config = hotspare_node::node::config();
+    if let (Some(config), Some(own)) = (&config, &arbiter) {
+        for text in disk_problems(config, own, unreachable) {
+            report.warn("voter", text);
+        }
+    }
+
+    for name in unreachable {
+        let text = if config
+            .as_ref()
+            .is_some_and(|it| it.quorum_disk(name).is_some())
+        {
+            let cause = arbiter.as_ref().and_then(|it| it.quorum_disk_problem(name));
+            format!(
+                "quorum disk {name} is unreachable: {}",
+                cause.as_deref().unwrap_or("its device does not answer")
+            )
+        } else {
+            format!(
+                "{name} is unreachable; check that it is up, that its arbiter is running, and that no firewall drops UDP"
+            )
+        };
+        report.warn("voter", text);
     }
 }
 
@@ -228,6 +222,7 @@ pub fn same_config(config: &Config, report: &mut Report) {
     )) else {
         return;
     };
+
     match (last_seen, other.is_empty()) {
         (0, _) => report.warn(
             "configuration",

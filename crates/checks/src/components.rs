@@ -1,8 +1,11 @@
 //! Finds optional components that the configuration needs but that are not installed.
 
-use hotspare_config::Config;
+use hotspare_config::{Config, Group};
 use hotspare_daemon::identity;
-use std::path::{Path, PathBuf};
+use hotspare_host::{prelude::*, process};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::time::Duration;
 
 /// Where systemd looks for a unit's programs. The last directory is the only one that it searches on NixOS.
 pub const SEARCH_PATH: [&str; 7] = [
@@ -15,33 +18,20 @@ pub const SEARCH_PATH: [&str; 7] = [
     "/run/current-system/systemd/bin",
 ];
 
-/// Searches PATH for a program.
-pub fn find_program(program: &str) -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?)
-        .map(|directory| directory.join(program))
-        .find(|path| path.exists())
-}
-
-/// Also searches the directories that a service has in its PATH, but a cron job does not.
-pub fn find_tool(program: &str) -> Option<PathBuf> {
-    let directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/sbin"];
-    find_program(program).or_else(|| {
-        directories
-            .iter()
-            .map(|it| Path::new(it).join(program))
-            .find(|it| it.exists())
-    })
-}
-
-fn is_installed(program: &str) -> bool {
-    std::env::current_exe().is_ok_and(|exe| exe.with_file_name(program).exists())
-        || find_program(program).is_some()
+/// Replaces this process with one of the monitors. It keeps the name under which it logs.
+pub fn exec_monitor(program: &str, every: Duration) -> Failure {
+    let path = process::find_own(program).unwrap_or(program.into());
+    cmd!(path, format!("--every={}s", every.as_secs_f64()))
+        .arg0("hotspare")
+        .replace_process()
 }
 
 /// Returns a message for each missing component.
 pub fn missing(config: &Config) -> Vec<String> {
     missing_among(config, &|program| {
-        is_installed(program) || Path::new("/usr/bin").join(program).exists()
+        process::current_exe().is_ok_and(|exe| exe.with_file_name(program).exists())
+            || process::find(program).is_some()
+            || Path::new("/usr/bin").join(program).exists()
     })
 }
 
@@ -49,15 +39,15 @@ fn missing_among(config: &Config, is_installed: &dyn Fn(&str) -> bool) -> Vec<St
     let Ok(me) = identity::this_node(config, None) else {
         return Vec::new();
     };
-    let groups: Vec<_> = config.groups_of(&me.name).collect();
-    let any = |has: &dyn Fn(&hotspare_config::Group) -> bool| groups.iter().any(|group| has(group));
+    let any = |has: fn(&Group) -> bool| config.groups_of(&me.name).any(has);
     let fences = config.fenceable().any(|node| node.name != me.name);
+
     let needs = [
         (
             "hotspare-probe",
             "monitor",
             "`probe`, `check` and `uplink`",
-            any(&|group| {
+            any(|group| {
                 !group.probes.is_empty() || !group.uplinks.is_empty() || !group.checks.is_empty()
             }),
         ),
@@ -71,27 +61,30 @@ fn missing_among(config: &Config, is_installed: &dyn Fn(&str) -> bool) -> Vec<St
             "hotspare-fence",
             "fence",
             "`fence` and `shared`",
-            fences || any(&|group| !group.shared.is_empty()),
+            fences || any(|group| !group.shared.is_empty()),
         ),
         (
             "hotspare-replicate",
             "volumes",
             "`volume`",
-            any(&|group| !group.volumes.is_empty()),
+            any(|group| !group.volumes.is_empty()),
         ),
         (
             "hotspare-database",
             "databases",
             "`adapter`",
-            any(&|group| group.promote_unit().is_some()),
+            any(|group| group.promote_unit().is_some()),
         ),
     ];
-    let missing_prerequisite = needs
+
+    needs
         .into_iter()
-        .filter(|(program, .., needed)| *needed && !is_installed(program));
-    missing_prerequisite
+        .filter(|(program, .., needed)| *needed && !is_installed(program))
         .map(|(program, component, lines, _)| {
-            format!("{program} is required for {lines}; install the component {component} (hotspare-{component})")
+            format!(
+                "{program} is required for {lines}; install the component {component} \
+                 (hotspare-{component})"
+            )
         })
         .collect()
 }

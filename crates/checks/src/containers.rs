@@ -1,19 +1,15 @@
 //! Detects containers and virtual machines that would run outside the group's slice, where the gate cannot stop them.
 
 use super::Report;
-use super::properties::Properties;
+use crate::properties::start_commands;
+use crate::start::read_head;
+use hotspare_bus::Unit;
 use hotspare_config::Group;
+use hotspare_host::known_services::LAUNCHERS;
+use hotspare_host::process;
 use serde_json::Value;
-use std::io::Read;
 use std::process::Command;
 
-/// Programs that start their workload in another cgroup, with the option that keeps it in the group's slice.
-const LAUNCHERS: [(&str, &str); 4] = [
-    ("docker", "--cgroup-parent=SLICE"),
-    ("podman", "--cgroups=split"),
-    ("nerdctl", "--cgroup-parent=SLICE"),
-    ("systemd-run", "--slice-inherit"),
-];
 /// How many bytes of a start script or a domain's XML are read.
 const FILE_MAX: u64 = 1 << 16;
 /// How many levels of scripts calling scripts are followed.
@@ -80,10 +76,10 @@ fn split(command: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Reports a workload that escapes the slice as bad, and one whose placement cannot be determined as a warning.
-pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+pub fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
     let slice = format!("cluster-{}.slice", group.name);
-    let commands: Vec<String> = properties
-        .commands()
+    let commands: Vec<String> = start_commands(properties)
+        .iter()
         .flat_map(|command| with_scripts(command, SCRIPT_DEPTH))
         .collect();
     let parsed: Vec<CommandLine> = commands
@@ -93,12 +89,14 @@ pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &m
     let created_in_slice = parsed
         .iter()
         .any(|line| line.has(&["create"]) && line.stays_in(&slice));
+
     for (command, line) in commands.iter().zip(&parsed) {
         let launches = |program| match line.verb(program) {
             Some("run" | "systemd-run") => true,
             Some("start" | "restart") => !created_in_slice,
             _ => false,
         };
+
         if line.has(&["compose", "docker-compose", "podman-compose"])
             && line.has(&["up", "run", "start"])
         {
@@ -117,7 +115,8 @@ pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &m
                 None => report.warn(
                     "unit",
                     format!(
-                        "{unit} starts containers; they stop with the group only if each has {fix}"
+                        "{unit} starts containers; they stop with the group only if each has \
+                         {fix}"
                     ),
                 ),
             }
@@ -129,13 +128,18 @@ pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &m
                 .any(|line| line.has(&["virsh"]) && line.has(&["define"]));
             let file = domain_file(command, properties).filter(|_| !redefined);
             match file.and_then(|file| read_text(&file).map(|xml| (file, xml))) {
-                Some((_, xml)) if domain_partition(&xml).as_deref() == Some(partition.as_str()) => {}
-                Some((file, _)) => {
-                    report.bad("unit", format!("{unit} starts a virtual machine outside the gate: {file} lacks {fix}"))
+                Some((_, xml)) if domain_partition(&xml).as_deref() == Some(partition.as_str()) => {
                 }
+                Some((file, _)) => report.bad(
+                    "unit",
+                    format!("{unit} starts a virtual machine outside the gate: {file} lacks {fix}"),
+                ),
                 None => report.warn(
                     "unit",
-                    format!("{unit} starts a virtual machine; it stops with the group only if its XML has {fix}"),
+                    format!(
+                        "{unit} starts a virtual machine; it stops with the group only if its \
+                         XML has {fix}"
+                    ),
                 ),
             }
         } else if let Some((program, option)) =
@@ -143,24 +147,33 @@ pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &m
             && !line.stays_in(&slice)
         {
             let option = option.replace("SLICE", &slice);
-            let mut definitions = commands
-                .iter()
-                .map(String::as_str)
-                .chain([properties.get("Environment")]);
+            let environment = environment(properties);
+            let mut definitions = commands.iter().chain([&environment]);
             let in_variable = command.contains('$')
                 && definitions.any(|text| text != command && text.contains(&option));
             if in_variable || line.parent().is_some_and(|parent| parent.starts_with('$')) {
-                report.warn("unit", format!("{unit} runs {program}; the workload stops with the group only if the variables expand to {option}"));
+                report.warn(
+                    "unit",
+                    format!(
+                        "{unit} runs {program}; the workload stops with the group only if the \
+                         variables expand to {option}"
+                    ),
+                );
             } else {
                 report.bad(
                     "unit",
                     format!(
-                        "{unit} uses {program} to start a workload outside the gate: add {option}"
+                        "{unit} uses {program} to start a workload outside the gate: add \
+                         {option}"
                     ),
                 );
             }
         }
     }
+}
+
+fn environment(unit: &Unit) -> String {
+    unit.list(&["Environment"]).join(" ")
 }
 
 /// Returns `command` followed by the commands of the shell scripts that it names.
@@ -175,6 +188,7 @@ fn with_scripts(command: &str, depth: usize) -> Vec<String> {
     let paths = split(command)
         .take_while(|word| depth > 0 && !is_launcher(word))
         .filter(|word| word.starts_with('/'));
+
     for script in paths.filter_map(read_shell_script) {
         let script = script.replace("\\\n", " ");
         let lines = script
@@ -202,14 +216,8 @@ fn read_text(path: &str) -> Option<String> {
     // Files in /proc have no length, and reading some of them blocks.
     std::fs::metadata(path)
         .ok()
-        .filter(|metadata| metadata.is_file() && metadata.len() > 0)?;
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .ok()?
-        .take(FILE_MAX)
-        .read_to_end(&mut bytes)
-        .ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+        .filter(|it| it.is_file() && it.len() > 0)?;
+    Some(process::text(&read_head(path, FILE_MAX)?))
 }
 
 fn read_shell_script(path: &str) -> Option<String> {
@@ -220,7 +228,7 @@ fn read_shell_script(path: &str) -> Option<String> {
 }
 
 /// Returns the XML file of the domain that a plain `virsh start` or `virsh create` runs in the system's libvirt.
-fn domain_file(command: &str, properties: &Properties) -> Option<String> {
+fn domain_file(command: &str, properties: &Unit) -> Option<String> {
     let words = split(command)
         .skip_while(|word| word.rsplit('/').next() != Some("virsh"))
         .skip(1);
@@ -229,7 +237,7 @@ fn domain_file(command: &str, properties: &Properties) -> Option<String> {
         .collect();
     let uses_system_libvirt = command.contains("qemu:///system")
         || (matches!(properties.get("User"), "" | "root")
-            && !properties.get("Environment").contains("_URI="));
+            && !environment(properties).contains("_URI="));
     match words[..] {
         ["create", file] if uses_system_libvirt && file.starts_with('/') => Some(file.to_owned()),
         ["start", name] if uses_system_libvirt => Some(format!("/etc/libvirt/qemu/{name}.xml")),
@@ -252,22 +260,25 @@ fn domain_partition(xml: &str) -> Option<String> {
 }
 
 /// Asks Docker Compose for the merged configuration, if it can be run here just as the unit runs it.
-fn compose_config(command: &str, properties: &Properties) -> Option<Value> {
+fn compose_config(command: &str, properties: &Unit) -> Option<Value> {
     let mut words = command
         .split(' ')
         .take_while(|word| !["up", "run", "start"].contains(word));
     let program = words.next()?;
-    let reproducible = properties.commands().any(|direct| direct == command)
+    let reproducible = start_commands(properties)
+        .iter()
+        .any(|direct| direct == command)
         && matches!(
             program.rsplit('/').next(),
             Some("docker" | "docker-compose")
         )
         && matches!(properties.get("User"), "" | "root")
-        && properties.get("EnvironmentFiles").is_empty()
-        && !properties.get("Environment").contains("COMPOSE_");
+        && !properties.0.contains_key("EnvironmentFiles")
+        && !environment(properties).contains("COMPOSE_");
     if !reproducible {
         return None;
     }
+
     let directory = format!(
         "/{}",
         properties
@@ -297,6 +308,7 @@ fn services_outside(config: &Value, slice: &str) -> Option<Vec<String>> {
 mod tests {
     use super::*;
     use crate::Grade;
+    use crate::tests::parse_unit;
 
     #[test]
     fn checks_start_scripts() {
@@ -306,8 +318,7 @@ mod tests {
         )
         .unwrap();
         let script = tempfile::NamedTempFile::new().unwrap();
-        let properties =
-            Properties::parse(&format!("ExecStart=argv[]={}", script.path().display()));
+        let properties = parse_unit(&format!("ExecStart=argv[]={}", script.path().display()));
         for (body, expected) in [
             (
                 "exec podman \\\n  run \\\n  --cgroups=enabled \\\n  web",
@@ -379,7 +390,7 @@ mod tests {
             let mut report = Report::default();
             check_unit(
                 "guest.service",
-                &Properties::parse(&command),
+                &parse_unit(&command),
                 &config.groups[0],
                 &mut report,
             );
@@ -390,11 +401,11 @@ mod tests {
             );
         }
         assert_eq!(
-            domain_file("virsh start db", &Properties::default()).unwrap(),
+            domain_file("virsh start db", &Unit::default()).unwrap(),
             "/etc/libvirt/qemu/db.xml"
         );
         assert_eq!(
-            domain_file("virsh start db", &Properties::parse("User=alice")),
+            domain_file("virsh start db", &parse_unit("User=alice")),
             None
         );
     }

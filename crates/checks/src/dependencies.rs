@@ -22,6 +22,7 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
         .map(|unit| loaded.id(unit))
         .chain(members.keys().cloned())
         .collect();
+
     let mut next = 0;
     while let Some(unit) = own.get(next).cloned() {
         next += 1;
@@ -29,10 +30,11 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
             if own.contains(&other)
                 || group.standby_units.contains(&other)
                 || is_system_target(loaded, &other)
-                || loaded.get(&other).get("LoadState") != "loaded"
+                || !loaded.get(&other).is_loaded()
             {
                 continue;
             }
+
             let mut users = loaded.get(&other).list(&STARTED_BY);
             users.retain(|user| !own.contains(user) && !user.starts_with("cluster-"));
             let fix = format!("add unit {other:?} before it");

@@ -1,6 +1,6 @@
 //! Finds disks and fence devices that are unsafe although the configuration is valid.
 
-use hotspare_config::{Config, Node};
+use hotspare_config::Config;
 use hotspare_daemon::{block, identity};
 
 /// Returns the problems. The disks are checked only if this host is one of the nodes.
@@ -12,20 +12,17 @@ pub fn problems(config: &Config) -> Vec<String> {
 
 /// Reports fence agents that only isolate a node. The daemons accept them but never treat them as proof.
 fn isolating_agents(config: &Config) -> impl Iterator<Item = String> {
-    let describe = |node: &Node| {
-        let only = node
-            .fences
-            .iter()
-            .filter(|fence| fence.is_fabric_fencing())
-            .count();
-        (only > 0).then(|| {
+    config
+        .nodes
+        .iter()
+        .filter(|node| node.fences.iter().any(|fence| fence.is_fabric_fencing()))
+        .map(|node| {
             format!(
-                "the fence agent of {} only blocks a port or a storage path, which does not prove that the node is \
-             off\nUse the agent of its power supply or management controller. To reserve a disk, use `shared` in \
-             the group.",
+                "the fence agent of {} only blocks a port or a storage path, which \
+                 does not prove that the node is off\nUse the agent of its power \
+                 supply or management controller. To reserve a disk, use `shared` in \
+                 the group.",
                 node.name
             )
         })
-    };
-    config.nodes.iter().filter_map(describe)
 }

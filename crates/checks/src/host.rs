@@ -4,8 +4,10 @@ use super::Report;
 use hotspare_config::{Config, Link, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{identity, permissions, resolver};
-use hotspare_node::process::output;
+use hotspare_host::process::{self, output};
+use hotspare_host::{files, paths, systemctl};
 use nix::unistd::{AccessFlags, access};
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -32,17 +34,8 @@ const GOOD_CLOCKS: [&str; 6] = [
     "timebase",
 ];
 
-fn read(path: &str) -> Option<String> {
-    Some(std::fs::read_to_string(path).ok()?.trim().to_owned())
-}
-
 pub fn systemd(config: &Config, report: &mut Report) {
-    let text = output("systemctl", &["--version"]).unwrap_or_default();
-    let version = text
-        .split_whitespace()
-        .nth(1)
-        .and_then(|word| word.parse::<u32>().ok());
-    match version {
+    match systemctl::version() {
         Some(version) if version < SYSTEMD_DISK && config.disk.is_some() => {
             report.bad(
                 "systemd",
@@ -78,23 +71,22 @@ pub fn selinux(enforce: &Path, report: &mut Report) {
 
 /// Reports missing programs, without which some checks are skipped.
 pub fn tools(report: &mut Report) {
-    for program in ["ip", "ss"]
-        .into_iter()
-        .filter(|program| super::components::find_program(program).is_none())
-    {
-        report.warn(
-            "tools",
-            format!(
-                "{program} is not in PATH, so some network checks are skipped: install iproute2"
-            ),
-        );
+    for program in ["ip", "ss"] {
+        if process::find(program).is_none() {
+            report.warn(
+                "tools",
+                format!(
+                    "{program} is not in PATH, so some network checks are skipped: install iproute2"
+                ),
+            );
+        }
     }
 }
 
 pub fn key(config: &Config, me: &Node, report: &mut Report) {
     match identity::load_key(config, me) {
         Ok(_) => report.passed("key", format!("matches node \"{}\"", me.name)),
-        Err(failure) => report.bad("key", failure.message),
+        Err(failure) => report.bad("key", failure),
     }
 }
 
@@ -102,34 +94,28 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
 pub fn files(config: &Config, me: &Node, report: &mut Report) {
     let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
-    let secrets = [
-        Path::new(identity::KEY),
-        Path::new(hotspare_node::key::SPARE),
-        Path::new(identity::SECRET),
-    ];
-    let of_texts = texts
-        .iter()
-        .flat_map(|file| [permissions::unreadable(file), permissions::writable(file)]);
-    let of_secrets = secrets.into_iter().filter(|file| file.exists());
-    let found = of_texts.chain(
-        of_secrets.flat_map(|file| [permissions::writable(file), permissions::disclosed(file)]),
-    );
-    let trusted_files = texts
-        .iter()
-        .flat_map(|file| hotspare_daemon::active_config::last_good_paths(file))
-        .chain([hotspare_node::hook::PROGRAM.into()])
-        .chain(super::programs::run_as_root(config, &me.name));
-    let found = found.chain(
-        trusted_files
-            .filter(|file| file.exists())
-            .map(|file| permissions::writable(&file)),
-    );
-    let mut found: Vec<String> = found.flatten().collect();
-    found.sort();
-    found.dedup(); // one directory can cause the same problem for several files
-    found
-        .iter()
-        .for_each(|why| report.bad("files", why.as_str()));
+    let mut trusted = super::programs::run_as_root(config, &me.name);
+    trusted.push(paths::NOTIFY_HOOK.into());
+
+    let mut found = BTreeSet::new(); // One directory can cause the same problem for several files.
+    for file in &texts {
+        found.extend(permissions::unreadable(file));
+        found.extend(permissions::writable(file));
+        trusted.extend(hotspare_daemon::active_config::last_good_paths(file));
+    }
+    for file in [paths::KEY, paths::SPARE_KEY, paths::SECRET].map(Path::new) {
+        if file.exists() {
+            found.extend(permissions::disclosed(file));
+            trusted.push(file.into());
+        }
+    }
+    for file in trusted.iter().filter(|file| file.exists()) {
+        found.extend(permissions::writable(file));
+    }
+
+    for why in &found {
+        report.bad("files", why);
+    }
     if found.is_empty() {
         report.passed(
             "files",
@@ -170,17 +156,16 @@ pub fn interface_of(link: &Link) -> Option<String> {
 
 pub fn links(config: &Config, me: &Node, report: &mut Report) {
     for node in config.active_nodes().filter(|node| node.id != me.id) {
-        for (link, error) in node
-            .links
-            .iter()
-            .filter_map(|link| Some((link, resolver::lookup(link).err()?)))
-        {
-            report.bad(
-                "link",
-                format!("cannot resolve {link}, a link of {}: {error}", node.name),
-            );
+        for link in &node.links {
+            if let Err(error) = resolver::lookup(link) {
+                report.bad(
+                    "link",
+                    format!("cannot resolve {link}, a link of {}: {error}", node.name),
+                );
+            }
         }
     }
+
     for link in &me.links {
         let Some(interface) = &interface_of(link) else {
             let text = format!("{link} is not assigned to any interface");
@@ -202,6 +187,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             }
             continue;
         };
+
         match mtu(interface) {
             Some(mtu) if mtu < MTU_MIN => {
                 report.bad(
@@ -216,50 +202,52 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             ),
         }
     }
+
     if me.links.len() == 1 && config.nodes.len() > 1 {
         report.warn(
             "link",
-            "only one link is configured, so a single cable fault causes a failover; add a second network",
+            "only one link is configured, so a single cable fault causes a \
+             failover; add a second network",
         );
     }
+
     for address in config
         .groups_of(&me.name)
         .flat_map(|group| &group.addresses)
     {
+        let net = address.net;
         let interface = address.interface_on(&me.name);
         if hotspare_address::interface_index(interface).is_err() {
-            let help = format!(
-                "if it has a different name on this node, set interface=\"...\" node=\"{}\"",
-                me.name
-            );
             report.bad(
                 "address",
                 format!(
-                    "{}: interface {interface} does not exist; {help}",
-                    address.net
+                    "{net}: interface {interface} does not exist; if it has a different \
+                     name on this node, set interface=\"...\" node=\"{}\"",
+                    me.name
                 ),
             );
         }
-        let is_executable = |path: &&String| {
-            Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok()
-        };
-        let program = address
-            .attach
-            .as_ref()
-            .and_then(|attach| attach.command.first());
-        if let Some(program) = program.filter(|program| !is_executable(program)) {
-            let text = format!(
-                "{}: the attach program {program} is missing or not executable",
-                address.net
+
+        if let Some(attach) = &address.attach
+            && let Some(program) = attach.command.first()
+            && !(Path::new(program).is_file()
+                && access(program.as_str(), AccessFlags::X_OK).is_ok())
+        {
+            report.bad(
+                "address",
+                format!(
+                    "{net}: the attach program {program} is missing or not executable; \
+                     install it on every candidate"
+                ),
             );
-            report.bad("address", format!("{text}; install it on every candidate"));
         }
     }
 }
 
 pub fn clocks(report: &mut Report) {
-    let source = read("/sys/devices/system/clocksource/clocksource0/current_clocksource")
-        .unwrap_or_default();
+    let source: String =
+        files::value("/sys/devices/system/clocksource/clocksource0/current_clocksource")
+            .unwrap_or_default();
     if GOOD_CLOCKS.iter().any(|good| source.starts_with(good)) {
         report.passed("clock", format!("source {source}"));
     } else {
@@ -270,10 +258,12 @@ pub fn clocks(report: &mut Report) {
             ),
         );
     }
+
     let before = hotspare_daemon::clock::now();
     std::thread::sleep(Duration::from_millis(200));
     let after = hotspare_daemon::clock::now();
-    let (boot, raw) = (after.boot - before.boot, after.raw - before.raw);
+    let boot = after.boot - before.boot;
+    let raw = after.raw - before.raw;
     let millionths = (i128::from(boot) - i128::from(raw)) * 1_000_000 / i128::from(raw.max(1));
     if millionths.abs() > 5_000 {
         report.warn(
@@ -297,8 +287,10 @@ pub fn pauses(config: &Config, report: &mut Report) {
         std::thread::sleep(Duration::from_millis(1));
         longest = longest.max(before.elapsed().saturating_sub(Duration::from_millis(1)));
     }
+
     let step = config.shortest_step();
-    let (longest_ms, step_ms) = (longest.as_secs_f64() * 1e3, step.as_millis());
+    let longest_ms = longest.as_secs_f64() * 1e3;
+    let step_ms = step.as_millis();
     let text = format!(
         "virtualisation: {}; the longest pause in {} ms was {longest_ms:.1} ms",
         kind.trim(),
@@ -308,7 +300,8 @@ pub fn pauses(config: &Config, report: &mut Report) {
         report.bad(
             "pauses",
             format!(
-                "{text}, more than 1/12 of the shortest lease ({step_ms} ms); raise outage-budget"
+                "{text}, more than 1/12 of the shortest lease ({step_ms} ms); raise \
+                 outage-budget"
             ),
         );
     } else if longest > step / 4 {
@@ -319,8 +312,13 @@ pub fn pauses(config: &Config, report: &mut Report) {
     } else {
         report.passed("pauses", text);
     }
+
     if kind.trim() != "none" {
-        report.warn("pauses", "pausing or migrating a virtual machine for longer than the lease causes a failover; the node stops its services when it resumes");
+        report.warn(
+            "pauses",
+            "pausing or migrating a virtual machine for longer than the lease \
+             causes a failover; the node stops its services when it resumes",
+        );
     }
 }
 
@@ -330,6 +328,7 @@ fn time_synced_writes(path: &Path) -> std::io::Result<Vec<Duration>> {
     let _ = std::fs::remove_file(path);
     let mut file = std::fs::File::create_new(path)?;
     let _ = std::fs::remove_file(path);
+
     let mut times = Vec::new();
     for _ in 0..WRITES {
         let began = Instant::now();
@@ -346,13 +345,14 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
     if !config.voters.contains(&me.name) {
         return;
     }
-    let directory = Path::new("/var/lib/hotspare-arbiter");
-    let times = time_synced_writes(&directory.join(".doctor"));
+
+    let directory = paths::ARBITER_STATE;
     let step = config.shortest_step();
-    match times {
+    match time_synced_writes(&Path::new(directory).join(".doctor")) {
         Ok(times) => {
             let ms = |span: Duration| span.as_secs_f64() * 1e3;
-            let (median, worst) = (times[WRITES / 2], times[WRITES - 1]);
+            let median = times[WRITES / 2];
+            let worst = times[WRITES - 1];
             let text = format!(
                 "a synced write takes {:.1} ms, at worst {:.1} ms, on the disk of the voter",
                 ms(median),
@@ -375,10 +375,7 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
         }
         Err(error) => report.bad(
             "disk",
-            format!(
-                "the arbiter cannot write to {}: {error}",
-                directory.display()
-            ),
+            format!("the arbiter cannot write to {directory}: {error}"),
         ),
     }
 }

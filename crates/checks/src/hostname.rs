@@ -1,7 +1,8 @@
 //! Finds the services that cannot be given their group's host name.
 
 use super::Report;
-use super::properties::{LoadedUnits, Properties};
+use crate::properties::{LoadedUnits, is_chrooted, start_commands};
+use hotspare_bus::Unit;
 use hotspare_config::Group;
 use hotspare_units::membership::Members;
 
@@ -21,35 +22,37 @@ pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, repor
     }
 }
 
-fn obstacle(unit: &Properties) -> Option<&'static str> {
+fn obstacle(unit: &Unit) -> Option<&'static str> {
     let denies = |key, item| {
-        let list = unit.get(key);
-        !list.is_empty()
-            && list.starts_with('~') == list.split(['~', ' ', ':']).any(|it| it == item)
+        let (allows, list): (bool, Vec<String>) = unit.value(key);
+        !list.is_empty() && allows != list.iter().any(|it| it.split(':').next() == Some(item))
     };
-    let hidden = unit.list(&["TemporaryFileSystem", "InaccessiblePaths", "NoExecPaths"]);
-    let mut hidden = hidden
-        .iter()
-        .filter_map(|path| path.trim_start_matches(['-', '+']).split(':').next());
-    let mut programs = unit
-        .commands()
-        .flat_map(|line| line.split([' ', ';']))
-        .filter_map(|word| word.rsplit('/').next());
+    let mut hidden = unit.list(&["InaccessiblePaths", "NoExecPaths"]);
+    for (path, _) in unit.value::<Vec<(_, String)>>("TemporaryFileSystem") {
+        hidden.push(path);
+    }
+    let commands = start_commands(unit).join(" ");
+
     if unit
         .get("FragmentPath")
         .starts_with("/run/systemd/generator")
     {
         Some("another generator writes its unit file")
-    } else if !unit.get("RootImage").is_empty() || !matches!(unit.get("RootDirectory"), "" | "/") {
+    } else if is_chrooted(unit) {
         Some("it has its own root directory")
     } else if denies("RestrictAddressFamilies", "AF_UNIX") || denies("SystemCallFilter", "connect")
     {
         Some("it cannot use Unix sockets")
-    } else if hidden.any(|path| ["/", "/run", "/usr", "/usr/bin"].contains(&path)) {
+    } else if hidden.iter().any(|path| {
+        ["/", "/run", "/usr", "/usr/bin"].contains(&path.trim_start_matches(['-', '+']))
+    }) {
         Some("its sandbox hides /run or hotspare")
-    } else if !unit.get("ExecSearchPath").is_empty() {
+    } else if !unit.list(&["ExecSearchPath"]).is_empty() {
         Some("it has ExecSearchPath=")
-    } else if programs.any(|name| name == "mount") {
+    } else if commands
+        .split([' ', ';'])
+        .any(|word| word.rsplit('/').next() == Some("mount"))
+    {
         Some("other units would not see what it mounts")
     } else {
         None
@@ -59,6 +62,7 @@ fn obstacle(unit: &Properties) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::parse_unit;
 
     #[test]
     fn services_that_cannot_reach_the_helper_are_refused() {
@@ -75,7 +79,7 @@ mod tests {
             ("RestrictAddressFamilies=~", false),
         ] {
             assert_eq!(
-                obstacle(&Properties::parse(shown)).is_some(),
+                obstacle(&parse_unit(shown)).is_some(),
                 is_refused,
                 "{shown}"
             );

@@ -18,11 +18,15 @@ pub mod properties;
 mod registers;
 pub mod start;
 mod strays;
+#[cfg(test)]
+mod tests;
 mod units;
 mod volumes;
 
 use hotspare_config::{Config, Group, Node};
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::known_services::dummy_unit;
+use hotspare_host::prelude::*;
 use hotspare_units::membership::{self, Members, MembersByGroup};
 use hotspare_units::unit_files::UnitFiles;
 use hotspare_units::{former, mounts};
@@ -30,37 +34,13 @@ use properties::LoadedUnits;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Grade {
-    Passed,
-    /// Works, but carries a risk.
-    Warn,
-    /// Does not work, or would not work during a failover.
-    Bad,
-}
+pub use hotspare_local::health::{Finding, Grade};
 
-/// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub grade: Grade,
-    pub what: String,
-    /// The observation, followed by the fix if there is a problem.
-    pub text: String,
-}
-
-/// Collects findings.
+/// Collects the findings of `doctor`, whose text includes the fix.
 #[derive(Default)]
 pub struct Report(pub Vec<Finding>);
 
 impl Report {
-    fn add(&mut self, grade: Grade, what: &str, text: impl Into<String>) {
-        self.0.push(Finding {
-            grade,
-            what: what.into(),
-            text: text.into(),
-        });
-    }
     pub fn texts(&self, grade: Grade) -> Vec<String> {
         self.0
             .iter()
@@ -68,14 +48,17 @@ impl Report {
             .map(|finding| finding.text.clone())
             .collect()
     }
+
     pub fn passed(&mut self, what: &str, text: impl Into<String>) {
-        self.add(Grade::Passed, what, text);
+        self.0.push(Finding::new(Grade::Good, what, text, ""));
     }
+
     pub fn warn(&mut self, what: &str, text: impl Into<String>) {
-        self.add(Grade::Warn, what, text);
+        self.0.push(Finding::new(Grade::Warn, what, text, ""));
     }
+
     pub fn bad(&mut self, what: &str, text: impl Into<String>) {
-        self.add(Grade::Bad, what, text);
+        self.0.push(Finding::new(Grade::Bad, what, text, ""));
     }
 }
 
@@ -92,9 +75,9 @@ pub fn notes(config: &Config) -> Vec<String> {
 /// Returns the problems of this node's links and interfaces.
 pub fn network_errors(config: &Config) -> Vec<String> {
     let mut report = Report::default();
-    identity::this_node(config, None)
-        .iter()
-        .for_each(|me| host::links(config, me, &mut report));
+    if let Ok(me) = identity::this_node(config, None) {
+        host::links(config, me, &mut report);
+    }
     report.texts(Grade::Bad)
 }
 
@@ -104,11 +87,12 @@ fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
     let members = all_members(&loaded, groups);
     for group in groups {
         units::check_listed(&loaded, group, report);
-        members[&group.name]
-            .keys()
-            .for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
-        dependencies::check_group(&loaded, group, &members[&group.name], report);
-        hostname::check_group(&loaded, group, &members[&group.name], report);
+        let members = &members[&group.name];
+        for unit in members.keys() {
+            units::check_placement(unit, &loaded.get(unit), group, report);
+        }
+        dependencies::check_group(&loaded, group, members, report);
+        hostname::check_group(&loaded, group, members, report);
     }
     loaded
 }
@@ -124,67 +108,71 @@ fn all_members(loaded: &LoadedUnits, groups: &[&Group]) -> MembersByGroup {
 
 /// Rejects units whose processes would escape the gate, and warns where that cannot be determined. Groups whose units
 /// and mounts are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
-pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
+pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result {
     let me = identity::this_node(config, None).ok();
+    let old = |group: &Group| before?.group(&group.name);
     let is_new = |group: &&Group| {
-        before
-            .and_then(|before| before.group(&group.name))
+        old(group)
             .is_none_or(|old| old.units != group.units || !mounts::all(old).eq(mounts::all(group)))
     };
-    let groups = || {
-        config
-            .groups
-            .iter()
-            .filter(is_new)
-            .filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)))
-    };
+    let new: Vec<&Group> = config
+        .groups
+        .iter()
+        .filter(is_new)
+        .filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)))
+        .collect();
+
     let mut report = Report::default();
-    // Other distributions run the server in postgresql.service itself.
-    let dummy = Path::new("/etc/debian_version").exists()
-        && !Path::new("/etc/systemd/system/postgresql.service").is_file();
-    if dummy && groups().any(|group| group.units.iter().any(|unit| unit == "postgresql.service")) {
-        report.bad(
-            "unit",
-            "\"postgresql.service\" is a dummy on Debian: list the cluster's unit, e.g. \"postgresql@17-main.service\"",
-        );
+    if let Some(text) = new
+        .iter()
+        .flat_map(|group| &group.units)
+        .find_map(|unit| dummy_unit(unit))
+    {
+        report.bad("unit", text);
     }
-    if let Some(me) = me.filter(|_| groups().next().is_some()) {
+
+    if let Some(me) = me {
         let local: Vec<&Group> = config.groups_of(&me.name).collect();
-        let loaded = LoadedUnits::prefetch(&local);
-        let members = all_members(&loaded, &local);
-        for group in local.into_iter().filter(is_new) {
-            for unit in group.units.iter().chain(members[&group.name].keys()) {
-                units::check_placement(unit, &loaded.get(unit), group, &mut report);
+        if !new.is_empty() {
+            let loaded = LoadedUnits::prefetch(&local);
+            let members = all_members(&loaded, &local);
+            for group in local.iter().copied().filter(is_new) {
+                for unit in group.units.iter().chain(members[&group.name].keys()) {
+                    units::check_placement(unit, &loaded.get(unit), group, &mut report);
+                }
+            }
+        }
+
+        let is_moved = |group: &Group| {
+            is_new(&group) || old(group).is_some_and(|old| old.candidates != group.candidates)
+        };
+        if !former::foreign_groups(config, &me.name).is_empty()
+            && !local.is_empty()
+            && config.groups.iter().any(is_moved)
+        {
+            for (group, members) in membership::resolve(&LoadedUnits::prefetch(&local), &local) {
+                for text in shared_members(config, &me.name, &group, &members) {
+                    report.bad("unit", text);
+                }
             }
         }
     }
-    let is_moved = |group: &&Group| {
-        is_new(group)
-            || before
-                .and_then(|it| it.group(&group.name))
-                .is_some_and(|old| old.candidates != group.candidates)
-    };
-    if let Some(me) = me.filter(|me| !former::foreign_groups(config, &me.name).is_empty())
-        && config.groups_of(&me.name).next().is_some()
-        && config.groups.iter().any(|group| is_moved(&group))
-    {
-        let local: Vec<&Group> = config.groups_of(&me.name).collect();
-        for (group, members) in membership::resolve(&LoadedUnits::prefetch(&local), &local) {
-            shared_members(config, &me.name, &group, &members)
-                .into_iter()
-                .for_each(|text| report.bad("unit", text));
-        }
+
+    for text in report.texts(Grade::Warn) {
+        say!("note: {text}");
     }
-    report
-        .texts(Grade::Warn)
-        .iter()
-        .for_each(|text| say!("note: {text}"));
-    let refused = report.texts(Grade::Bad);
-    if refused.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::new(Exit::Config, refused.join("\nhotspare: ")))
-    }
+    refuse(&report.texts(Grade::Bad))
+}
+
+/// Fails if a configuration has any `problems`.
+fn refuse(problems: &[String]) -> Result {
+    ensure!(
+        problems.is_empty(),
+        Config,
+        "{}",
+        problems.join("\nhotspare: ")
+    );
+    Ok(())
 }
 
 /// Describes the implicit `members` of a local group that a group of other nodes lists. Both groups would run them.
@@ -214,8 +202,8 @@ pub fn preview(config: &Config, me: &Node, group: &Group) -> BTreeSet<String> {
     report
         .0
         .into_iter()
-        .filter(|it| it.grade > Grade::Passed)
-        .map(|it| format!("{}: {}", it.what, it.text))
+        .filter(|it| it.grade > Grade::Good)
+        .map(|it| it.describe())
         .collect()
 }
 
@@ -225,12 +213,14 @@ fn check_host(config: &Config, me: &Node, report: &mut Report) {
     host::selinux(Path::new("/sys/fs/selinux/enforce"), report);
     host::tools(report);
     host::links(config, me, report);
-    locations::problems(config)
-        .iter()
-        .for_each(|text| report.warn("storage", text.replace('\n', ". ")));
-    devices::problems(config)
-        .iter()
-        .for_each(|text| report.warn("configuration", text.replace('\n', ". ")));
+
+    for text in locations::problems(config) {
+        report.warn("storage", text.replace('\n', ". "));
+    }
+    for text in devices::problems(config) {
+        report.warn("configuration", text.replace('\n', ". "));
+    }
+
     host::clocks(report);
     host::pauses(config, report);
     host::run_directory(report);
@@ -243,11 +233,13 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::key(config, me, report);
     host::files(config, me, report);
     host::disk(config, me, report);
+
     cluster::daemons(config, me, report);
     cluster::joining(report);
     registers::check(config, report);
     cluster::reachable(report);
     cluster::same_config(config, report);
+
     let groups: Vec<&Group> = config.groups_of(&me.name).collect();
     let loaded = check_units(&groups, report);
     for group in groups {

@@ -1,7 +1,8 @@
 //! Checks the places of mounts and replicas, following this host's symbolic links.
 
 use hotspare_config::{Config, limits};
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
 use hotspare_node::active;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ pub fn resolve(path: &Path) -> Option<PathBuf> {
 }
 
 /// Rejects unsafe places. Those that the cluster already uses do not block an unrelated change.
-pub fn ensure_safe(config: &Config) -> Result<(), Failure> {
+pub fn ensure_safe(config: &Config) -> Result {
     let existing = active::last_applied()
         .as_ref()
         .map(problems)
@@ -32,11 +33,7 @@ pub fn ensure_safe(config: &Config) -> Result<(), Failure> {
         .take(limits::SHOWN)
         .cloned()
         .collect();
-    if new.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::new(Exit::Config, new.join("\nhotspare: ")))
-    }
+    crate::refuse(&new)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::Report;
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::resolver;
-use hotspare_node::process::output;
+use hotspare_host::process::output;
 use std::net::IpAddr;
 
 /// The size of the IP and ICMP headers, for IPv4 and IPv6.
@@ -19,6 +19,7 @@ pub fn check_paths(config: &Config, me: &Node, group: &Group, report: &mut Repor
             "cannot check the path MTU to the other replicas: install ping (iputils-ping)",
         );
     }
+
     let others = group
         .candidates
         .iter()
@@ -59,28 +60,9 @@ fn interface_mtu(link: IpAddr) -> Option<u32> {
 
 /// Returns whether an unfragmented ping of `size` bytes, including headers, gets a reply.
 fn ping(link: IpAddr, size: u32) -> bool {
-    let data = size
-        .saturating_sub(HEADERS[usize::from(link.is_ipv6())])
-        .to_string();
-    output(
-        "ping",
-        &[
-            "-n",
-            "-q",
-            "-c",
-            "2",
-            "-i",
-            "0.2",
-            "-W",
-            "1",
-            "-M",
-            "do",
-            "-s",
-            &data,
-            &link.to_string(),
-        ],
-    )
-    .is_some()
+    let data = size.saturating_sub(HEADERS[usize::from(link.is_ipv6())]);
+    let arguments = format!("-n -q -c 2 -i 0.2 -W 1 -M do -s {data} {link}");
+    output("ping", &Vec::from_iter(arguments.split(' '))).is_some()
 }
 
 /// Bisects for the largest packet that `arrives`, to within 8 bytes. Returns `None` if even a small one is lost.
@@ -88,7 +70,8 @@ fn find_path_mtu(limit: u32, arrives: impl Fn(u32) -> bool) -> Option<u32> {
     if arrives(limit) {
         return Some(limit);
     }
-    let (mut good, mut bad) = (MTU_MIN.min(limit / 2), limit);
+    let mut good = MTU_MIN.min(limit / 2);
+    let mut bad = limit;
     if !arrives(good) {
         return arrives(100).then_some(100);
     }

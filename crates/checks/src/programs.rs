@@ -1,7 +1,7 @@
 //! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
 
-use super::components::find_program;
 use hotspare_config::{Config, FenceKind, ProbeKind};
+use hotspare_host::{files, paths, process};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -15,6 +15,7 @@ fn root_commands<'a>(config: &'a Config, node: &'a str) -> Vec<&'a [String]> {
             FenceKind::Pill => {}
         }
     }
+
     for group in config.groups_of(node) {
         commands.extend(
             group
@@ -48,16 +49,12 @@ fn is_code(path: &Path) -> bool {
 
 /// Returns the files that `node` executes as root.
 pub fn run_as_root(config: &Config, node: &str) -> Vec<PathBuf> {
-    let plugins = std::fs::read_dir(super::health::PLUGIN_DIRECTORY)
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut files: Vec<PathBuf> = plugins.map(|entry| entry.path()).collect();
+    let mut files = Vec::from_iter(files::list(paths::HEALTH_PLUGINS));
     for (program, arguments) in root_commands(config, node)
         .into_iter()
         .filter_map(<[String]>::split_first)
     {
-        files.extend(find_program(program));
+        files.extend(process::find(program));
         if !Path::new(program).ends_with("runuser") {
             files.extend(
                 arguments

@@ -1,97 +1,99 @@
-//! Unit properties from `systemctl show`. Each query costs systemd milliseconds, so they are batched and cached.
+//! The properties of loaded units. Each query costs systemd milliseconds, so they are batched and cached.
 
+use hotspare_bus::Unit;
+use hotspare_bus::unit::ExecCommand;
 use hotspare_config::Group;
-use hotspare_node::process::output;
-use hotspare_units::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
+use hotspare_host::process::{self};
 use hotspare_host::systemctl::split_list;
+use hotspare_units::hostname::original_command;
+use hotspare_units::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
 use hotspare_units::unit_files::UnitFiles;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,TimeoutStopUSec,ExecStartPre,ExecStart,\
-    ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,PartOf,Triggers,RequiredBy,RequisiteOf,WantedBy,\
-    BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
-    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths,\
-    RootDirectory,RootImage,RestrictAddressFamilies,SystemCallFilter,TemporaryFileSystem,InaccessiblePaths,NoExecPaths,\
-    ExecSearchPath,After,RuntimeDirectory,Where,BindPaths,BindReadOnlyPaths,LoadError,ExecCondition,Group,\
-    SupplementaryGroups,ConfigurationDirectory,ProtectHome,ReadWritePaths,ReadOnlyPaths,ExecPaths,SocketUser,SocketGroup,\
-    Listen,FreeBind,RequiresMountsFor";
-/// Units per query, which keeps the command line within its limit.
-const BATCH: usize = 256;
+/// The settings whose commands a start runs.
+pub const START: [&str; 3] = ["ExecStartPre", "ExecStart", "ExecStartPost"];
+/// The directories that systemd creates when it starts a unit, with their base paths.
+pub const MANAGED: [(&str, &str); 4] = [
+    ("RuntimeDirectory", "/run"),
+    ("StateDirectory", "/var/lib"),
+    ("CacheDirectory", "/var/cache"),
+    ("LogsDirectory", "/var/log"),
+];
 
-/// The properties of one unit.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Properties {
-    values: BTreeMap<String, String>,
-    /// The unparsed output, in which a key can have several lines.
-    pub shown: String,
+/// A path of the host that a unit sees at `destination`.
+pub struct Bind {
+    pub source: String,
+    pub destination: String,
+    pub is_optional: bool,
+    pub is_writable: bool,
 }
 
-impl Properties {
-    /// Parses `systemctl show` output. Repeated commands and environment files are joined with newlines.
-    pub fn parse(text: &str) -> Properties {
-        let mut all: BTreeMap<String, String> = BTreeMap::new();
-        for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
-            let before = all
-                .remove(key)
-                .filter(|_| key.starts_with("Exec") || key == "EnvironmentFiles");
-            all.insert(
-                key.to_owned(),
-                before.map_or_else(|| value.to_owned(), |before| format!("{before}\n{value}")),
-            );
-        }
-        Properties {
-            values: all,
-            shown: text.to_owned(),
+pub fn binds(unit: &Unit) -> Vec<Bind> {
+    let mut binds = Vec::new();
+    for (key, is_writable) in [("BindPaths", true), ("BindReadOnlyPaths", false)] {
+        for (source, destination, is_optional, _) in unit.value::<Vec<(_, _, _, u64)>>(key) {
+            binds.push(Bind {
+                source,
+                destination,
+                is_optional,
+                is_writable,
+            });
         }
     }
+    binds
+}
 
-    pub fn get(&self, key: &str) -> &str {
-        self.values.get(key).map_or("", String::as_str)
-    }
+/// Returns the paths of the directories that the setting `key` names below `base`.
+pub fn directories(unit: &Unit, key: &str, base: &str) -> Vec<String> {
+    unit.list(&[key])
+        .iter()
+        .map(|name| format!("{base}/{name}"))
+        .collect()
+}
 
-    /// Returns the items of several list properties.
-    pub fn list(&self, keys: &[&str]) -> Vec<String> {
-        keys.iter()
-            .flat_map(|key| split_list(self.get(key)))
-            .collect()
-    }
+/// Returns the command lines that a start runs.
+pub fn start_commands(unit: &Unit) -> Vec<String> {
+    unit.commands(&START).iter().map(command_line).collect()
+}
 
-    /// Returns the unit's file and its drop-ins, or `None` if it has none or one cannot be read. `systemctl cat` would
-    /// scan all unit directories for this.
-    fn file_text(&self) -> Option<String> {
-        let fragment = Some(self.get("FragmentPath").to_owned()).filter(|path| !path.is_empty());
-        let read = |path: String| {
-            Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned() + "\n\n")
-        };
-        let text: Option<String> = fragment
-            .into_iter()
-            .chain(self.list(&["DropInPaths"]))
-            .map(read)
-            .collect();
-        text.filter(|text| !text.is_empty())
-    }
+/// Joins the words of a command, without the wrapper that sets the host name.
+pub fn command_line(command: &ExecCommand) -> String {
+    let line = command.argv.join(" ");
+    original_command(&line).unwrap_or(&line).into()
+}
 
-    /// Returns the command lines that a start runs.
-    pub fn commands(&self) -> impl Iterator<Item = &str> {
-        let lines = ["ExecStartPre", "ExecStart", "ExecStartPost"]
-            .into_iter()
-            .flat_map(|key| self.get(key).lines());
-        let lines = lines.filter_map(|line| {
-            line.split_once("argv[]=")?
-                .1
-                .split(" ; ignore_errors=")
-                .next()
-        });
-        lines.map(|line| hotspare_units::hostname::original_command(line).unwrap_or(line))
+/// Returns the program and all words of each command in the settings `keys`, to be searched for paths.
+pub fn command_texts(unit: &Unit, keys: &[&str]) -> Vec<String> {
+    unit.commands(keys)
+        .iter()
+        .map(|it| format!("{} {}", it.path, it.argv.join(" ")))
+        .collect()
+}
+
+/// Returns whether the unit has `RootDirectory=` or `RootImage=`.
+pub fn is_chrooted(unit: &Unit) -> bool {
+    !unit.get("RootImage").is_empty() || !matches!(unit.get("RootDirectory"), "" | "/")
+}
+
+/// Returns the unit's file and its drop-ins, or `None` if it has none or one cannot be read. `systemctl cat` would
+/// scan all unit directories for this.
+fn file_text(unit: &Unit) -> Option<String> {
+    let mut paths = unit.list(&["DropInPaths"]);
+    paths.insert(0, unit.value("FragmentPath"));
+
+    let mut text = String::new();
+    for path in paths.iter().filter(|path| !path.is_empty()) {
+        text += &(process::text(&std::fs::read(path).ok()?) + "\n\n");
     }
+    (!text.is_empty()).then_some(text)
 }
 
 /// A cache of the units that systemd has loaded.
 #[derive(Default)]
 pub struct LoadedUnits {
-    cache: RefCell<BTreeMap<String, Rc<Properties>>>,
+    cache: RefCell<BTreeMap<String, Rc<Unit>>>,
     files: OnceCell<UnitFiles>,
 }
 
@@ -112,25 +114,20 @@ impl LoadedUnits {
     /// Queries `units` in advance.
     pub fn query(units: &[String]) -> LoadedUnits {
         let loaded = LoadedUnits::default();
-        for batch in units.chunks(BATCH) {
-            let text = show(batch.iter().map(String::as_str));
-            let sections: Vec<&str> = text.split("\n\n").collect();
-            // systemctl stops at a unit that it cannot show. The units are then queried one by one.
-            if sections.len() == batch.len() {
-                let properties = sections
-                    .into_iter()
-                    .map(|text| Rc::new(Properties::parse(text)));
-                loaded
-                    .cache
-                    .borrow_mut()
-                    .extend(batch.iter().cloned().zip(properties));
-            }
+        if !units.is_empty()
+            && let Ok(all) = Unit::read_all(units)
+        {
+            loaded
+                .cache
+                .borrow_mut()
+                .extend(units.iter().cloned().zip(all.into_iter().map(Rc::new)));
         }
         loaded
     }
 
-    pub fn get(&self, unit: &str) -> Rc<Properties> {
-        let query = || Rc::new(Properties::parse(&show([unit])));
+    /// Returns a unit, which has no properties if the query fails.
+    pub fn get(&self, unit: &str) -> Rc<Unit> {
+        let query = || Rc::new(Unit::read(unit).unwrap_or_default());
         self.cache
             .borrow_mut()
             .entry(unit.to_owned())
@@ -139,11 +136,11 @@ impl LoadedUnits {
     }
 
     /// Returns a unit's properties and the text of its files, if it has any and all can be read.
-    pub fn get_with_text(&self, unit: &str) -> (Rc<Properties>, Option<String>) {
-        let text = self.get(unit).file_text().or_else(|| {
+    pub fn get_with_text(&self, unit: &str) -> (Rc<Unit>, Option<String>) {
+        let text = file_text(&self.get(unit)).or_else(|| {
             // A daemon-reload may have replaced the files since the query. systemd answers when that has finished.
             self.cache.borrow_mut().remove(unit);
-            self.get(unit).file_text()
+            file_text(&self.get(unit))
         });
         (self.get(unit), text)
     }
@@ -151,7 +148,15 @@ impl LoadedUnits {
 
 impl UnitGraph for LoadedUnits {
     fn values(&self, unit: &str, property: &str) -> Vec<String> {
-        self.get(unit).list(&[property])
+        let unit = self.get(unit);
+        match property {
+            _ if unit.0.is_empty() => Vec::new(),
+            "DefaultDependencies" | "RemainAfterExit" | "Transient" => {
+                vec![if unit.flag(property) { "yes" } else { "no" }.into()]
+            }
+            "BusName" | "Type" => split_list(unit.get(property)).collect(),
+            _ => unit.value(property),
+        }
     }
 
     fn id(&self, unit: &str) -> String {
@@ -173,34 +178,27 @@ impl UnitGraph for LoadedUnits {
         ]
         .concat();
         // systemd does not know the dependencies of units that it has not loaded, so the files are consulted too.
-        properties.get("LoadState") == "loaded"
+        properties.is_loaded()
             && users.iter().all(|user| members.contains(user))
             && !has_other_users(self.files.get_or_init(UnitFiles::system), unit, members)
     }
 }
 
-fn show<'a>(units: impl IntoIterator<Item = &'a str>) -> String {
-    let arguments: Vec<&str> = ["show", "-p", PROPERTIES, "--"]
-        .into_iter()
-        .chain(units)
-        .collect();
-    output("systemctl", &arguments).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::parse_unit;
 
     #[test]
     fn parses_lists_and_commands() {
-        let properties = Properties::parse(
+        let properties = parse_unit(
             "Requires=a.socket \"b@c\\\\x2dd.service\"\nWants=\nExecStart={ path=/bin/x ; argv[]=x y=z ; ignore_errors=no }\n",
         );
         assert_eq!(
             properties.list(&["Requires", "Wants", "BindsTo"]),
             ["a.socket", r"b@c\x2dd.service"]
         );
-        assert_eq!(properties.commands().collect::<Vec<_>>(), ["x y=z"]);
+        assert_eq!(start_commands(&properties), ["x y=z"]);
         assert_eq!(properties.get("Result"), "");
     }
 
@@ -211,7 +209,7 @@ mod tests {
         std::fs::write(directory.path().join("my app.service"), "A=1").unwrap();
         std::fs::write(directory.path().join("my \"own\".conf"), b"B=\xff").unwrap();
         std::fs::write(directory.path().join("z.conf"), "").unwrap();
-        let text = |shown: String| Properties::parse(&shown).file_text();
+        let text = |shown: String| file_text(&parse_unit(&shown));
         let drop_ins = format!("DropInPaths=\"{path}/my \\\"own\\\".conf\" {path}/z.conf\n");
         assert_eq!(
             text(format!("FragmentPath={path}/my app.service\n{drop_ins}")).unwrap(),

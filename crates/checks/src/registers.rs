@@ -3,9 +3,9 @@
 use super::Report;
 use hotspare_config::Config;
 use hotspare_core::joining::JoinStage;
+use hotspare_host::paths::ARBITER_STATE;
 use hotspare_local::NodeStatus;
 use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VotingState};
-use hotspare_node::node::REGISTERS;
 use hotspare_node::{active, control};
 
 const SECTION: &str = "\"The voters wait for each other\" in troubleshooting.md";
@@ -15,12 +15,10 @@ pub fn check(config: &Config, report: &mut Report) {
         return;
     };
     let lease = control::status(control::call);
-    for line in voter
-        .groups
-        .iter()
-        .filter_map(|group| deadlock(config, &voter, group, lease.as_deref()))
-    {
-        report.bad("voter", line);
+    for group in &voter.groups {
+        if let Some(line) = deadlock(config, &voter, group, lease.as_deref()) {
+            report.bad("voter", line);
+        }
     }
 }
 
@@ -48,6 +46,7 @@ fn deadlock(
         }
         _ => return None,
     };
+
     let groups = &lease?.groups;
     let seen = groups
         .iter()
@@ -67,9 +66,10 @@ fn deadlock(
     if absent.is_empty() || !absent.iter().all(runs) {
         return None;
     }
+
     let remedy = match record.copies.as_slice() {
         [] => format!(
-            "{REGISTERS}/{}/{name}.register holds no in-sync set and can be deleted",
+            "{ARBITER_STATE}/{}/{name}.register holds no in-sync set and can be deleted",
             config.cluster
         ),
         copies => format!(

@@ -1,9 +1,11 @@
 //! Checks that the listed units are suitable for a group (see docs/configuration.md).
 
-use super::properties::{LoadedUnits, Properties};
 use super::{Report, containers};
+use crate::properties::{LoadedUnits, MANAGED, command_texts, directories, start_commands};
+use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_node::process::output;
+use hotspare_host::files;
+use hotspare_host::process::output;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -21,9 +23,12 @@ pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
 }
 
 /// Checks that the replica unit exists, has processes, and does not override the slice that the gate kills.
-fn check_replica(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+fn check_replica(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
     let slice = Group::replica_slice(&group.name);
-    let generated = properties.get("DropInPaths").contains("/50-hotspare.conf");
+    let generated = properties
+        .list(&["DropInPaths"])
+        .concat()
+        .contains("/50-hotspare.conf");
     match (properties.get("LoadState"), properties.get("Type")) {
         ("loaded", "oneshot") => report.bad(
             "unit",
@@ -44,8 +49,7 @@ fn check_replica(unit: &str, properties: &Properties, group: &Group, report: &mu
 }
 
 pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
-    let lease_client_active =
-        output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
+    let lease_client_active = hotspare_bus::unit::is_active("hotspare-leased.service");
     for path in group.path_units() {
         if let Some(why) = explain_inactive(&path, &shown.get(&path), lease_client_active) {
             report.bad(
@@ -54,66 +58,51 @@ pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
             );
         }
     }
+
     if group.fails_over_on_hang.is_none() && !group.units.is_empty() {
         let name = &group.name;
-        let advice = "add `on-hang \"failover\"` to the group, or `on-hang \"warn\"` if it serves one client at a time";
+        let advice = "add `on-hang \"failover\"` to the group, or `on-hang \"warn\"` if it \
+            serves one client at a time";
         report.warn(
             "unit",
             format!("a hung server of {name} causes only a warning: {advice}"),
         );
     }
+
     for address in &group.addresses {
         check_listeners(group, address.net.ip(), report);
     }
 }
 
 /// Explains why a path unit is not active, or returns `None` if it is.
-fn explain_inactive(path: &str, shown: &Properties, lease_client_active: bool) -> Option<String> {
-    let get = |key| shown.get(key);
-    match (get("LoadState"), get("Result")) {
-        _ if get("ActiveState") == "active" => None,
+fn explain_inactive(path: &str, shown: &Unit, lease_client_active: bool) -> Option<String> {
+    match (shown.get("LoadState"), shown.get("Result")) {
+        _ if shown.state() == "active" => None,
         ("not-found", _) => Some("it has not been generated yet (systemctl daemon-reload)".into()),
         ("loaded", _) if !lease_client_active => {
             Some("it is started by hotspare-leased.service, which is not running".into())
         }
         (_, "resources") => Some(format!(
             "root may have exhausted its {} inotify instances. Each group needs two; raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
-            instances()
+            files::read_or_empty("/proc/sys/fs/inotify/max_user_instances").trim()
         )),
         _ => Some(format!("see `systemctl status {path}`")),
     }
 }
 
-fn instances() -> String {
-    std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances")
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
-}
-
 /// Checks the properties of one unit.
-fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
-    let get = |key: &str| properties.get(key);
-    match get("LoadState") {
-        "loaded" => {}
-        "masked" => {
-            return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}"));
-        }
-        "not-found" => {
-            return report.bad(
-                "unit",
-                format!("{unit} is not installed here, so the group cannot start"),
-            );
-        }
-        other => {
-            return report.bad(
-                "unit",
-                format!("{unit} cannot be loaded ({other}): systemctl status {unit}"),
-            );
-        }
+fn check_unit(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
+    if !properties.is_loaded() {
+        let cause = match properties.get("LoadState") {
+            "masked" => format!("is masked: systemctl unmask {unit}"),
+            "not-found" => "is not installed here, so the group cannot start".into(),
+            other => format!("cannot be loaded ({other}): systemctl status {unit}"),
+        };
+        return report.bad("unit", format!("{unit} {cause}"));
     }
+
     let before = report.0.len();
-    if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
+    if properties.get("Type") == "oneshot" && !properties.flag("RemainAfterExit") {
         report.bad(
             "unit",
             format!(
@@ -121,14 +110,10 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             ),
         );
     }
-    if [
-        "path=/bin/true",
-        "path=/usr/bin/true",
-        "-- /bin/true",
-        "-- /usr/bin/true",
-    ]
-    .iter()
-    .any(|it| get("ExecStart").contains(it))
+    if command_texts(properties, &["ExecStart"])
+        .iter()
+        .flat_map(|text| text.split("-- "))
+        .any(|it| it.starts_with("/bin/true") || it.starts_with("/usr/bin/true"))
     {
         report.bad(
             "unit",
@@ -137,20 +122,12 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             ),
         );
     }
-    for (n, ip) in group
-        .addresses
-        .iter()
-        .map(|address| address.net.ip())
-        .enumerate()
-        .filter(|_| !group.addresses_first)
-    {
-        if properties
-            .commands()
-            .flat_map(|command| command.split([' ', ';']))
-            .collect::<Vec<_>>()
-            .windows(2)
-            .any(|two| two == ["src", &ip.to_string()])
-        {
+
+    let commands = start_commands(properties).join(" ");
+    let words: Vec<&str> = commands.split([' ', ';']).collect();
+    for (n, address) in group.addresses.iter().enumerate() {
+        let ip = address.net.ip().to_string();
+        if !group.addresses_first && words.windows(2).any(|two| two == ["src", &ip]) {
             report.bad(
                 "unit",
                 format!(
@@ -161,19 +138,19 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             );
         }
     }
+
     if !group.standby_units.iter().any(|listed| listed == unit) {
         check_placement(unit, properties, group, report);
     }
-    if get("Type") == "dbus" {
+    if properties.get("Type") == "dbus" {
         report.warn(
             "unit",
             format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"),
         );
     }
-    let wanted: Vec<&str> = get("WantedBy")
-        .split_whitespace()
-        .filter(|by| !by.starts_with("cluster-"))
-        .collect();
+
+    let mut wanted = properties.list(&["WantedBy"]);
+    wanted.retain(|by| !by.starts_with("cluster-"));
     if !wanted.is_empty() {
         report.passed(
             "unit",
@@ -183,46 +160,39 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             ),
         );
     }
-    if get("TimeoutStopUSec") == "infinity"
-        || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX)
-    {
+
+    let timeout = properties.duration("TimeoutStopUSec");
+    if timeout.is_none_or(|it| it > STOP_MAX) {
         report.warn(
             "unit",
             format!(
                 "{unit} has a stop timeout of {}, which can delay a switchover: set TimeoutStopSec=",
-                get("TimeoutStopUSec")
+                timeout.map_or("infinity".into(), format_span)
             ),
         );
     }
+
     if report.0.len() == before {
         report.passed("unit", format!("{unit} is suitable for a group"));
     }
 }
 
 /// Checks that a member's processes stay in the group's slice, and that it can use the group's mounts.
-pub fn check_placement(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+pub fn check_placement(unit: &str, properties: &Unit, group: &Group, report: &mut Report) {
     containers::check_unit(unit, properties, group, report);
-    if properties.get("DynamicUser") != "yes" {
+    if !properties.flag("DynamicUser") {
         return;
     }
+
     // systemd turns these directories into symbolic links, which fails if one is or contains a mount point.
-    for (key, base) in [
-        ("StateDirectory", "/var/lib"),
-        ("CacheDirectory", "/var/cache"),
-        ("LogsDirectory", "/var/log"),
-    ] {
+    for (key, base) in MANAGED.into_iter().filter(|(_, base)| *base != "/run") {
         for mount in hotspare_units::mounts::all(group) {
-            if properties
-                .list(&[key])
+            let place = &mount.mount_point;
+            if directories(properties, key, base)
                 .iter()
-                .any(|name| Path::new(&mount.mount_point).starts_with(Path::new(base).join(name)))
+                .any(|it| Path::new(place).starts_with(it))
             {
-                let (place, private) = (
-                    &mount.mount_point,
-                    mount
-                        .mount_point
-                        .replacen(base, &format!("{base}/private"), 1),
-                );
+                let private = place.replacen(base, &format!("{base}/private"), 1);
                 report.bad(
                     "unit",
                     format!(
@@ -234,11 +204,17 @@ pub fn check_placement(unit: &str, properties: &Properties, group: &Group, repor
     }
 }
 
-/// Parses a systemctl time span such as "1min 30s".
-fn span(text: &str) -> Option<Duration> {
-    text.split_whitespace()
-        .map(hotspare_config::parse_duration)
-        .sum()
+/// Formats whole seconds as systemd does: "1min 30s".
+fn format_span(span: Duration) -> String {
+    let mut rest = span.as_secs();
+    let mut parts = Vec::new();
+    for (unit, seconds) in [("d", 86400), ("h", 3600), ("min", 60), ("s", 1)] {
+        if rest >= seconds {
+            parts.push(format!("{}{unit}", rest / seconds));
+        }
+        rest %= seconds;
+    }
+    parts.join(" ")
 }
 
 /// Reports processes that listen on a group's address from outside its slice, such as containers or manually started
@@ -247,30 +223,26 @@ fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
     let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else {
         return;
     };
+
     let slice = format!("cluster-{}.slice", group.name);
-    let mut listeners: Vec<String> = Vec::new();
+    let mut seen = std::collections::BTreeSet::new();
     for pid in sockets
         .split("pid=")
         .skip(1)
         .filter_map(|rest| rest.split(',').next())
     {
-        let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup"))
-            .unwrap_or_default();
-        if cgroup.is_empty() || cgroup.contains(&slice) {
-            continue;
+        let [cgroup, name] =
+            ["cgroup", "comm"].map(|it| files::read_or_empty(format!("/proc/{pid}/{it}")));
+        if !cgroup.is_empty() && !cgroup.contains(&slice) && seen.insert(pid) {
+            report.bad(
+                "slice",
+                format!(
+                    "pid {pid} ({}) listens on {address} outside {slice} and will not \
+                     stop with the group; run it as one of the group's units",
+                    name.trim()
+                ),
+            );
         }
-        let name =
-            std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
-        let text = format!("pid {pid} ({})", name.trim());
-        if !listeners.contains(&text) {
-            listeners.push(text);
-        }
-    }
-    for listener in listeners {
-        report.bad(
-            "slice",
-            format!("{listener} listens on {address} outside {slice} and will not stop with the group; run it as one of the group's units"),
-        );
     }
 }
 
@@ -278,6 +250,7 @@ fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
 mod tests {
     use super::*;
     use crate::Grade;
+    use crate::tests::parse_unit;
 
     fn findings(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
         let text = include_str!("../../../kdl-examples/three-node.kdl");
@@ -285,7 +258,7 @@ mod tests {
         let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n"
             .to_owned();
         let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
-        let properties = Properties::parse(&[usual].into_iter().chain(own).collect::<String>());
+        let properties = parse_unit(&[usual].into_iter().chain(own).collect::<String>());
         let mut report = Report::default();
         check_unit("web.service", &properties, &config.groups[0], &mut report);
         report
@@ -297,7 +270,7 @@ mod tests {
 
     #[test]
     fn rejects_a_mount_on_the_state_directory_of_a_dynamic_user() {
-        let properties = Properties::parse("DynamicUser=yes\nStateDirectory=shop\n");
+        let properties = parse_unit("DynamicUser=yes\nStateDirectory=shop\n");
         let check = |place| {
             let text = include_str!("../../../tests/golden/05-volume/cluster.kdl")
                 .replace("/srv/shop-data", place);
@@ -313,12 +286,20 @@ mod tests {
     }
 
     #[test]
+    fn a_long_stop_timeout_is_shown_as_systemd_shows_it() {
+        for span in ["1min 31s", "15min", "1h 5s"] {
+            let found = findings(&[("TimeoutStopUSec", span)]);
+            assert!(found[0].1.contains(&format!("of {span},")), "{found:?}");
+        }
+    }
+
+    #[test]
     fn explains_inactive_path_units() {
         let why = |load: &str, result: &str, lease_client_active| {
             let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
             explain_inactive(
                 "cluster-take.path",
-                &Properties::parse(&shown),
+                &parse_unit(&shown),
                 lease_client_active,
             )
             .unwrap()
@@ -327,7 +308,7 @@ mod tests {
         assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
         assert!(why("loaded", "resources", true).contains("inotify"));
         assert!(!why("masked", "success", true).contains("inotify"));
-        let active = Properties::parse("LoadState=loaded\nActiveState=active\n");
+        let active = parse_unit("LoadState=loaded\nActiveState=active\n");
         assert_eq!(explain_inactive("cluster-take.path", &active, false), None);
     }
 
@@ -340,12 +321,12 @@ mod tests {
         let cases: [Case<'_>; 22] = [
             (
                 &[("ExecStartPost", "argv[]=docker exec app npm run migrate")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (
                 &[("ExecStartPre", "argv[]=systemctl start docker")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (
@@ -373,12 +354,12 @@ mod tests {
             ),
             (
                 &[("ExecStart", "argv[]=podman run --cgroups split x")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (
                 &[("ExecStartPre", "argv[]=docker network create x")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (
@@ -389,7 +370,7 @@ mod tests {
                     ),
                     ("ExecStart", "argv[]=docker start x"),
                 ],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (
@@ -408,21 +389,21 @@ mod tests {
                 Grade::Bad,
                 "WantedBy=cluster-address-1.service",
             ),
-            (&[], Grade::Passed, "suitable for a group"),
+            (&[], Grade::Good, "suitable for a group"),
             (
                 &[("WantedBy", "multi-user.target cluster-primary.target")],
-                Grade::Passed,
+                Grade::Good,
                 "enabled in multi-user.target:",
             ),
             (
                 &[("TriggeredBy", "web.socket")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
             (
                 &[("Type", "oneshot"), ("RemainAfterExit", "yes")],
-                Grade::Passed,
+                Grade::Good,
                 "suitable for a group",
             ),
             (

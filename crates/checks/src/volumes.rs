@@ -2,9 +2,10 @@
 
 use super::Report;
 use hotspare_config::{Config, Frontend, Group, Node, Volume};
-use hotspare_daemon::{Exit, block};
+use hotspare_daemon::block;
+use hotspare_host::process::{self};
+use hotspare_host::{paths, prelude::*};
 use hotspare_local::status::volume::VolumeStatus;
-use hotspare_node::process::output;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
@@ -12,23 +13,23 @@ pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Repor
     for (n, disk) in group.shared.iter().enumerate() {
         let device = disk.device.display();
         // This directory exists while the primary has the disk reserved.
-        let claimed = Path::new(hotspare_local::DISKS)
+        let claimed = Path::new(paths::DISKS)
             .join(format!("{}-{}", group.name, n + 1))
             .exists();
         // Only mounts matter, not processes that have the device open (multipathd). An exclusive open would be a more direct
         // test, but could disturb a takeover.
-        let users = block::used_by(&disk.device)
+        let users: Vec<String> = block::used_by(&disk.device)
             .into_iter()
-            .filter_map(|(user, path)| path.map(|_| user));
-        let users: Vec<String> = users.collect();
+            .filter_map(|(user, path)| path.map(|_| user))
+            .collect();
+
         match std::fs::metadata(&disk.device) {
             Ok(_) if !claimed && !users.is_empty() => {
-                let help =
-                    "stop these processes and unmount it before this node can become primary";
                 report.bad(
                     "disk",
                     format!(
-                        "{device} is still in use on this standby: {}; {help}",
+                        "{device} is still in use on this standby: {}; stop these processes \
+                         and unmount it before this node can become primary",
                         users.join(", ")
                     ),
                 );
@@ -43,10 +44,10 @@ pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Repor
             ),
         }
     }
-    group
-        .volumes
-        .iter()
-        .for_each(|volume| check_volume(config, me, volume, report));
+
+    for volume in &group.volumes {
+        check_volume(config, me, volume, report);
+    }
     if !group.volumes.is_empty() {
         super::mtu::check_paths(config, me, group, report);
     }
@@ -72,13 +73,20 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
             format!("{name}: {cause}; install it or use frontend \"socket\""),
         );
     }
+
     match hotspare_node::control::volume_status(name) {
         Err(failure) if failure.exit == Exit::NoPerm => {
-            report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
+            report.warn(
+                "volume",
+                format!("{name}: checking replicas requires root: sudo hotspare doctor"),
+            );
         }
         Err(_) => report.bad(
             "volume",
-            format!("{name}: the replication daemon is not responding: systemctl status hotspare-replicate@{name}"),
+            format!(
+                "{name}: the replication daemon is not responding: systemctl status \
+                 hotspare-replicate@{name}"
+            ),
         ),
         Ok(status) => check_replicas(config, volume, &status, report),
     }
@@ -99,31 +107,42 @@ pub fn missing_driver(volume: &Volume) -> Option<String> {
 /// Returns whether a kernel module is built in, loaded or installed.
 fn has_module(module: &str) -> bool {
     Path::new("/sys/module").join(module).exists()
-        || super::components::find_tool("modinfo")
-            .is_some_and(|tool| output(&tool.to_string_lossy(), &[module]).is_some())
+        || process::find_tool("modinfo").is_some_and(|tool| cmd!(tool, module).run().is_ok())
 }
 
 fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, report: &mut Report) {
-    let (name, port) = (&volume.name, volume.port);
+    let Volume { name, port, .. } = volume;
     if !status.whole && status.generation == "0" {
         let help = format!(
-            "stop hotspare-replicate@{name} on the node that should provide it and run `hotspare volume create {name} --first --again` there"
+            "stop hotspare-replicate@{name} on the node that should provide it \
+             and run `hotspare volume create {name} --first --again` there"
         );
         report.warn(
             "volume",
-            format!("{name}: the local replica is empty and has never been synced. If no replica has data, {help}"),
+            format!(
+                "{name}: the local replica is empty and has never been synced. If no \
+                 replica has data, {help}"
+            ),
         );
     } else if status.restored {
         report.bad(
             "volume",
-            format!("{name}: the local replica was rolled back and cannot become primary until it resyncs. If no replica is up to date, see `hotspare volume status {name}`"),
+            format!(
+                "{name}: the local replica was rolled back and cannot become primary \
+                 until it resyncs. If no replica is up to date, see `hotspare volume \
+                 status {name}`"
+            ),
         );
     } else if !status.whole {
         report.warn(
             "volume",
-            format!("{name}: the local replica is inconsistent and cannot become primary until the resync completes"),
+            format!(
+                "{name}: the local replica is inconsistent and cannot become primary \
+                 until the resync completes"
+            ),
         );
     }
+
     for copy in status
         .copies
         .iter()
@@ -132,7 +151,8 @@ fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, repor
         let node = &copy.node;
         if !copy.connected {
             let help = format!(
-                "check that the node is up, that its replica is running, and that no firewall drops TCP {port}"
+                "check that the node is up, that its replica is running, and that no \
+                 firewall drops TCP {port}"
             );
             report.bad(
                 "volume",
@@ -208,6 +228,6 @@ mod tests {
             behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"),
             "{behind:?}"
         );
-        assert_eq!(check(true, true, true)[0].0, Grade::Passed);
+        assert_eq!(check(true, true, true)[0].0, Grade::Good);
     }
 }

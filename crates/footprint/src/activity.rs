@@ -2,7 +2,7 @@
 
 use hotspare_config::Group;
 use hotspare_node::slice;
-use hotspare_remote::footprint::Activity;
+use hotspare_protocol::footprint::Activity;
 use hotspare_storage::service::{is_named_after, subdirectories};
 use std::collections::BTreeSet;
 use std::io;
@@ -19,6 +19,7 @@ pub fn observe(group: &Group) -> io::Result<Activity> {
             group.name
         )));
     }
+
     let mut activity = Activity::default();
     for Listener { protocol, address } in listeners(&slice::descriptors(&group.name))? {
         let ip = address.ip();
@@ -34,6 +35,7 @@ pub fn observe(group: &Group) -> io::Result<Activity> {
             .listeners
             .insert(format!("{protocol} port {} of {host}", address.port()));
     }
+
     for top in group.mounts().map(|mount| &mount.mount_point) {
         let is_compared = |path: &String| {
             Path::new(path).parent() == Some(Path::new(top))
@@ -43,10 +45,9 @@ pub fn observe(group: &Group) -> io::Result<Activity> {
                     .chain(&group.hostname)
                     .any(|host| is_named_after(path, host))
         };
-        let all = subdirectories(top).map_err(|failure| io::Error::other(failure.message))?;
         activity
             .directories
-            .extend(all.into_iter().filter(is_compared));
+            .extend(subdirectories(top)?.into_iter().filter(is_compared));
     }
     Ok(activity)
 }
@@ -66,10 +67,9 @@ pub fn listeners(descriptors: &[slice::Descriptor]) -> io::Result<Vec<Listener>>
         ("udp", "UDP"),
         ("udp6", "UDP"),
     ] {
-        let text = match std::fs::read_to_string(format!("/proc/net/{table}")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            result => result?,
-        };
+        let text =
+            hotspare_host::files::if_exists(std::fs::read_to_string(format!("/proc/net/{table}")))?
+                .unwrap_or_default();
         let sockets = text
             .lines()
             .filter_map(parse_listener)
@@ -95,6 +95,7 @@ fn parse_listener(line: &str) -> Option<(PathBuf, IpAddr, u16)> {
     let port = u16::from_str_radix(port, 16)
         .ok()
         .filter(|port| !EPHEMERAL_PORTS.contains(port))?;
+
     let word = |at: usize| {
         Some(
             u32::from_str_radix(address.get(at..at + 8)?, 16)

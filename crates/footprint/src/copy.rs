@@ -1,9 +1,10 @@
 //! Replaces a configuration file with that of another node.
 
-use super::{STATE_DIRECTORY, create_private_directory, files, places};
-use hotspare_node::process;
-use hotspare_remote::footprint::{Content, Entry};
-use hotspare_remote::volume::Account;
+use super::{create_private_directory, files, places};
+use hotspare_host::paths::FOOTPRINT_STATE;
+use hotspare_host::prelude::*;
+use hotspare_protocol::footprint::{Content, Entry};
+use hotspare_protocol::volume::Account;
 use hotspare_storage::ownership::ACLS;
 use hotspare_storage::scope::LocalScope;
 use hotspare_storage::service::resolve_id;
@@ -44,6 +45,7 @@ pub fn replace(
         .zip(path.file_name())
         .filter(|_| places::can_copy(path) && scope.contains(path));
     let (parent, name) = parts.ok_or_else(|| Error::other("it is not a configuration file"))?;
+
     // The service's user may own a parent directory. An open directory cannot be swapped for a link.
     let directory = File::open(parent)?;
     let handle = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
@@ -52,6 +54,7 @@ pub fn replace(
             "its directory is a symbolic link on this node",
         ));
     }
+
     let target = handle.join(name);
     let is_outdated = new.is_some_and(
         |new| matches!(new.content, Content::File(digest) if digest != files::digest(content)),
@@ -61,6 +64,7 @@ pub fn replace(
             "it has changed meanwhile; run the command again",
         ));
     }
+
     let is_dangling = |path: &Path| {
         scope
             .resolve(path, &mut Vec::new())
@@ -77,6 +81,7 @@ pub fn replace(
             "it would become a link to {link}, which does not exist on this node"
         )));
     }
+
     let backup = old
         .filter(|old| old.content != Content::Directory)
         .map(|_| back_up(path))
@@ -91,6 +96,7 @@ pub fn replace(
             result.inspect_err(|_| drop(fs::remove_file(&fresh)))?;
         }
     }
+
     // An existing directory keeps its label, and so do its entries.
     if new.is_some() && old.is_none_or(|old| old.content != Content::Directory) {
         hotspare_daemon::selinux::restore_labels(path);
@@ -101,19 +107,10 @@ pub fn replace(
 /// Keeps the backup outside /etc, where a wildcard could include it in the configuration.
 fn back_up(path: &Path) -> io::Result<PathBuf> {
     let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
-    let backup = PathBuf::from(format!("{STATE_DIRECTORY}/backup{}.{time}", path.display()));
+    let backup = PathBuf::from(format!("{FOOTPRINT_STATE}/backup{}.{time}", path.display()));
     let parent = backup.parent().expect("it is below the state directory");
     create_private_directory(parent)?;
-    process::run(
-        "cp",
-        &[
-            "-aT",
-            "--",
-            &path.to_string_lossy(),
-            &backup.to_string_lossy(),
-        ],
-    )
-    .map_err(|it| Error::other(it.message))?;
+    cmd!("cp", "-aT", "--", path, &backup).run()?;
     rustix::fs::syncfs(File::open(parent)?)?;
     Ok(backup)
 }
@@ -127,6 +124,7 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
             entry.user, entry.group
         )));
     }
+
     let file = match &entry.content {
         Content::Store(_) => return Err(Error::other("NixOS manages it")),
         Content::Present => return Err(Error::other("it is not configuration")),
@@ -150,6 +148,7 @@ fn create(path: &Path, entry: &Entry, content: &[u8]) -> io::Result<()> {
             file.write_all(content).map(|()| file)?
         }
     };
+
     // The original has no ACL, but a new file inherits the default one of its directory.
     for name in ACLS {
         match rustix::fs::fremovexattr(&file, name) {

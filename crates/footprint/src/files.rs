@@ -1,8 +1,8 @@
 //! Reads the properties by which configuration files are compared.
 
-use super::{context, places};
-use hotspare_daemon::Failure;
-use hotspare_remote::footprint::{Content, Entries, Entry, FootprintAction, Roots};
+use super::places;
+use hotspare_host::prelude::*;
+use hotspare_protocol::footprint::{Content, Entries, Entry, FootprintAction, Roots};
 use hotspare_storage::ownership::ACLS;
 use hotspare_storage::scope::LocalScope;
 use nix::unistd::{Group, User};
@@ -26,23 +26,21 @@ pub fn digest(bytes: &[u8]) -> u64 {
 
 /// Condenses an entry. The result is stored and sent to other nodes, so its definition must not change.
 pub fn fingerprint(entry: Option<&Entry>) -> u64 {
-    entry.map_or(
-        MISSING,
-        |Entry {
-             content,
-             user,
-             group,
-             mode,
-             has_acl,
-         }| {
-            digest(&serde_json::to_vec(&(content, user, group, mode, has_acl)).expect("plain data"))
-        },
-    )
+    entry.map_or(MISSING, |it| {
+        let fields = (&it.content, &it.user, &it.group, it.mode, it.has_acl);
+        digest(&serde_json::to_vec(&fields).expect("plain data"))
+    })
 }
 
 pub fn add_root(roots: &mut Roots, path: String, depth: u8) {
     let known = roots.entry(path).or_default();
     *known = depth.max(*known);
+}
+
+pub fn add_roots(roots: &mut Roots, more: Roots) {
+    for (path, depth) in more {
+        add_root(roots, path, depth);
+    }
 }
 
 /// Returns the compared part of a regular file.
@@ -93,6 +91,7 @@ pub fn entry(path: &Path) -> io::Result<Option<Entry>> {
         kind if kind.is_file() => Content::File(digest(&content(path)?)),
         _ => return Ok(None),
     };
+
     let user = User::from_uid(metadata.uid().into())?
         .map_or_else(|| metadata.uid().to_string(), |user| user.name);
     let group = Group::from_gid(metadata.gid().into())?
@@ -119,19 +118,20 @@ pub fn scan_nodes<'a>(
     group: &'a hotspare_config::Group,
     draft: Option<&str>,
     mut roots: Roots,
-) -> Result<BTreeMap<&'a str, Entries>, Failure> {
+) -> Result<BTreeMap<&'a str, Entries>> {
     let mut entries: BTreeMap<&str, Entries> = BTreeMap::new();
     // Links can lead to different files on each node. A file counts as missing only if its node has looked for it.
     loop {
         for node in &group.candidates {
+            let scan = FootprintAction::Scan {
+                roots: roots.clone(),
+            };
             entries.insert(
                 node,
-                FootprintAction::Scan {
-                    roots: roots.clone(),
-                }
-                .call_with(draft, node, &group.name)?,
+                hotspare_remote::Node::ssh(node).footprint(&group.name, scan, draft)?,
             );
         }
+
         let known = roots.len();
         let paths = entries.values().flat_map(Entries::keys);
         paths
@@ -154,26 +154,30 @@ fn scan_matching(
         .map(|(path, depth)| (path.into(), *depth))
         .collect();
     let mut listed = BTreeSet::new();
+
     while let Some((path, depth)) = pending.pop() {
+        let name = path.display().to_string();
         let mut steps = Vec::new();
         let real = scope.resolve(&path, &mut steps);
         if let Some(real) = real
             .as_ref()
             .filter(|real| real.starts_with("/nix/store") && is_compared(&path))
         {
-            entries.extend(entry(real)?.map(|entry| (path.display().to_string(), entry)));
+            entries.extend(entry(real)?.map(|entry| (name, entry)));
             continue;
         }
+
         if real.is_none() && is_compared(&path) && !steps.contains(&path) {
-            entries.insert(path.display().to_string(), Entry::unread(Content::Mounted));
+            entries.insert(name.clone(), Entry::unread(Content::Mounted));
         }
         if depth == 0
             && !is_compared(&path)
             && places::is_content(&path)
             && real.as_ref().is_none_or(|it| it.exists())
         {
-            entries.insert(path.display().to_string(), Entry::unread(Content::Present));
+            entries.insert(name.clone(), Entry::unread(Content::Present));
         }
+
         steps.extend(real.clone());
         for step in steps
             .iter()
@@ -182,11 +186,7 @@ fn scan_matching(
         {
             let name = step.display().to_string();
             if !entries.contains_key(&name) {
-                entries.extend(
-                    entry(step)
-                        .map_err(context("read", step))?
-                        .map(|entry| (name, entry)),
-                );
+                entries.extend(entry(step).reading(step)?.map(|entry| (name, entry)));
             }
         }
         if entries.len() > FILES_MAX {
@@ -194,10 +194,11 @@ fn scan_matching(
                 "the services have more than {FILES_MAX} configuration files"
             )));
         }
+
         if let Some(directory) = real.filter(|real| depth > 0 && is_compared(real) && real.is_dir())
             && listed.insert((directory.clone(), depth))
         {
-            for child in fs::read_dir(&directory).map_err(context("list", &directory))? {
+            for child in fs::read_dir(&directory).cannot(Exit::IoErr, "list", &directory)? {
                 let child = child?.path();
                 if !hotspare_node::file::is_by_product(&child) {
                     pending.push((child, depth - 1));
@@ -223,6 +224,7 @@ impl Survey {
             .map(PathBuf::from)
             .filter(|it| scope.is_direct(it))
             .collect();
+
         while let Some(directory) = pending.pop() {
             for child in fs::read_dir(&directory)
                 .into_iter()

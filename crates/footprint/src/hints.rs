@@ -2,8 +2,10 @@
 
 use super::files::{self, FILES_MAX, Survey, add_root};
 use super::places;
-use hotspare_checks::properties::Properties;
-use hotspare_remote::footprint::{Content, Entries, Roots};
+use hotspare_bus::Unit;
+use hotspare_checks::properties::{START, binds, command_line, command_texts, directories};
+use hotspare_host::known_services::INTERPRETERS;
+use hotspare_protocol::footprint::{Content, Entries, Roots};
 use hotspare_storage::scope::LocalScope;
 use hotspare_storage::service::DEPTH_MAX;
 use nix::unistd::User;
@@ -12,18 +14,6 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Programs that run other programs, and whose names therefore do not identify a service.
-const LAUNCHERS: [&str; 7] = [
-    "bash", "docker", "java", "perl", "php", "python3", "systemd",
-];
-/// The settings in which a unit refers to files.
-const SETTINGS: [&str; 5] = [
-    "ExecStartPre",
-    "ExecStart",
-    "ExecStartPost",
-    "Environment",
-    "WorkingDirectory",
-];
 /// How many references from one file to the next are followed.
 const REFERENCES_MAX: usize = 4;
 /// A larger program is not read, because it is no start script.
@@ -41,17 +31,14 @@ pub struct Hints {
 impl Hints {
     /// Starts from the unit's `known` configuration files.
     pub fn gather(
-        unit: &Properties,
+        unit: &Unit,
         known: Vec<String>,
         scope: &LocalScope,
         survey: &Survey,
     ) -> io::Result<Hints> {
         let names = names(unit);
         let mut hints = Hints::default();
-        let own = unit
-            .list(&["ConfigurationDirectory"])
-            .into_iter()
-            .map(|name| format!("/etc/{name}"));
+        let own = directories(unit, "ConfigurationDirectory", "/etc");
         let named = names.iter().flat_map(|name| named_files(name, survey));
         for path in named
             .chain(own)
@@ -149,30 +136,31 @@ impl Hints {
 }
 
 /// Returns the paths in a unit's commands and environment.
-pub fn arguments(unit: &Properties) -> BTreeSet<PathBuf> {
-    SETTINGS
-        .iter()
-        .flat_map(|key| paths_in(unit.get(key)))
-        .collect()
+pub fn arguments(unit: &Unit) -> BTreeSet<PathBuf> {
+    let mut texts = command_texts(unit, &START);
+    texts.extend(unit.list(&["Environment"]));
+    texts.push(unit.value("WorkingDirectory"));
+    texts.iter().flat_map(|text| paths_in(text)).collect()
 }
 
 /// Returns the paths that a unit declares writable.
-pub fn writable(unit: &Properties) -> Vec<PathBuf> {
-    let base = Path::new(if unit.get("DynamicUser") == "yes" {
+pub fn writable(unit: &Unit) -> Vec<PathBuf> {
+    let base = if unit.flag("DynamicUser") {
         "/var/lib/private"
     } else {
         "/var/lib"
-    });
-    let state = unit
-        .list(&["StateDirectory"])
-        .into_iter()
-        .map(|name| base.join(name));
-    let others = unit.list(&["ReadWritePaths", "BindPaths"]);
-    let sources = others
+    };
+    let mut paths = directories(unit, "StateDirectory", base);
+    paths.extend(unit.list(&["ReadWritePaths"]));
+    paths.extend(
+        binds(unit)
+            .into_iter()
+            .filter(|it| it.is_writable)
+            .map(|it| it.source),
+    );
+    paths
         .iter()
-        .filter_map(|path| path.trim_start_matches('-').split(':').next());
-    state
-        .chain(sources.map(PathBuf::from))
+        .map(|path| PathBuf::from(path.trim_start_matches('-')))
         .filter(|path| path.is_absolute())
         .collect()
 }
@@ -195,12 +183,12 @@ pub fn paths_in(text: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the names of the unit and of its program, each with and without the `d` of a daemon.
-fn names(unit: &Properties) -> BTreeSet<String> {
+fn names(unit: &Unit) -> BTreeSet<String> {
     let start = unit
-        .get("ExecStart")
-        .split_once("argv[]=")
-        .map_or("", |(_, command)| command);
-    let start = hotspare_units::hostname::original_command(start).unwrap_or(start);
+        .commands(&["ExecStart"])
+        .first()
+        .map(command_line)
+        .unwrap_or_default();
     let program = start
         .split(' ')
         .next()
@@ -216,7 +204,7 @@ fn names(unit: &Properties) -> BTreeSet<String> {
         .filter(|stem| !stem.is_empty());
     stems
         .flat_map(|stem| [stem.to_owned(), format!("{stem}d")])
-        .filter(|it| !LAUNCHERS.contains(&it.as_str()))
+        .filter(|it| !INTERPRETERS.contains(&it.as_str()))
         .collect()
 }
 
@@ -285,10 +273,16 @@ mod tests {
 
     #[test]
     fn a_service_is_named_by_its_unit_and_program_but_not_by_an_interpreter() {
-        let of = |program| {
-            names(&Properties::parse(&format!(
-                "Id=a@1.service\nExecStart={{ argv[]={program} -f }}"
-            )))
+        let of = |program: &str| {
+            let command = hotspare_bus::unit::ExecCommand {
+                argv: vec![program.into(), "-f".into()],
+                ..Default::default()
+            };
+            names(
+                &Unit::default()
+                    .with("Id", "a@1.service")
+                    .with("ExecStart", vec![command]),
+            )
         };
         assert_eq!(
             Vec::from_iter(of("/usr/sbin/smbd")),
@@ -321,9 +315,13 @@ mod tests {
 
     #[test]
     fn writable_paths_are_those_of_the_host() {
-        let unit = "DynamicUser=yes\nStateDirectory=a\nReadWritePaths=-/srv/b +/c\nBindPaths=/srv/d:/data:rbind";
+        let unit = Unit::default()
+            .with("DynamicUser", true)
+            .with("StateDirectory", vec!["a"])
+            .with("ReadWritePaths", vec!["-/srv/b", "+/c"])
+            .with("BindPaths", vec![("/srv/d", "/data", false, 0_u64)]);
         assert_eq!(
-            writable(&Properties::parse(unit)),
+            writable(&unit),
             ["/var/lib/private/a", "/srv/b", "/srv/d"].map(PathBuf::from)
         );
     }

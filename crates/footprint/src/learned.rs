@@ -1,13 +1,14 @@
 //! Accumulates the footprint of a group from observed accesses, open files and unit files.
 
-use super::files::{FILES_MAX, Survey, add_root};
+use super::accesses::Accesses;
+use super::files::{FILES_MAX, Survey, add_root, add_roots};
 use super::hints::Hints;
-use super::watch::Accesses;
 use super::{independent_mounts, load, places};
-use hotspare_checks::properties::{LoadedUnits, Properties};
+use hotspare_bus::Unit;
+use hotspare_checks::properties::{Bind, LoadedUnits, binds};
 use hotspare_config::Group;
 use hotspare_node::{node, slice};
-use hotspare_remote::footprint::{Accepted, Footprint, Roots};
+use hotspare_protocol::footprint::{Accepted, Footprint, Roots};
 use hotspare_storage::scope::LocalScope;
 use hotspare_storage::service::{DEPTH_MAX, declared_files, is_named_after};
 use hotspare_units::membership;
@@ -37,8 +38,8 @@ pub struct Learned {
 }
 
 impl Learned {
-    /// Adds the accesses of services whose sandboxes have the mounts `binds`, as from [`bind_mounts`].
-    pub(super) fn record(&mut self, accesses: &Accesses, binds: &[String], scope: &LocalScope) {
+    /// Adds the accesses of services whose sandboxes have the mounts `binds`, including their root directories.
+    pub fn record(&mut self, accesses: &Accesses, binds: &[Bind], scope: &LocalScope) {
         if self.opened.len() >= FILES_MAX {
             self.opened
                 .retain(|path| scope.is_direct(Path::new(path)) && Path::new(path).exists());
@@ -51,6 +52,7 @@ impl Learned {
             opened.filter(|path| places::is_configuration(path) && !places::is_transient(path));
         self.opened
             .extend(opened.map(|path| path.display().to_string()));
+
         self.refresh_data(scope);
         for file in accesses
             .written
@@ -105,7 +107,7 @@ impl Learned {
 
     /// Adds `accesses` and the files that are open now, and returns the whole footprint. The unit files always
     /// contribute, because a service may have started before the monitor.
-    pub(super) fn describe(
+    pub fn describe(
         &mut self,
         group: &Group,
         accesses: &Accesses,
@@ -130,28 +132,15 @@ impl Learned {
                 "cannot query systemd about {unit}"
             )));
         }
-        let binds: Vec<String> = units
+
+        let binds: Vec<Bind> = units
             .iter()
             .flat_map(|unit| bind_mounts(&loaded.get(unit)))
             .collect();
         self.record(accesses, &binds, scope);
-        let independent = node::config()
-            .map(|config| independent_mounts(&config, group))
-            .unwrap_or_default();
-        let mut data = BTreeMap::new();
+
         let open = written_files(&slice::descriptors(&group.name), &binds, scope);
-        for file in &open {
-            // Another group's volume is never accessed, so only an open file shows its use.
-            if let Some(mount) = independent
-                .iter()
-                .find(|mount| file.starts_with(mount) && !places::is_transient(file))
-            {
-                data.insert(mount.clone(), file.display().to_string());
-            }
-            self.record_data(file.parent().unwrap_or(file), scope, || {
-                is_lasting(file, scope).then(|| file.clone())
-            });
-        }
+        let mut data = self.record_open_files(group, &open, scope);
         let state = units
             .iter()
             .flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
@@ -160,14 +149,15 @@ impl Learned {
         {
             self.record_data(&directory, scope, || recent_file(&directory, scope));
         }
+
         let mut roots = self.roots(scope, survey);
         let mounts: Vec<&str> = group
             .mounts()
             .map(|mount| mount.mount_point.as_str())
             .collect();
-        declared_files(&loaded, &units, &mounts)
-            .into_iter()
-            .for_each(|path| add_root(&mut roots, path, DEPTH_MAX));
+        for path in declared_files(&loaded, &units, &mounts) {
+            add_root(&mut roots, path, DEPTH_MAX);
+        }
         let accepted: Accepted = load(group, "accepted")?;
 
         let mut failed_rehearsal = None;
@@ -176,10 +166,7 @@ impl Learned {
                 let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
                 let hints = Hints::gather(&loaded.get(unit), known, scope, survey)?;
                 self.record_hinted_data(&hints, &accepted, scope);
-                hints
-                    .roots
-                    .into_iter()
-                    .for_each(|(path, depth)| add_root(&mut roots, path, depth));
+                add_roots(&mut roots, hints.roots);
             }
             // A standby need not have what the service writes itself.
             roots.retain(|path, _| {
@@ -211,6 +198,32 @@ impl Learned {
         })
     }
 
+    /// Records the `open` files, and returns one for each volume of another group that they are on.
+    fn record_open_files(
+        &mut self,
+        group: &Group,
+        open: &[PathBuf],
+        scope: &LocalScope,
+    ) -> BTreeMap<String, String> {
+        let independent = node::config()
+            .map(|config| independent_mounts(&config, group))
+            .unwrap_or_default();
+        let mut foreign = BTreeMap::new();
+        for file in open {
+            // Another group's volume is never accessed, so only an open file shows its use.
+            if let Some(mount) = independent
+                .iter()
+                .find(|mount| file.starts_with(mount) && !places::is_transient(file))
+            {
+                foreign.insert(mount.clone(), file.display().to_string());
+            }
+            self.record_data(file.parent().unwrap_or(file), scope, || {
+                is_lasting(file, scope).then(|| file.clone())
+            });
+        }
+        foreign
+    }
+
     /// Attributes recent files to the service. Directories that are only probably its own replace missing observations.
     fn record_hinted_data(&mut self, hints: &Hints, accepted: &Accepted, scope: &LocalScope) {
         let is_limited = self.limitation.is_some();
@@ -226,7 +239,7 @@ impl Learned {
     }
 
     /// The kernel reports the target of a link, so the links to an opened file or its directories are added.
-    pub(super) fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
+    pub fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
         let is_opened = |real: PathBuf| {
             places::is_configuration(&real)
                 && self
@@ -286,6 +299,7 @@ pub fn search_data(root: &Path, age: Duration, scope: &LocalScope) -> Vec<PathBu
     let mut found = BTreeMap::new();
     let mut pending = VecDeque::from([root.to_path_buf()]);
     let mut budget = FILES_MAX;
+
     while let Some(directory) = pending.pop_front() {
         let Some(owner) = places::data_directory(&directory, &scope.excluded)
             .filter(|it| !found.contains_key(it))
@@ -335,43 +349,43 @@ pub fn written_directories(unit: &str, scope: &LocalScope) -> BTreeSet<String> {
         .collect()
 }
 
-fn written_files(open: &[slice::Descriptor], binds: &[String], scope: &LocalScope) -> Vec<PathBuf> {
+fn written_files(open: &[slice::Descriptor], binds: &[Bind], scope: &LocalScope) -> Vec<PathBuf> {
     open.iter()
         .filter(|it| it.is_writable)
         .flat_map(|it| host_paths(&it.target, binds, scope))
         .collect()
 }
 
-/// Lists the host's paths that `unit` sees elsewhere, each as `SOURCE:DESTINATION` with optional flags.
-fn bind_mounts(unit: &Properties) -> Vec<String> {
-    let mut binds = unit.list(&["BindPaths", "BindReadOnlyPaths"]);
-    if !unit.get("RootDirectory").is_empty() {
-        binds.push(format!("{}:/", unit.get("RootDirectory")));
+/// Lists the host's paths that `unit` sees elsewhere.
+fn bind_mounts(unit: &Unit) -> Vec<Bind> {
+    let mut mounts = binds(unit);
+    let source: String = unit.value("RootDirectory");
+    if !source.is_empty() {
+        mounts.push(Bind {
+            source,
+            destination: "/".into(),
+            is_optional: false,
+            is_writable: true,
+        });
     }
-    binds
+    mounts
 }
 
 /// Returns where `file` may be on the host, because the kernel reports its path inside the sandbox. That path is
 /// included, because not every process of a group has the `binds`.
-fn host_paths(file: &Path, binds: &[String], scope: &LocalScope) -> Vec<PathBuf> {
-    let translate = |bind: &String| {
-        let mut parts = bind.trim_start_matches('-').split(':');
-        let source = Path::new(parts.next()?);
-        let rest = file.strip_prefix(parts.next()?).ok()?;
-        let real = scope
-            .resolve(source, &mut Vec::new())
-            .unwrap_or_else(|| source.to_path_buf());
-        Some(
-            real.components()
-                .chain(rest.components())
-                .collect::<PathBuf>(),
-        )
-    };
-    binds
-        .iter()
-        .filter_map(translate)
-        .chain([file.to_path_buf()])
-        .collect()
+fn host_paths(file: &Path, binds: &[Bind], scope: &LocalScope) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for bind in binds {
+        if let Ok(rest) = file.strip_prefix(&bind.destination) {
+            let source = Path::new(&bind.source);
+            let real = scope
+                .resolve(source, &mut Vec::new())
+                .unwrap_or(source.into());
+            paths.push(real.iter().chain(rest).collect());
+        }
+    }
+    paths.push(file.into());
+    paths
 }
 
 fn is_lasting(file: &Path, scope: &LocalScope) -> bool {
@@ -399,6 +413,7 @@ fn current_example(
     if is_lasting(example, scope) {
         return Some(example.into());
     }
+
     let is_searched = |path: &Path| is_part(path) && scope.is_direct(path);
     // The nearest directory is searched first.
     let mut pending: Vec<PathBuf> = example
@@ -408,6 +423,7 @@ fn current_example(
         .map(Path::to_path_buf)
         .collect();
     pending.reverse();
+
     let mut seen = 0;
     while let Some(directory) = pending.pop() {
         for child in std::fs::read_dir(&directory)
@@ -538,12 +554,14 @@ mod tests {
 
     #[test]
     fn a_write_through_a_bind_mount_is_traced_to_the_host() {
-        let binds = [
-            "-/srv/shop:/data:rbind",
-            "/srv/shop.db:/app/db",
-            "/srv/other:/dat",
-        ]
-        .map(String::from);
+        let binds = bind_mounts(&Unit::default().with(
+            "BindPaths",
+            vec![
+                ("/srv/shop", "/data", true, 0_u64),
+                ("/srv/shop.db", "/app/db", false, 0),
+                ("/srv/other", "/dat", false, 0),
+            ],
+        ));
         let paths = |file: &str| host_paths(Path::new(file), &binds, &LocalScope::default());
         assert_eq!(
             paths("/data/a/1"),
@@ -555,8 +573,9 @@ mod tests {
 
     #[test]
     fn a_root_directory_and_bound_configuration_are_traced_to_the_host() {
-        let unit = Properties::parse(
-            "RootDirectory=/srv/tree\nBindReadOnlyPaths=/etc/example:/run/certs:rbind\n",
+        let unit = Unit::default().with("RootDirectory", "/srv/tree").with(
+            "BindReadOnlyPaths",
+            vec![("/etc/example", "/run/certs", false, 0_u64)],
         );
         let binds = bind_mounts(&unit);
         let scope = LocalScope::default();
@@ -574,7 +593,7 @@ mod tests {
             learned.opened,
             BTreeSet::from(["/etc/example/key.pem".to_owned()])
         );
-        assert!(bind_mounts(&Properties::parse("RootDirectory=\nBindPaths=\n")).is_empty());
+        assert!(bind_mounts(&Unit::default()).is_empty());
     }
 
     #[test]

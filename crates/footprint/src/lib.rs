@@ -1,28 +1,29 @@
 //! A group's footprint: the configuration files that its services read, and the local data that they write.
 //!
-//! `monitor` learns it and reports to the lease client. `hotspare drift` reaches [`handle`] on each candidate.
+//! `hotspare-footprint` learns it and reports to the lease client. `hotspare drift` reaches [`handle`] on each candidate.
 
 #[macro_use]
 extern crate hotspare_daemon;
 
+pub mod accesses;
 mod activity;
 mod copy;
 pub mod files;
 mod hints;
 pub mod learned;
-mod manifest;
 pub mod monitor;
 pub mod places;
 mod preview;
-mod watch;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_host::atomic_file;
-use hotspare_node::edit::{parse, refusal};
+use hotspare_daemon::identity;
+use hotspare_host::files::{if_exists, read_json, write_json};
+use hotspare_host::paths::FOOTPRINT_STATE;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
 use hotspare_node::{node, units};
-use hotspare_remote::footprint::{Accepted, FootprintAction};
+use hotspare_protocol::footprint::{Accepted, FootprintAction};
 use hotspare_storage::scope::LocalScope;
 use learned::Learned;
 use serde::Serialize;
@@ -32,17 +33,16 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-const STATE_DIRECTORY: &str = "/var/lib/hotspare-footprint";
 pub const UNIT: &str = "hotspare-footprint.service";
 /// The consequence of having no observations.
-const UNITS_ONLY: &str = "so files are found through the units only";
+pub const UNITS_ONLY: &str = "so files are found through the units only";
 
 /// Runs one step for the group `name`, and returns its result as JSON.
-pub fn handle(name: &str, action: FootprintAction, draft: Option<&str>) -> Result<String, Failure> {
+pub fn handle(name: &str, action: FootprintAction, draft: Option<&str>) -> Result<String> {
     let config = draft.map_or_else(|| node::load(Path::new(hotspare_config::PATH)), parse)?;
     let group = config
         .group(name)
-        .ok_or_else(|| refusal(format!("there is no group \"{name}\"")))?;
+        .ok_or_else(|| failure!(No, "there is no group \"{name}\""))?;
     let mut scope = LocalScope::read()?;
     scope.excluded.extend(
         group
@@ -50,8 +50,7 @@ pub fn handle(name: &str, action: FootprintAction, draft: Option<&str>) -> Resul
             .map(|mount| PathBuf::from(&mount.mount_point)),
     );
 
-    let result = run(&config, group, action, &scope);
-    result
+    run(&config, group, action, &scope)
         .map(|value| value.to_string())
         .map_err(|error| Failure::new(Exit::IoErr, error))
 }
@@ -70,23 +69,21 @@ fn run(
             }
             json!(learned.describe(
                 group,
-                &watch::Accesses::default(),
+                &Default::default(),
                 scope,
                 &files::Survey::take(scope)
             )?)
         }
         FootprintAction::Refresh => {
             if units::is_running(UNIT) {
-                monitor::request_round(Path::new(STATE_DIRECTORY), monitor::ROUND_TIMEOUT)?;
+                monitor::request_round(Path::new(FOOTPRINT_STATE), monitor::ROUND_TIMEOUT)?;
             }
             Value::Null
         }
+
         FootprintAction::Scan { roots } => json!(files::scan(&roots, scope)?),
         FootprintAction::Read { path } => {
-            json!(
-                BASE64_STANDARD
-                    .encode(copy::read(Path::new(&path), scope).map_err(context("read", &path))?)
-            )
+            json!(BASE64_STANDARD.encode(copy::read(Path::new(&path), scope).reading(&path)?))
         }
         FootprintAction::Write {
             path,
@@ -102,8 +99,9 @@ fn run(
                 &content,
                 scope,
             );
-            json!(result.map_err(context("replace", &path))?)
+            json!(result.cannot(Exit::IoErr, "replace", &path)?)
         }
+
         FootprintAction::Accept { accepted } => {
             let mut all: Accepted = load(group, "accepted")?;
             all.files.extend(accepted.files);
@@ -113,8 +111,7 @@ fn run(
         }
         FootprintAction::Observe => json!(activity::observe(group)?),
         FootprintAction::Preview => {
-            let me = identity::this_node(config, None)
-                .map_err(|failure| io::Error::other(failure.message))?;
+            let me = identity::this_node(config, None)?;
             json!(preview::gather(config, me, group, scope)?)
         }
         FootprintAction::Rehearsed { failure } => {
@@ -163,16 +160,6 @@ pub fn independent_mounts(config: &Config, group: &Group) -> Vec<String> {
         .collect()
 }
 
-/// Adds the operation and its object to an error.
-fn context(verb: &str, path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> io::Error {
-    move |error| {
-        io::Error::new(
-            error.kind(),
-            format!("cannot {verb} {}: {error}", path.as_ref().display()),
-        )
-    }
-}
-
 /// Checks whether a finding about `directory` concerns its name, which is the only kind on the group's own storage.
 pub fn is_replicated(group: &Group, directory: &str) -> bool {
     group
@@ -184,8 +171,8 @@ pub fn state_files(group: &Group) -> [PathBuf; 3] {
     ["learned", "accepted", "rehearsal"].map(|kind| state_file(group, kind))
 }
 
-fn state_file(group: &Group, kind: &str) -> PathBuf {
-    Path::new(STATE_DIRECTORY).join(format!("{}.{kind}", group.name))
+pub fn state_file(group: &Group, kind: &str) -> PathBuf {
+    Path::new(FOOTPRINT_STATE).join(format!("{}.{kind}", group.name))
 }
 
 fn create_private_directory(path: &Path) -> io::Result<()> {
@@ -195,20 +182,16 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
         .create(path)
 }
 
-fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Result<T> {
+pub fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Result<T> {
     let file = state_file(group, kind);
-    match std::fs::read(&file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
-        result => result
-            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
-            .map_err(context("read", file)),
-    }
+    Ok(if_exists(read_json(&file))
+        .reading(file)?
+        .unwrap_or_default())
 }
 
-fn save(group: &Group, kind: &str, value: &impl Serialize) -> io::Result<()> {
-    let file = state_file(group, kind);
-    create_private_directory(Path::new(STATE_DIRECTORY))?;
-    atomic_file::write(&file, &serde_json::to_vec(value)?, 0o600).map_err(context("write", file))
+pub fn save(group: &Group, kind: &str, value: &impl Serialize) -> io::Result<()> {
+    create_private_directory(Path::new(FOOTPRINT_STATE))?;
+    Ok(write_json(state_file(group, kind), value, 0o600)?)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Decides from its path whether a file is configuration, lasting data or neither.
 
+use hotspare_host::known_services::{CONTAINER_STORAGE, MAILDIR_DESTINATIONS, VOLATILE_STATE};
 use hotspare_node::file::BACKUP_EXTENSIONS;
-use hotspare_node::file::is_by_product;
 use std::path::{Path, PathBuf};
 
 pub const CONFIGURATION: [&str; 2] = ["/etc", "/usr/local/etc"];
@@ -14,22 +14,13 @@ const CONTENT: [&str; 4] = ["/opt", "/srv", "/usr/local", "/var/www"];
 const SPARE_WORDS: [&str; 8] = [
     "copy", "disabled", "dist", "example", "md", "off", "sample", "unused",
 ];
-/// Container engines keep images and runtime state here. Only their volumes hold data.
-const CONTAINER_STORAGE: [&str; 3] = ["/var/lib/cni", "/var/lib/containers", "/var/lib/docker"];
 /// Only the login accounts in this file are compared.
 pub const PASSWD: &str = "/etc/passwd";
 /// Entries of /etc that describe the machine, and that many programs read.
 const MACHINE_SPECIFIC: &str = "adjtime crypttab fstab group gshadow hostname hosts hotspare ld.so.cache machine-id \
     machine-info mtab resolv.conf shadow static subgid subuid";
 const UNIT_DIRECTORIES: [&str; 3] = ["/usr/lib/systemd", "/usr/local/lib/systemd", "/lib/systemd"];
-const VOLATILE: [&str; 6] = [
-    "/dev",
-    "/proc",
-    "/run",
-    "/sys",
-    "/var/lib/systemd",
-    "/var/lib/php/sessions",
-];
+const VOLATILE: [&str; 4] = ["/dev", "/proc", "/run", "/sys"];
 const TRANSIENT_DIRECTORIES: [&str; 9] = [
     "log",
     "logs",
@@ -58,6 +49,10 @@ const DATA_PARENTS: [&str; 12] = [
     "/var/www",
 ];
 
+pub fn is_below(path: &Path, directories: &[impl AsRef<Path>]) -> bool {
+    directories.iter().any(|it| path.starts_with(it))
+}
+
 pub fn is_configuration(path: &Path) -> bool {
     let first = CONFIGURATION
         .iter()
@@ -66,15 +61,12 @@ pub fn is_configuration(path: &Path) -> bool {
 }
 
 pub fn is_compared(path: &Path) -> bool {
-    is_configuration(path)
-        || UNIT_DIRECTORIES
-            .iter()
-            .any(|directory| path.starts_with(directory))
+    is_configuration(path) || is_below(path, &UNIT_DIRECTORIES)
 }
 
 /// Checks whether only the existence of `path` is compared, if a service refers to it.
 pub fn is_content(path: &Path) -> bool {
-    CONTENT.iter().any(|root| path.starts_with(root)) && data_directory(path, &[]).is_some()
+    is_below(path, &CONTENT) && data_directory(path, &[]).is_some()
 }
 
 /// Recognises a directory of which a service conventionally reads every file.
@@ -119,20 +111,17 @@ pub fn can_copy(path: &Path) -> bool {
 
 /// Returns the directory to replicate for the files in `directory`, unless those are logs, caches or temporary.
 pub fn data_directory(directory: &Path, mounts: &[PathBuf]) -> Option<PathBuf> {
-    if VOLATILE
-        .iter()
-        .chain(&CONFIGURATION)
-        .any(|root| directory.starts_with(root))
-        || (CONTAINER_STORAGE
-            .iter()
-            .any(|root| directory.starts_with(root))
-            && !directory.iter().any(|it| it == "volumes"))
+    if is_below(directory, &VOLATILE)
+        || is_below(directory, &VOLATILE_STATE)
+        || is_below(directory, &CONFIGURATION)
+        || (is_below(directory, &CONTAINER_STORAGE) && !directory.iter().any(|it| it == "volumes"))
         || directory
             .iter()
             .any(|part| TRANSIENT_DIRECTORIES.iter().any(|name| part == *name))
     {
         return None;
     }
+
     let is_own = |path: &&Path| {
         !DATA_PARENTS.map(Path::new).contains(path) && !mounts.iter().any(|it| it.starts_with(path))
     };
@@ -149,9 +138,7 @@ pub fn data_directory(directory: &Path, mounts: &[PathBuf]) -> Option<PathBuf> {
 /// Checks whether a standby can do without `directory`. Home directories hold the keys for SSH logins.
 pub fn can_replicate(directory: &Path) -> bool {
     !DATA_PARENTS.map(Path::new).contains(&directory)
-        && !["/home", "/root", "/usr"]
-            .iter()
-            .any(|it| directory.starts_with(it))
+        && !is_below(directory, &["/home", "/root", "/usr"])
 }
 
 /// Returns where a file that was written in `directory` may be now. Maildirs and other stores stage files in `tmp`.
@@ -159,7 +146,10 @@ pub fn destinations(directory: &Path) -> Vec<PathBuf> {
     match directory.parent().filter(|parent| {
         directory.ends_with("tmp") && !DATA_PARENTS.map(Path::new).contains(parent)
     }) {
-        Some(store) => vec![store.into(), store.join("new"), store.join("cur")],
+        Some(store) => [store.into()]
+            .into_iter()
+            .chain(MAILDIR_DESTINATIONS.map(|it| store.join(it)))
+            .collect(),
         None => vec![directory.into()],
     }
 }
@@ -181,6 +171,7 @@ pub fn is_transient(file: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_node::file::is_by_product;
 
     #[test]
     fn data_is_reported_by_service_directory() {

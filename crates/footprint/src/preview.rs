@@ -1,13 +1,14 @@
 //! What this node can tell about a group before `setup` creates it.
 
-use super::files::{Survey, add_root};
+use super::files::{Survey, add_roots};
 use super::hints::{self, Hints};
 use super::learned::{search_data, written_directories};
 use super::{activity, places};
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Node, is_own_unit};
-use hotspare_node::{process, slice, units};
-use hotspare_remote::footprint::Preview;
+use hotspare_host::{prelude::*, process};
+use hotspare_node::{slice, units};
+use hotspare_protocol::footprint::Preview;
 use hotspare_storage::scope::LocalScope;
 use hotspare_storage::service::declared_files;
 use hotspare_units::membership;
@@ -48,10 +49,7 @@ pub fn gather(
     for unit in &members {
         let known = declared_files(&loaded, std::slice::from_ref(unit), &mounts);
         let hints = Hints::gather(&loaded.get(unit), known, scope, &survey)?;
-        hints
-            .roots
-            .into_iter()
-            .for_each(|(path, depth)| add_root(&mut preview.roots, path, depth));
+        add_roots(&mut preview.roots, hints.roots);
 
         let stored = hints
             .declared
@@ -116,48 +114,50 @@ fn other_users(mounts: &[&str], members: &[String]) -> io::Result<BTreeSet<Strin
     services.retain(|unit| !members.contains(unit) && !is_own_unit(unit));
     let loaded = LoadedUnits::query(&services);
 
-    let mut users: Vec<(String, Vec<PathBuf>, &str)> = Vec::new();
+    let mut warnings = BTreeSet::new();
+    let mut warn = |user: &str, paths: Vec<PathBuf>, fix| {
+        for mount in mounts {
+            if paths.iter().any(|path| path.starts_with(mount)) {
+                warnings.insert(format!(
+                    "{user} also uses {mount}, which only the primary will have. {fix}"
+                ));
+            }
+        }
+    };
     for unit in services {
         let properties = loaded.get(&unit);
         let mut paths = hints::writable(&properties);
         paths.extend(hints::arguments(&properties));
-        if properties.get("ActiveState") == "active" {
+        if properties.state() == "active" {
             paths.extend(
                 slice::unit_descriptors(&unit)
                     .into_iter()
                     .map(|it| it.target),
             );
         }
-        users.push((
-            unit,
+        warn(
+            &unit,
             paths,
             "Add it, or the unit that triggers it, with --unit",
-        ));
+        );
     }
     for file in cron_files() {
-        let paths = hints::paths_in(&hotspare_storage::writers::read(&file));
-        users.push((
-            file.display().to_string(),
+        let paths = hints::paths_in(&process::text(&std::fs::read(&file).unwrap_or_default()));
+        warn(
+            &file.to_string_lossy(),
             paths,
             "Make the job a timer of the group",
-        ));
+        );
     }
 
-    let mut warnings = BTreeSet::new();
     for mount in mounts {
-        for (user, _, fix) in users
-            .iter()
-            .filter(|(_, paths, _)| paths.iter().any(|path| path.starts_with(mount)))
-        {
-            warnings.insert(format!(
-                "{user} also uses {mount}, which only the primary will have. {fix}"
-            ));
-        }
-
         // Sockets, pipes and sticky drop directories exist for other programs.
         let tests = "-maxdepth 2 ( -type s,p -o -type d -perm -1020 ) -print -quit";
-        let arguments: Vec<&str> = [*mount].into_iter().chain(tests.split(' ')).collect();
-        if process::output("find", &arguments).is_some_and(|found| !found.trim().is_empty()) {
+        if cmd!("find", mount)
+            .args(tests.split(' '))
+            .run()
+            .is_ok_and(|found| !found.trim().is_empty())
+        {
             warnings.insert(format!(
                 "{mount} has sockets or drop directories. Local clients that use them will fail or hang on a standby"
             ));
@@ -172,12 +172,8 @@ fn cron_files() -> impl Iterator<Item = PathBuf> {
     let directories = system
         .into_iter()
         .chain(["/var/spool/cron", "/var/spool/cron/crontabs"].map(String::from));
-    let files = directories
-        .flat_map(std::fs::read_dir)
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    files
+    directories
+        .flat_map(hotspare_host::files::list)
         .chain(["/etc/crontab".into()])
         .filter(|path| path.is_file())
 }

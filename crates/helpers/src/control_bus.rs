@@ -1,11 +1,10 @@
 //! `hotspare control-bus`, run by hotspare-control.service.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::{prelude::*, process};
 
-pub fn serve() -> Result<Exit, Failure> {
-    let program =
-        std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
+pub fn serve() -> Result<Exit> {
+    let program = process::current_exe()?;
     hotspare_bus::control1::serve(program, || hotspare_daemon::notify::stopping("idle"))
-        .map_err(Exit::Unavailable.context("cannot serve on the system bus"))?;
+        .context(Exit::Unavailable, "cannot serve on the system bus")?;
     Ok(Exit::Done)
 }

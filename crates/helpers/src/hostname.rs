@@ -1,8 +1,8 @@
 //! `hotspare hostname`: names the UTS namespaces of a group's services. [`hotspare_units::hostname`] has the design.
 
 use hotspare_checks::components::SEARCH_PATH;
-use hotspare_daemon::{Exit, Failure, notify};
-use hotspare_host::atomic_file;
+use hotspare_daemon::notify;
+use hotspare_host::{atomic_file, prelude::*, process};
 use hotspare_node::slice;
 use hotspare_ui::args::HostnameCommand;
 use hotspare_units::hostname::directory;
@@ -22,28 +22,28 @@ use std::path::{Path, PathBuf};
 const DONE: &str = "done";
 const SHARED: &str = "the process is in the machine's UTS namespace";
 
-pub fn run(command: HostnameCommand) -> Result<Exit, Failure> {
+pub fn run(command: HostnameCommand) -> Result<Exit> {
     match command {
-        HostnameCommand::Serve { group, name } => serve(&group, &name)
-            .map_err(Exit::OsErr.context(format!("cannot provide the host name of group {group}"))),
+        HostnameCommand::Serve { group, name } => serve(&group, &name).context(
+            Exit::OsErr,
+            format!("cannot provide the host name of group {group}"),
+        ),
         HostnameCommand::Exec {
             group,
             argv0,
             sigpipe,
             command,
         } => {
-            acquire(&group).map_err(
-                Exit::OsErr.context(format!("cannot take the host name of group {group}")),
+            acquire(&group).context(
+                Exit::OsErr,
+                format!("cannot take the host name of group {group}"),
             )?;
             let error = exec(
                 &locate(&command[0]),
                 &command[usize::from(argv0)..],
                 sigpipe,
             );
-            Err(Failure::new(
-                Exit::OsErr,
-                format!("cannot run {}: {error}", command[0].display()),
-            ))
+            Err(error).cannot(Exit::OsErr, "run", &command[0])
         }
     }
 }
@@ -55,7 +55,7 @@ fn socket(group: &str) -> PathBuf {
 fn serve(group: &str, name: &str) -> io::Result<Exit> {
     let directory = PathBuf::from(directory(group));
     atomic_file::create_directory(&directory)?;
-    let hosts = String::from_utf8_lossy(&fs::read("/etc/hosts")?).into_owned();
+    let hosts = process::text(&fs::read("/etc/hosts")?);
     atomic_file::write(
         &directory.join("hosts"),
         with_local_name(&hosts, name).as_bytes(),
@@ -66,11 +66,13 @@ fn serve(group: &str, name: &str) -> io::Result<Exit> {
         format!("{name}\n").as_bytes(),
         0o644,
     )?;
+
     let _ = fs::remove_file(socket(group));
     let listener = UnixListener::bind(socket(group))?;
     fs::set_permissions(socket(group), Permissions::from_mode(0o666))?;
     let machine = fs::metadata("/proc/self/ns/uts")?.ino();
     notify::ready(name);
+
     loop {
         let (mut client, _) = listener.accept()?;
         let reply = name_client(&client, group, name, machine)
@@ -110,6 +112,7 @@ fn with_local_name(hosts: &str, name: &str) -> String {
     let name = canonical
         .filter(|it| it.starts_with(&format!("{name}.")))
         .unwrap_or(name);
+
     let mut text = format!("127.0.1.1 {name} {short}\n");
     for line in hosts.lines() {
         let words = line

@@ -2,8 +2,8 @@
 //! errors on behalf of the generator, which has neither persistent storage nor a journal.
 
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, Priority, active_config, identity, journal, message_id, permissions};
-use hotspare_host::atomic_file;
+use hotspare_daemon::{Priority, active_config, identity, journal, message_id, permissions};
+use hotspare_host::{atomic_file, paths, prelude::*};
 use hotspare_node::active::previous_path;
 use hotspare_node::local_data;
 use hotspare_node::node::unknown_node_message;
@@ -12,13 +12,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// Saves the configuration of this node's cluster and of every cluster for which it is a witness.
-pub fn keep() -> Result<Exit, Failure> {
+pub fn keep() -> Result<Exit> {
     let others = permissions::other_cluster_files();
     let all = std::iter::once(Path::new(PATH)).chain(others.iter().map(PathBuf::as_path));
     all.map(save_last_good).fold(Ok(Exit::Done), Result::and)
 }
 
-fn save_last_good(file: &Path) -> Result<Exit, Failure> {
+fn save_last_good(file: &Path) -> Result<Exit> {
     if !file.exists()
         && active_config::last_good_paths(file)
             .iter()
@@ -26,6 +26,7 @@ fn save_last_good(file: &Path) -> Result<Exit, Failure> {
     {
         return Ok(Exit::Done); // A witness may belong only to other clusters.
     }
+
     let found = match active_config::find(file, hotspare_config::load) {
         Ok(found) => found,
         Err(error) => {
@@ -38,27 +39,28 @@ fn save_last_good(file: &Path) -> Result<Exit, Failure> {
     if let Some(why) = &found.refused {
         log_rejection(active_config::fallback_message(file, &found.file, why));
     }
+
     let me = match identity::this_node(&found.config, None) {
         Ok(node) => &node.name,
         Err(failure) => return Ok(log_rejection(unknown_node_message(&failure))),
     };
+
     // A file that the daemons cannot read is not active.
     if found.refused.is_none() && permissions::unreadable(file).is_none() {
-        let unread = || Exit::IoErr.context(format!("cannot read {}", file.display()));
-        let text = hotspare_config::read(file).map_err(unread())?;
-        let metadata = std::fs::metadata(file).map_err(unread())?;
+        let text = hotspare_config::read(file).reading(file)?;
+        let metadata = std::fs::metadata(file).reading(file)?;
         // Skip a file that is being edited; it is not active yet.
         if hotspare_config::load(file).is_ok_and(|again| again.digest == found.config.digest) {
             if file == Path::new(PATH) {
                 save_previous(file, &text, &metadata);
                 if let Err(error) = record_local_data(
-                    Path::new(local_data::RECORD),
+                    Path::new(paths::LOCAL_DATA),
                     &found.config,
                     me,
                     &text,
                     &metadata,
                 ) {
-                    eprintln!("hotspare: cannot update {}: {error}", local_data::RECORD);
+                    eprintln!("hotspare: cannot update {}: {error}", paths::LOCAL_DATA);
                 }
             }
             write_copies(&text, &metadata, &active_config::last_good_paths(file))?;
@@ -120,20 +122,17 @@ fn log_rejection(message: String) -> Exit {
 /// Writes a copy to each of `places`, because one directory may be unreadable for the daemons and the other unmounted
 /// when generators run. A stale copy that cannot be updated is removed, unless every write failed: without any copy, no
 /// gate would be generated.
-fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result<(), Failure> {
+fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result {
     let failed: Vec<_> = places
         .iter()
         .filter_map(|place| Some((place, write_copy(place, text, metadata).err()?)))
         .collect();
     if let Some((place, error)) = failed.first().filter(|_| failed.len() == places.len()) {
-        return Err(Exit::CantCreate
-            .context(format!("cannot write {}", place.display()))(
-            error
-        ));
+        return Err(error).writing(place);
     }
-    failed
-        .iter()
-        .for_each(|(place, _)| drop(std::fs::remove_file(place)));
+    for (place, _) in failed {
+        let _ = std::fs::remove_file(place);
+    }
     Ok(())
 }
 
@@ -152,6 +151,7 @@ fn write_copy(place: &Path, text: &[u8], metadata: &Metadata) -> std::io::Result
     {
         return Ok(());
     }
+
     place
         .parent()
         .map_or(Ok(()), atomic_file::create_directory)?;

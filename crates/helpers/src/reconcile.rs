@@ -8,21 +8,21 @@ use hotspare_checks::properties::LoadedUnits;
 use hotspare_checks::{Grade, Report, containers};
 use hotspare_cluster::retire;
 use hotspare_config::{Config, Group, Node};
-use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_host::atomic_file;
+use hotspare_daemon::identity;
+use hotspare_host::{files, paths, prelude::*, systemctl};
 use hotspare_local::{gate_files, mount_point};
-use hotspare_node::process::systemctl;
-use hotspare_node::{active, node};
-use hotspare_units::membership::{self, DISCOVERED_FILE, Members, MembersByGroup};
+use hotspare_node::{active, nftables, node};
+use hotspare_units::membership::{self, Members, MembersByGroup};
 use std::path::Path;
 
 /// With `remove`, prepares this node for the removal of hotspare instead.
-pub fn run(remove: bool) -> Result<Exit, Failure> {
+pub fn run(remove: bool) -> Result<Exit> {
     hotspare_local::strays::reconcile_request().clear();
     let Some(config) = node::config() else {
         return Ok(Exit::Done);
     };
     let me = identity::this_node(&config, None).ok();
+
     // The generator blocks every group and its replica on a machine that the configuration does not accept.
     let is_gated_here = |group: &&Group| {
         !group.is_lock() && me.is_none_or(|me| group.candidates.contains(&me.name))
@@ -34,6 +34,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
             .extend(group.replica.take().map(|replica| replica.unit));
     }
     let groups: Vec<&Group> = groups.iter().collect();
+
     if remove {
         return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
     }
@@ -43,30 +44,30 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
     result
 }
 
-fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit, Failure> {
-    retire::block_former_units(config, me)?
-        .iter()
-        .for_each(|line| say!("hotspare: {line}"));
-    retire::disable_units(groups)?
-        .iter()
-        .for_each(|line| say!("hotspare: {line}"));
+fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit> {
+    for line in retire::block_former_units(config, me)? {
+        say!("hotspare: {line}");
+    }
+    for line in retire::disable_units(groups)? {
+        say!("hotspare: {line}");
+    }
     retire::release_mount_points(groups)?;
-    hotspare_remote::firewall::boot_file::repair();
+    nftables::repair();
     Ok(Exit::Done)
 }
 
-fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit, Failure> {
+fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit> {
     if is_active(config) {
         let loaded = gate_members(config, &me.name, groups)?;
         protect_mount_points(&loaded, groups)?;
         check_new_disks(&loaded, groups)?;
         test_changed_fences(config)?;
         if retire::record_units(groups, &loaded)? {
-            systemctl(&["daemon-reload"])?;
+            systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
         }
         retire::stop_former_units(config, &me.name)?;
     }
-    hotspare_remote::firewall::boot_file::repair();
+    nftables::repair();
     Ok(Exit::Done)
 }
 
@@ -77,15 +78,17 @@ fn is_active(config: &Config) -> bool {
 
 /// Starts the checks of a standby's shared disks. A primary that was given a disk loads its check only after it has
 /// become a standby, so the standby target has not started it.
-fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
+fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result {
     for group in groups.iter().filter(|group| !group.shared.is_empty()) {
         if loaded
             .get(&group.unit_name("cluster-standby", "target"))
-            .get("ActiveState")
+            .state()
             == "active"
         {
-            (0..group.shared.len())
-                .try_for_each(|n| systemctl(&["start", "--no-block", &group.disk_free_unit(n)]))?;
+            for n in 0..group.shared.len() {
+                systemctl::run("start --no-block", &group.disk_free_unit(n))
+                    .with_exit(Exit::Unavailable)?;
+            }
         }
     }
     Ok(())
@@ -93,10 +96,11 @@ fn check_new_disks(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failur
 
 /// Discards the test results of fence devices whose lines have changed, and tests them again. A device that controls
 /// another machine gives false proofs until a test has found that.
-fn test_changed_fences(config: &Config) -> Result<(), Failure> {
+fn test_changed_fences(config: &Config) -> Result {
     let digest = |node: &Node| hotspare_config::digest(format!("{:?}", node.fences).as_bytes());
     let line = |node: &Node| format!("{} {:016x}\n", node.name, digest(node));
-    let path = Path::new(hotspare_local::GATES).join("fences");
+    let path = Path::new(paths::GATES).join("fences");
+
     // After a boot, the timer runs the first test.
     let known = std::fs::read_to_string(&path).ok();
     let has_changed = |node: &&Node| {
@@ -106,25 +110,30 @@ fn test_changed_fences(config: &Config) -> Result<(), Failure> {
     };
     let changed: Vec<&Node> = config.fenceable().filter(has_changed).collect();
     for node in &changed {
-        let _ = std::fs::remove_file(Path::new(hotspare_local::FENCE_TESTS).join(&node.name));
+        let _ = std::fs::remove_file(Path::new(paths::FENCE_TESTS).join(&node.name));
     }
+
     let lines: String = config.fenceable().map(line).collect();
-    std::fs::write(&path, lines)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    std::fs::write(&path, lines).writing(&path)?;
     if changed.is_empty() {
         Ok(())
     } else {
-        systemctl(&["restart", "--no-block", "hotspare-fence-test.service"])
+        systemctl::run("restart --no-block", "hotspare-fence-test.service")
+            .with_exit(Exit::Unavailable)
     }
 }
 
 fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
     let properties = loaded.get(unit);
-    properties.get("LoadState") == "loaded" && !properties.get("PartOf").contains("cluster-primary")
+    properties.is_loaded()
+        && !properties
+            .list(&["PartOf"])
+            .join(" ")
+            .contains("cluster-primary")
 }
 
 /// Gates newly discovered members, publishes the remaining problems, and returns the units as they are then loaded.
-fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUnits, Failure> {
+fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUnits> {
     let mut loaded = LoadedUnits::prefetch(groups);
     let members = membership::resolve(&loaded, groups);
     let saved = membership::read_discovered();
@@ -138,6 +147,7 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
         });
         !units.is_empty()
     });
+
     // An unchanged list needs a reload if /var was not mounted when the generator ran. Each reload triggers another
     // run, so none is tried for a group whose problem has already been reported.
     let pending = discovered.iter().any(|(group, units)| {
@@ -149,6 +159,7 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
         result = save_and_reload(&discovered);
         loaded = LoadedUnits::prefetch(groups);
     }
+
     for group in groups {
         let members = &members[&group.name];
         let replica = group.replica.iter().map(|replica| &replica.unit);
@@ -172,17 +183,14 @@ fn gate_members(config: &Config, me: &str, groups: &[&Group]) -> Result<LoadedUn
     result.map(|()| loaded)
 }
 
-fn save_and_reload(discovered: &MembersByGroup) -> Result<(), Failure> {
+fn save_and_reload(discovered: &MembersByGroup) -> Result {
     for (group, units) in discovered {
-        units.keys().for_each(|unit| {
-            say!("{group}: gating {unit}, which systemd has loaded as part of the group")
-        });
+        for unit in units.keys() {
+            say!("{group}: gating {unit}, which systemd has loaded as part of the group");
+        }
     }
-    let json = serde_json::to_vec(discovered)
-        .map_err(Exit::Software.context("cannot encode the group members"))?;
-    atomic_file::write(Path::new(DISCOVERED_FILE), &json, 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {DISCOVERED_FILE}")))?;
-    systemctl(&["daemon-reload"])
+    files::write_json(paths::MEMBERS, discovered, 0o644)?;
+    systemctl::daemon_reload().with_exit(Exit::Unavailable)
 }
 
 fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String> {
@@ -202,20 +210,19 @@ fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<Strin
 }
 
 /// Writes the problems to the file from which the lease client reports them.
-fn publish(group: &Group, problems: &[String]) -> Result<(), Failure> {
+fn publish(group: &Group, problems: &[String]) -> Result {
     let path = gate_files::file(&group.name, "ungated");
     if problems.is_empty() {
         let _ = std::fs::remove_file(path);
         return Ok(());
     }
-    problems
-        .iter()
-        .for_each(|problem| eprintln!("{}: {problem}", group.name));
-    atomic_file::write(&path, problems.join("\n").as_bytes(), 0o644)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
+    for problem in problems {
+        eprintln!("{}: {problem}", group.name);
+    }
+    files::write(path, problems.join("\n"), 0o644)
 }
 
-fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
+fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result {
     let configured: Vec<&Path> = groups
         .iter()
         .flat_map(|group| outer_mount_points(group))
@@ -223,10 +230,7 @@ fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), F
     mount_point::release_except(&configured)?;
     for group in groups {
         // Until the group has had a primary and its services have stopped here, they still use the local directory.
-        let stopped = group
-            .units
-            .iter()
-            .all(|unit| matches!(loaded.get(unit).get("ActiveState"), "inactive" | "failed"));
+        let stopped = group.units.iter().all(|unit| loaded.get(unit).is_stopped());
         if stopped
             && !mount_point::is_suspended()
             && hotspare_local::strays::has_had_primary(&group.name)

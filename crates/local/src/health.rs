@@ -26,7 +26,7 @@ pub enum Grade {
     Bad,
 }
 
-/// A health problem of this node, with the suggested action.
+/// The result of one check by `doctor`, the health monitor or the start check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub grade: Grade,
@@ -41,16 +41,42 @@ pub struct Finding {
 }
 
 impl Finding {
+    pub fn new(grade: Grade, what: &str, text: impl Into<String>, next: impl Into<String>) -> Self {
+        Self {
+            grade,
+            what: what.into(),
+            text: text.into(),
+            next: next.into(),
+            group: None,
+        }
+    }
+
+    pub fn warn(what: &str, text: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::new(Grade::Warn, what, text, next)
+    }
+
+    pub fn bad(what: &str, text: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::new(Grade::Bad, what, text, next)
+    }
+
+    /// Replaces the subject.
+    #[must_use]
+    pub fn about(mut self, what: impl ToString) -> Self {
+        self.what = what.to_string();
+        self
+    }
+
     /// Returns the finding for a monitor that has stopped updating its file.
     #[must_use]
     pub fn hung_monitor() -> Finding {
-        Finding {
-            grade: Grade::Bad,
-            what: "hotspare-health.service".into(),
-            text: format!("no update for more than {} s, so the other findings are stale", STALE_AFTER.as_secs()),
-            next: "check `journalctl -k` for a hung disk, then run `systemctl restart hotspare-health`".into(),
-            group: None,
-        }
+        Finding::bad(
+            "hotspare-health.service",
+            format!(
+                "no update for more than {} s, so the other findings are stale",
+                STALE_AFTER.as_secs()
+            ),
+            "check `journalctl -k` for a hung disk, then run `systemctl restart hotspare-health`",
+        )
     }
 
     /// Formats the finding on one line.
@@ -62,7 +88,6 @@ impl Finding {
 
 /// Reads the findings, most severe first.
 ///
-/// # Errors
 /// Fails if the health service is not running.
 pub fn read(file: &Path) -> io::Result<Vec<Finding>> {
     Ok(serde_json::from_slice(&std::fs::read(file)?)?)

@@ -1,10 +1,11 @@
 //! Finds out why a node does not answer, so that status blames power or network only if nothing else explains it.
 
-use super::assessment::{missing_arbiter, missing_lease_client};
+use super::assessment::{START_ARBITER, START_DAEMONS, missing_arbiter, missing_lease_client};
 use super::snapshot::Snapshot;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::datagrams::Port;
-use hotspare_node::process::output;
+use hotspare_host::prelude::*;
+use hotspare_host::process::output;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -48,19 +49,22 @@ pub fn explain(snapshot: &Snapshot, name: &str, port: Port) -> Option<Absence> {
         "hotspare-leased"
     };
     if name == snapshot.me {
-        let reason = match is_voter {
-            true => missing_arbiter(snapshot)
-                .unwrap_or_else(|| format!("{daemon} on {name} does not vote")),
-            false => missing_lease_client(snapshot)?,
+        let inspect = format!("systemctl status {daemon}");
+        let (reason, fix) = if !is_voter {
+            (
+                missing_lease_client(snapshot)?,
+                snapshot.startup_problem.is_none().then_some(START_DAEMONS),
+            )
+        } else if let Some(reason) = missing_arbiter(snapshot) {
+            let is_stopped = snapshot
+                .arbiter
+                .as_ref()
+                .is_err_and(|it| it.exit == Exit::Unavailable);
+            (reason, is_stopped.then_some(START_ARBITER))
+        } else {
+            (format!("{daemon} on {name} does not vote"), None)
         };
-        let fix = reason
-            .rsplit(": ")
-            .next()
-            .filter(|fix| fix.starts_with("systemctl "));
-        let action = format!(
-            "on {name}, run `{}`",
-            fix.unwrap_or(&format!("systemctl status {daemon}"))
-        );
+        let action = format!("on {name}, run `{}`", fix.unwrap_or(&inspect));
         return Some(Absence { reason, action });
     }
 

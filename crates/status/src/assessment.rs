@@ -5,7 +5,7 @@ mod manual;
 mod outage;
 mod reachability;
 mod running;
-pub mod takeover;
+pub(crate) mod takeover;
 mod versions;
 
 use super::group::{self, GroupState};
@@ -15,10 +15,13 @@ use hotspare_config::PATH;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::takeover::{Loss, Outlook};
-use hotspare_daemon::Exit;
+use hotspare_host::paths::LOCAL_DATA;
+use hotspare_host::prelude::*;
 use hotspare_local::{ControlError, health};
-use hotspare_node::local_data::RECORD;
 use std::collections::BTreeMap;
+
+pub(crate) const START_DAEMONS: &str = "systemctl enable --now hotspare.target";
+pub(crate) const START_ARBITER: &str = "systemctl start hotspare-arbiter";
 
 pub fn assess(snapshot: &Snapshot) -> Verdict<'_> {
     let faults = local_faults(snapshot);
@@ -35,6 +38,7 @@ pub fn assess(snapshot: &Snapshot) -> Verdict<'_> {
         assess_group(snapshot, state, outlook, &faults)
     });
     let groups: Vec<Assessment> = groups.collect();
+
     let Snapshot { config, me, .. } = snapshot;
     // No service reports to a node that neither votes nor runs one.
     let runs_only_locks = !config.runs_voter(me)
@@ -57,10 +61,15 @@ pub fn assess(snapshot: &Snapshot) -> Verdict<'_> {
 /// Returns the verdict of a caller that cannot load the configuration, for example because only the daemons may read it.
 pub fn without_configuration(error: &str) -> Verdict<'static> {
     let action = "run `hotspare status` as root, or on another node";
-    let text = format!("cannot assess the cluster without its configuration ({error}); {action}");
     Verdict {
         groups: Vec::new(),
-        general: vec![Finding::new(Problem::StateUnknown, text).advise([action.into()])],
+        general: vec![
+            finding!(
+                StateUnknown,
+                "cannot assess the cluster without its configuration ({error}); {action}"
+            )
+            .advise([action.into()]),
+        ],
     }
 }
 
@@ -73,9 +82,9 @@ fn unknown_state(snapshot: &Snapshot) -> Finding {
         ""
     };
     let action = "run `hotspare status` on a candidate";
-    Finding::new(
-        Problem::StateUnknown,
-        format!("{cause}no service reports its state to {me}; {action}"),
+    finding!(
+        StateUnknown,
+        "{cause}no service reports its state to {me}; {action}"
     )
     .on(me)
     .advise([action.into()])
@@ -90,22 +99,6 @@ fn assess_group<'a>(
 ) -> Assessment<'a> {
     let config = &snapshot.config;
     let (successors, mut findings) = match (&state.cut_off, state.primary().zip(outlook)) {
-        (Some(loss), _) => (
-            Vec::new(),
-            vec![manual::advise_takeover(
-                snapshot,
-                &state,
-                outage::cut_off(snapshot, &state, loss),
-            )],
-        ),
-        (None, None) => (
-            Vec::new(),
-            vec![manual::advise_takeover(
-                snapshot,
-                &state,
-                outage::no_primary(snapshot, &state),
-            )],
-        ),
         (None, Some((primary, outlook))) => {
             let (successors, mut findings) = takeover::assess(config, &state, primary, outlook);
             if primary.failed.is_some() {
@@ -123,17 +116,22 @@ fn assess_group<'a>(
                         .any(|reason| !listed.contains(reason))
                 });
             }
+            findings.extend(running::assess(snapshot, &state, primary));
+            findings.extend(reachability::assess(&state));
+            (successors, findings)
+        }
+        (cut_off, _) => {
+            let outage = match cut_off {
+                Some(loss) => outage::cut_off(snapshot, &state, loss),
+                None => outage::no_primary(snapshot, &state),
+            };
             (
-                successors,
-                [
-                    findings,
-                    running::assess(snapshot, &state, primary),
-                    reachability::assess(&state),
-                ]
-                .concat(),
+                Vec::new(),
+                vec![manual::advise_takeover(snapshot, &state, outage)],
             )
         }
     };
+
     if let Some(paused) = findings
         .iter_mut()
         .find(|finding| finding.cause == Problem::Paused)
@@ -141,6 +139,7 @@ fn assess_group<'a>(
     {
         paused.actions = vec![choice];
     }
+
     let mismatched = snapshot.mismatched_voters(&state);
     for finding in &mut findings {
         let lacks_votes = matches!(
@@ -155,6 +154,7 @@ fn assess_group<'a>(
             finding.actions.insert(0, advice::SYNC_CONFIG.into());
         }
     }
+
     findings.extend(local_faults.iter().map(|fault| {
         let text = format!("{}, but {} has a problem", state.runs_on(), snapshot.me);
         Finding {
@@ -163,39 +163,8 @@ fn assess_group<'a>(
             ..fault.clone()
         }
     }));
-    for node in &state.candidates {
-        findings.extend(
-            node.reasons()
-                .iter()
-                .filter(|reason| reason.is_advisory())
-                .map(|reason| {
-                    if reason.cause == Cause::Footprint {
-                        return footprint_fault(&state, &node.name, &reason.text);
-                    }
-                    let text = format!("{} on {}: {}", state.group.name, node.name, reason.text);
-                    Finding {
-                        reported: Some(reason.cause),
-                        ..Finding::new(Problem::Warning, text).on(&node.name)
-                    }
-                }),
-        );
-    }
-    for (name, reason) in snapshot
-        .voter_problems()
-        .filter(|(_, reason)| reason.cause == Cause::Unhealthy)
-    {
-        let finding = Finding::new(
-            Problem::WitnessUnhealthy,
-            format!("{}, but {name} is unhealthy", state.runs_on()),
-        );
-        let action = format!("on {name}, run `hotspare health`");
-        findings.push(
-            finding
-                .on(name)
-                .because([format!("{name}: {}", reason.text)])
-                .advise([action]),
-        );
-    }
+    findings.extend(reported_by_nodes(snapshot, &state));
+
     findings.sort_by_key(|finding| finding.cause as u8);
     let assessment = Assessment {
         state,
@@ -210,29 +179,42 @@ fn assess_group<'a>(
     assessment
 }
 
-/// Reports a finding of the footprint monitor, which leaves every standby able to take over.
-fn footprint_fault(state: &GroupState, node: &str, reason: &str) -> Finding {
-    let text = format!(
-        "{}, but may not work the same on every node",
-        state.runs_on()
-    );
-    let finding = Finding {
-        reported: Some(Cause::Footprint),
-        ..Finding::new(Problem::Footprint, text)
-    };
-    finding
-        .on(node)
-        .because([format!("{node}: {reason}")])
-        .advise(["run `hotspare drift` to fix or accept it".into()])
+/// Returns the advice of the candidates and the health of the voters, which leave every standby able to take over.
+fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Finding> {
+    let runs = state.runs_on();
+    let mut findings = Vec::new();
+    for node in &state.candidates {
+        let name = &node.name;
+        for reason in node.reasons().iter().filter(|it| it.is_advisory()) {
+            let mut finding = if reason.cause == Cause::Footprint {
+                finding!(Footprint, "{runs}, but may not work the same on every node")
+                    .because([format!("{name}: {}", reason.text)])
+                    .advise(["run `hotspare drift` to fix or accept it".into()])
+            } else {
+                finding!(Warning, "{} on {name}: {}", state.group.name, reason.text)
+            };
+            finding.reported = Some(reason.cause);
+            findings.push(finding.on(name));
+        }
+    }
+
+    for (name, reason) in snapshot.voter_problems() {
+        if reason.cause == Cause::Unhealthy {
+            findings.push(
+                finding!(WitnessUnhealthy, "{runs}, but {name} is unhealthy")
+                    .on(name)
+                    .because([format!("{name}: {}", reason.text)])
+                    .advise([format!("on {name}, run `hotspare health`")]),
+            );
+        }
+    }
+    findings
 }
 
 /// Explains the effect of a stopped hotspare-leased, if this node needs it.
 pub fn missing_lease_client(snapshot: &Snapshot) -> Option<String> {
     let me = &snapshot.me;
-    let fix = snapshot
-        .startup_problem
-        .as_deref()
-        .unwrap_or("systemctl enable --now hotspare.target");
+    let fix = snapshot.startup_problem.as_deref().unwrap_or(START_DAEMONS);
     (snapshot.leased.is_err() && snapshot.config.groups_of(me).next().is_some())
         .then(|| format!("hotspare-leased is not running, so {me} cannot become primary: {fix}"))
 }
@@ -241,11 +223,13 @@ pub fn missing_lease_client(snapshot: &Snapshot) -> Option<String> {
 pub fn missing_arbiter(snapshot: &Snapshot) -> Option<String> {
     let Snapshot { config, me, .. } = snapshot;
     (snapshot.voter().is_none() && config.voters.contains(me)).then(|| match &snapshot.arbiter {
-        Ok(_) => format!("hotspare-arbiter has not loaded this cluster, so {me} has no vote: hotspare events"),
+        Ok(_) => format!(
+            "hotspare-arbiter has not loaded this cluster, so {me} has no vote: hotspare events"
+        ),
         Err(failure) if failure.exit == Exit::Unavailable => {
-            format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter")
+            format!("hotspare-arbiter is not running, so {me} has no vote: {START_ARBITER}")
         }
-        Err(failure) => format!("cannot read the status of hotspare-arbiter: {}", failure.message),
+        Err(failure) => format!("cannot read the status of hotspare-arbiter: {failure}"),
     })
 }
 
@@ -254,8 +238,13 @@ pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
     let me = &snapshot.me;
     snapshot.is_config_unknown.then(|| {
         let action = format!("on {me}, run `hotspare apply`, or undo the edit");
-        let text = format!("{PATH} has changed, and there is no copy of the active configuration to assess; {action}");
-        Finding::new(Problem::ConfigUnknown, text).on(me).advise([action])
+        finding!(
+            ConfigUnknown,
+            "{PATH} has changed, and there is no copy of the active configuration \
+             to assess; {action}"
+        )
+        .on(me)
+        .advise([action])
     })
 }
 
@@ -263,16 +252,21 @@ pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
 fn data_left_behind(snapshot: &Snapshot) -> Option<Finding> {
     let me = &snapshot.me;
     let refusal = snapshot.data_left_behind.as_ref()?;
-    let text = format!(
-        "a failover may leave data behind, because the active configuration fails a check: {refusal}"
-    );
-    Some(Finding::new(Problem::LocalData, text).on(me).advise([
-        format!(
-            "on all nodes, restore the group as it is in {RECORD} on {me}; if another node has run it since, first \
-             save what that node wrote"
-        ),
-        format!("if the data on {me} is no longer needed, delete {RECORD} there"),
-    ]))
+    Some(
+        finding!(
+            LocalData,
+            "a failover may leave data behind, because the active configuration \
+             fails a check: {refusal}"
+        )
+        .on(me)
+        .advise([
+            format!(
+                "on all nodes, restore the group as it is in {LOCAL_DATA} on {me}; if \
+                 another node has run it since, first save what that node wrote"
+            ),
+            format!("if the data on {me} is no longer needed, delete {LOCAL_DATA} there"),
+        ]),
+    )
 }
 
 /// Returns the faults whose details only this node knows. The other nodes see their effects.
@@ -285,16 +279,18 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
         .flat_map(|status| &status.fences);
     let fences = fences.filter(|fence| !fence.wrong.is_empty()).map(|fence| {
         let errors = fence.wrong.join("; ");
-        let text = format!(
+        finding!(
+            FenceDevice,
             "the fence devices of {} failed their test: {errors} (hotspare-fence test)",
             fence.node
-        );
-        Finding::new(Problem::FenceDevice, text)
+        )
     });
+
     let daemons = missing_lease_client(snapshot)
         .into_iter()
         .chain(missing_arbiter(snapshot));
     let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
+
     let duplicates = snapshot
         .voter()
         .into_iter()
@@ -304,6 +300,7 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
             .on(&it.node)
             .advise([format!("power off the machine at {}", it.refused)])
     });
+
     faults
         .map(|fault| fault.on(me).advise([advice::run_doctor(me)]))
         .chain(duplicates)
@@ -315,7 +312,10 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
 /// Returns the general findings that leave the grade alone.
 fn notes(snapshot: &Snapshot) -> Vec<Finding> {
     let Snapshot {
-        config, details, ..
+        config,
+        details,
+        me,
+        ..
     } = snapshot;
     let mut notes: Vec<Finding> = details
         .pending
@@ -323,56 +323,58 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
         .map(|text| Finding::new(Problem::Pending, text))
         .collect();
     notes.extend(details.unfinished.iter().map(|name| {
-        let action = "if `hotspare setup` or `hotspare volume add` was interrupted, repeat it with the same options";
-        Finding::new(Problem::Warning, format!("the move of data to volume {name} has not finished; {action}"))
+        let action = "if `hotspare setup` or `hotspare volume add` was interrupted, repeat \
+            it with the same options";
+        finding!(
+            Warning,
+            "the move of data to volume {name} has not finished; {action}"
+        )
     }));
-    for disk in config.quorum_disks_of(&snapshot.me) {
-        let cause = snapshot
+
+    for disk in config.quorum_disks_of(me) {
+        if let Some(cause) = snapshot
             .voter()
-            .and_then(|status| status.quorum_disk_problem(&disk.name));
-        let text =
-            cause.map(|cause| format!("{} does not vote for {}: {cause}", disk.name, snapshot.me));
-        notes.extend(text.map(|text| Finding::new(Problem::Warning, text).on(&snapshot.me)));
+            .and_then(|status| status.quorum_disk_problem(&disk.name))
+        {
+            notes.push(finding!(Warning, "{} does not vote for {me}: {cause}", disk.name).on(me));
+        }
     }
+
     // The wait is brief: it ends when the replica answers or leaves the in-sync set, which is a fault of its own.
-    notes.extend(
-        snapshot
-            .blocked_writes()
-            .into_iter()
-            .map(|(_, text)| Finding::new(Problem::WritesWaiting, text)),
-    );
+    for (_, text) in snapshot.blocked_writes() {
+        notes.push(Finding::new(Problem::WritesWaiting, text));
+    }
+
     if let Some((forced, action)) = config
         .forced
         .as_ref()
         .zip(advice::restore_lost_node(config))
     {
         let lost = are(&advice::excluded_voters(config));
-        let text = format!(
+        notes.push(finding!(
+            Override,
             "{lost} excluded from voting by an operator ({}); {action}",
             forced.reason
-        );
-        notes.push(Finding::new(Problem::Override, text));
+        ));
     }
     notes.extend(versions::assess(snapshot));
+
     // Critical findings are reported for each group instead.
     let has_reported = snapshot.leased.is_ok()
         || snapshot
             .voter_problems()
-            .any(|(name, it)| *name == snapshot.me && it.cause == Cause::Unhealthy);
-    let health = details
-        .health
-        .iter()
-        .flatten()
-        .filter(|found| !has_reported || found.grade < health::Grade::Bad);
-    notes.extend(health.map(|found| {
-        Finding::new(
-            Problem::Warning,
-            format!("{} ({})", found.describe(), found.next),
-        )
-    }));
+            .any(|(name, it)| name == me && it.cause == Cause::Unhealthy);
+    for found in details.health.iter().flatten() {
+        if !has_reported || found.grade < health::Grade::Bad {
+            notes.push(finding!(Warning, "{} ({})", found.describe(), found.next));
+        }
+    }
+
     let links = details.links_error.as_ref().map(|error| match error {
         ControlError::Absent { .. } => {
-            "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat".into()
+            "hotspare-heartbeat is not running, so links are not shown: systemctl \
+             start hotspare-heartbeat"
+                .into()
         }
         error => format!("cannot query hotspare-heartbeat, so links are not shown: {error}"),
     });

@@ -6,9 +6,10 @@ use hotspare_checks::Report;
 /// Adds each group's verdict. Outages and faults that hide behind running nodes are bad; a missing node is a warning.
 pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
     use Problem::{AddressConflict, FenceDevice, NoMajority, QuorumAtRisk, Starting, TooFewVoters};
-    verdict
-        .ungrouped_faults()
-        .for_each(|fault| report.warn("status", fault.text.as_str()));
+    for fault in verdict.ungrouped_faults() {
+        report.warn("status", &fault.text);
+    }
+
     for group in &verdict.groups {
         let text = group
             .text()
@@ -16,17 +17,16 @@ pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
             .filter(|line| !advises_doctor(line, me))
             .collect::<Vec<_>>()
             .join("; ");
+
         let has = |cause| group.faults().any(|fault| fault.cause == cause);
         let is_hidden = has(AddressConflict)
             || [FenceDevice, NoMajority, TooFewVoters].into_iter().any(has) && !has(QuorumAtRisk);
-        match group
-            .faults()
-            .next()
-            .map(|worst| (worst.cause, worst.grade))
-        {
+        match group.faults().next() {
             None => report.passed("status", text),
             Some(_) if is_hidden => report.bad("status", text),
-            Some((cause, verdict::Grade::Down)) if cause != Starting => report.bad("status", text),
+            Some(worst) if worst.grade == verdict::Grade::Down && worst.cause != Starting => {
+                report.bad("status", text)
+            }
             Some(_) => report.warn("status", text),
         }
     }

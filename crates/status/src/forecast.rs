@@ -2,6 +2,7 @@
 
 use crate::assessment::takeover;
 use crate::group::{self, CandidateState, GroupState};
+use crate::select;
 use hotspare_backing::DISK_TIMEOUT;
 use hotspare_config::{Config, Group};
 use hotspare_core::NodeId;
@@ -56,55 +57,57 @@ fn caveats(config: &Config, state: &GroupState, event: &WhatIf, outlook: &Outloo
             || matches!(event, WhatIf::Stalled { node } if node == name)
     };
     let others = || state.copies.iter().filter(|name| **name != node.name);
-    let obstacle = outlook.obstacles.get(&NodeId::from_name(&node.name)).and_then(|obstacle| {
-        let reasons = takeover::explain(config, state, node, obstacle, outlook.writers).reasons.join("; ");
-        match obstacle {
-            Obstacle::NoRoom => Some(format!("it can be delayed or fail, because {} may have to make room", node.name)),
+
+    let mut caveats = Vec::new();
+    if let Some(obstacle) = outlook.obstacles.get(&NodeId::from_name(&node.name)) {
+        let reasons = takeover::explain(config, state, node, obstacle, outlook.writers)
+            .reasons
+            .join("; ");
+        caveats.extend(match obstacle {
+            Obstacle::NoRoom => Some(format!(
+                "it can be delayed or fail, because {} may have to make room",
+                node.name
+            )),
             Obstacle::Fencing | Obstacle::SlowVoters(_) => Some(reasons),
-            Obstacle::Voters(_) | Obstacle::TooFewVoters => others()
-                .any(is_lost)
-                .then(|| format!("writes would block, because the voters cannot record the lost replica: {reasons}")),
-            Obstacle::Promise => None,
-            Obstacle::Faulty => None, // Faults are listed below, also behind another obstacle.
-        }
-    });
+            Obstacle::Voters(_) | Obstacle::TooFewVoters => others().any(is_lost).then(|| {
+                format!(
+                    "writes would block, because the voters cannot record the lost \
+                     replica: {reasons}"
+                )
+            }),
+            // Faults are listed below, also behind another obstacle.
+            Obstacle::Promise | Obstacle::Faulty => None,
+        });
+    }
+
     // Restrictions are part of the outcome.
-    let faults: Vec<_> = node
-        .faults()
-        .into_iter()
-        .filter(|reason| !reason.restricts())
-        .collect();
-    let is_new = state
-        .primary()
-        .is_some_and(|primary| primary.name != node.name);
-    let faults = (is_new && !faults.is_empty()).then(|| {
-        format!(
+    let mut faults = node.faults();
+    faults.retain(|reason| !reason.restricts());
+    let replaced = state.primary().filter(|primary| primary.name != node.name);
+    if replaced.is_some() && !faults.is_empty() {
+        caveats.push(format!(
             "{} reports a problem: {}",
             node.name,
             eligibility::describe(&faults)
-        )
-    });
+        ));
+    }
+
     let is_strict = state
         .group
         .replica
         .as_ref()
         .is_some_and(|replica| replica.strict);
-    let blocked = (is_strict && !state.copies.is_empty() && others().all(is_lost))
-        .then(|| "writes would wait in strict mode until a standby is in sync".to_owned());
+    if is_strict && !state.copies.is_empty() && others().all(is_lost) {
+        caveats.push("writes would wait in strict mode until a standby is in sync".into());
+    }
+
     // The primary reports the voters that have another outage budget.
-    let of_primary = state
-        .primary()
-        .filter(|_| is_new)
-        .into_iter()
-        .flat_map(CandidateState::faults);
-    let budgets = of_primary
-        .filter(|reason| reason.cause == Cause::ConfigDiffers)
-        .map(|reason| reason.text);
-    [obstacle, faults, blocked]
-        .into_iter()
-        .flatten()
-        .chain(budgets)
-        .collect()
+    for reason in replaced.into_iter().flat_map(CandidateState::faults) {
+        if reason.cause == Cause::ConfigDiffers {
+            caveats.push(reason.text);
+        }
+    }
+    caveats
 }
 
 /// Describes the outcome for a running group.
@@ -121,10 +124,12 @@ fn describe(
     let restrictions = describe_restrictions(config, facts, lost_nodes, outlook);
     let fences = config.fence_votes() && lost_nodes.iter().any(|node| config.voters.contains(node));
     let data = describe_data_loss(facts, lost_nodes);
+    let starts = describe_start(facts.group);
     let stops = describe_stop(facts.group, primary, event);
     let is_lost = lost_nodes.contains(primary);
     let is_isolated = is_lost && matches!(event, WhatIf::CutOff { .. });
     let takeover = format!("`hotspare force --takeover-from {primary}`");
+
     match outlook.primary.map(|id| config.node_name(id)) {
         _ if is_isolated && (config.is_manual_pair() || current.has(Cause::Pinned)) => {
             format!("{primary} would keep running on its own, and no other node would take over")
@@ -135,8 +140,7 @@ fn describe(
             )
         }
         Some(next) if is_lost && config.is_manual_pair() => format!(
-            "manual failover: {next} would take over only after {takeover}, {}{data}{restrictions}",
-            describe_start(facts.group)
+            "manual failover: {next} would take over only after {takeover}, {starts}{data}{restrictions}"
         ),
         Some(next) if next == primary && lost_nodes.is_empty() => {
             describe_unchanged(facts, primary, event)
@@ -158,8 +162,7 @@ fn describe(
             None => format!("would be displaced by a higher-priority group and move to {next}"),
         },
         Some(next) if fences => format!(
-            "{next} would take over once {primary} is fenced, by its fence device or manually (hotspare-fence confirm), {}{data}{restrictions}",
-            describe_start(facts.group)
+            "{next} would take over once {primary} is fenced, by its fence device or manually (hotspare-fence confirm), {starts}{data}{restrictions}"
         ),
         Some(next) => {
             let (wait, out) = match event {
@@ -170,9 +173,8 @@ fn describe(
                 }
             };
             format!(
-                "{next} would take over after {}, {}{stops}{data}{}{restrictions}",
+                "{next} would take over after {}, {starts}{stops}{data}{}{restrictions}",
                 span(wait.as_millis() as u64),
-                describe_start(facts.group),
                 standby_warning(facts, out, next)
             )
         }
@@ -238,6 +240,7 @@ fn describe_restrictions(
         };
         (!text.is_empty()).then(|| format!("; {} is {effect}: {text}", node.name))
     };
+
     let standbys = facts
         .with(CandidateCondition::Ready)
         .chain(facts.with(CandidateCondition::Unready));
@@ -248,14 +251,12 @@ fn describe_restrictions(
 }
 
 fn no_takeover_reason(config: &Config, lost_nodes: &[String], paused: bool) -> String {
-    let (left, all) = (
-        config
-            .voters
-            .iter()
-            .filter(|voter| !lost_nodes.contains(voter))
-            .count(),
-        config.voters.len(),
-    );
+    let left = config
+        .voters
+        .iter()
+        .filter(|voter| !lost_nodes.contains(voter))
+        .count();
+    let all = config.voters.len();
     if left < hotspare_core::majority(all) && !(config.is_pair() && left == 1) {
         return format!("no quorum with {left} of {all} voters");
     }
@@ -336,13 +337,8 @@ fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
     if copies.iter().any(|node| !lost_nodes.contains(node)) {
         return "; no acknowledged write would be lost".into();
     }
-    let left: Vec<_> = facts
-        .group
-        .candidates
-        .iter()
-        .filter(|node| !lost_nodes.contains(node))
-        .cloned()
-        .collect();
+
+    let left = select(&facts.group.candidates, |node| !lost_nodes.contains(node));
     let lost = if left.is_empty() {
         "all data".into()
     } else {
@@ -361,15 +357,11 @@ fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
 
 /// Returns a warning if no eligible standby would remain.
 fn standby_warning(facts: &GroupState, lost_nodes: &[String], primary_name: &str) -> &'static str {
-    let eligible = |condition| {
-        matches!(
-            condition,
-            Some(CandidateCondition::Ready | CandidateCondition::Primary)
-        )
-    };
     let left = facts.candidates.iter().any(|candidate| {
-        eligible(candidate.condition)
-            && candidate.name != primary_name
+        matches!(
+            candidate.condition,
+            Some(CandidateCondition::Ready | CandidateCondition::Primary)
+        ) && candidate.name != primary_name
             && !lost_nodes.contains(&candidate.name)
     });
     if left {

@@ -2,6 +2,7 @@
 
 use super::absence::Absence;
 use super::legacy;
+use CandidateCondition::{Incomplete, Primary, Ready, Starting, Stopping, Unready};
 use hotspare_config::{Config, Group};
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
@@ -73,30 +74,31 @@ impl<'a> GroupState<'a> {
         if here.is_none() && voter.is_none() {
             return None;
         }
+
         let reports = voter.map_or(&[][..], |voter| &voter.reports);
         let record = voter.and_then(VoterGroup::record);
-        let candidate =
-            |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
+        let candidate = |name: &String| {
+            let report = reports.iter().find(|report| report.node == *name);
+            match (report, here) {
                 (Some(report), _) if is_current(report, reports) => {
                     from_report(report.clone(), me, here)
                 }
-                (Some(_), Some(here)) if name == me => from_lease_client(name, me, here),
-                (Some(_), _) => CandidateState {
-                    name: name.clone(),
-                    ..CandidateState::default()
-                },
-                // This node is not a voter, or the candidate has not reported since the arbiter started.
-                (None, Some(here)) => from_lease_client(name, me, here),
-                (None, None) => {
-                    let holds = record.is_some_and(|record| record.holder.as_ref() == Some(name));
-                    let condition = holds.then_some(CandidateCondition::Primary);
+                // There is no report if this node is not a voter, or the candidate has sent none since the arbiter started.
+                (_, Some(here)) if name == me || report.is_none() => {
+                    from_lease_client(name, me, here)
+                }
+                _ => {
+                    let holds = report.is_none()
+                        && record.is_some_and(|record| record.holder.as_ref() == Some(name));
                     CandidateState {
                         name: name.clone(),
-                        condition,
+                        condition: holds.then_some(Primary),
                         ..CandidateState::default()
                     }
                 }
-            };
+            }
+        };
+
         // The lease client hears a majority, whereas the local voter may have missed a change while it was off.
         let of_majority = here.filter(|here| here.quorum).map(|here| &here.copies);
         let copies = [
@@ -104,12 +106,11 @@ impl<'a> GroupState<'a> {
             record.map(|record| &record.copies),
             here.map(|here| &here.copies),
         ];
-        let mut candidates: Vec<CandidateState> = group.candidates.iter().map(candidate).collect();
-        discount_failed_voters(&mut candidates);
-        Some(GroupState {
+
+        let mut state = GroupState {
             absent_voters: BTreeMap::new(),
             group,
-            candidates,
+            candidates: group.candidates.iter().map(candidate).collect(),
             reachability: here
                 .and_then(|here| here.reachability.clone())
                 .or_else(|| voter?.reachability.clone()),
@@ -124,7 +125,9 @@ impl<'a> GroupState<'a> {
                 reachable_voters: voters_of(here),
                 rejected: has_wrong_voter_list(here, me),
             }),
-        })
+        };
+        discount_failed_voters(&mut state);
+        Some(state)
     }
 
     pub fn with(&self, condition: CandidateCondition) -> impl Iterator<Item = &CandidateState> {
@@ -134,21 +137,29 @@ impl<'a> GroupState<'a> {
     }
 
     pub fn primary(&self) -> Option<&CandidateState> {
-        self.with(CandidateCondition::Primary)
-            .chain(self.with(CandidateCondition::Incomplete))
-            .next()
+        self.with(Primary).chain(self.with(Incomplete)).next()
     }
 
     /// Returns the reachable voters according to the primary, or else to any reporting candidate.
     pub fn answering(&self) -> Option<&Vec<String>> {
-        let reporting = self.primary().into_iter().chain(
-            self.candidates
-                .iter()
-                .filter(|candidate| candidate.condition.is_some()),
-        );
-        reporting
-            .filter_map(|candidate| candidate.voters.as_ref())
-            .next()
+        self.primary()
+            .into_iter()
+            .chain(self.reporting())
+            .find_map(|candidate| candidate.voters.as_ref())
+    }
+
+    /// Returns the candidates that have reported recently.
+    pub fn reporting(&self) -> impl Iterator<Item = &CandidateState> {
+        self.candidates.iter().filter(|it| it.condition.is_some())
+    }
+
+    /// Returns the names of the other candidates.
+    pub fn missing(&self) -> Vec<String> {
+        self.candidates
+            .iter()
+            .filter(|it| it.condition.is_none())
+            .map(|it| it.name.clone())
+            .collect()
     }
 
     pub fn lacks_vote(&self, voter: &String) -> bool {
@@ -184,9 +195,7 @@ impl<'a> GroupState<'a> {
     }
 
     fn facts(&self) -> GroupFacts {
-        let holder = self
-            .primary()
-            .or_else(|| self.with(CandidateCondition::Starting).next());
+        let holder = self.primary().or_else(|| self.with(Starting).next());
         let candidates = self.candidates.iter().map(|candidate| CandidateFacts {
             node: NodeId::from_name(&candidate.name),
             readiness: candidate.readiness(),
@@ -220,10 +229,7 @@ pub fn facts(config: &Config, groups: &[GroupState]) -> ClusterFacts {
 impl CandidateState {
     /// Treats missing reasons as a fault, for a node whose release reports them together with its evidence.
     pub fn require_reasons(&mut self) {
-        if matches!(
-            self.condition,
-            Some(CandidateCondition::Ready | CandidateCondition::Primary)
-        ) {
+        if matches!(self.condition, Some(Ready | Primary)) {
             self.lacks_report = self.reasons.is_none();
             self.reasons.get_or_insert_with(|| {
                 vec![Reason::new(
@@ -246,9 +252,7 @@ impl CandidateState {
                 || format!("{} is unreachable", self.name),
                 |it| it.reason.clone(),
             ),
-            (None, Some(condition))
-                if condition != CandidateCondition::Stopping && !self.faults().is_empty() =>
-            {
+            (None, Some(condition)) if condition != Stopping && !self.faults().is_empty() => {
                 format!("{}: {}", self.name, describe(&self.faults()))
             }
             (None, Some(_)) => format!("{}: {}", self.name, self.state),
@@ -291,8 +295,8 @@ impl CandidateState {
 
     pub fn readiness(&self) -> Readiness {
         match self.condition {
-            Some(CandidateCondition::Ready) => Readiness::of(true, &self.reasons()),
-            Some(CandidateCondition::Unready) => Readiness::of(false, &self.reasons()),
+            Some(Ready) => Readiness::of(true, &self.reasons()),
+            Some(Unready) => Readiness::of(false, &self.reasons()),
             _ => Readiness::Ineligible,
         }
     }
@@ -304,7 +308,7 @@ impl CandidateState {
     /// Returns the node's entry in the node table.
     pub fn cell(&self) -> String {
         match (&self.failed, self.condition) {
-            (Some(failed), Some(CandidateCondition::Unready)) => {
+            (Some(failed), Some(Unready)) => {
                 format!("failed; retry in {}", span(failed.retry_ms))
             }
             _ => self.role().into(),
@@ -313,10 +317,10 @@ impl CandidateState {
 
     pub fn role(&self) -> &'static str {
         match self.condition {
-            Some(CandidateCondition::Unready) => "not ready",
-            Some(CandidateCondition::Ready) => "standby",
-            Some(CandidateCondition::Primary) => "primary",
-            Some(CandidateCondition::Incomplete) => "primary (partial)",
+            Some(Unready) => "not ready",
+            Some(Ready) => "standby",
+            Some(Primary) => "primary",
+            Some(Incomplete) => "primary (partial)",
             None if self.absence.is_some() => "no report",
             condition => condition.map_or("unreachable", CandidateCondition::as_str),
         }
@@ -324,13 +328,9 @@ impl CandidateState {
 }
 
 /// Just after a failover, the new primary still counts the voter of the failed node as one that withholds its vote.
-fn discount_failed_voters(candidates: &mut [CandidateState]) {
-    let missing: Vec<String> = candidates
-        .iter()
-        .filter(|it| it.condition.is_none())
-        .map(|it| it.name.clone())
-        .collect();
-    for node in candidates {
+fn discount_failed_voters(state: &mut GroupState) {
+    let missing = state.missing();
+    for node in &mut state.candidates {
         let evidence = node.evidence();
         let has_failed = |voter: &String| {
             missing.contains(voter)
@@ -344,12 +344,7 @@ fn discount_failed_voters(candidates: &mut [CandidateState]) {
 
 /// Returns whether `report` is recent, and not that of a primary whose successor has reported since.
 fn is_current(report: &ReportedCandidate, all: &[ReportedCandidate]) -> bool {
-    let is_primary = |report: &ReportedCandidate| {
-        matches!(
-            report.condition,
-            CandidateCondition::Primary | CandidateCondition::Incomplete
-        )
-    };
+    let is_primary = |report: &ReportedCandidate| matches!(report.condition, Primary | Incomplete);
     let is_superseded = is_primary(report)
         && all
             .iter()
@@ -383,7 +378,7 @@ fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) 
     let line = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node));
     let direct = line.and_then(|line| line.evidence.clone());
     // A node sends its reasons at once, but its condition at intervals, which a shutdown cuts short.
-    let has_left = report.condition == CandidateCondition::Ready
+    let has_left = report.condition == Ready
         && report
             .reasons
             .iter()
@@ -396,11 +391,7 @@ fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) 
             report.evidence.or(direct)
         },
         name: report.node,
-        condition: Some(if has_left {
-            CandidateCondition::Unready
-        } else {
-            report.condition
-        }),
+        condition: Some(if has_left { Unready } else { report.condition }),
         state: report.state,
         reasons: report.reasons.or_else(|| line?.reasons.clone()),
         paused: report.paused,
@@ -415,34 +406,6 @@ fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) 
 /// Derives a candidate's state from the local lease client, for when the arbiter has no report.
 fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState {
     let line = here.candidates.iter().find(|line| line.name == name);
-    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
-    let condition = match line {
-        Some(_) if name == me && here.role == Role::Starting => Some(CandidateCondition::Starting),
-        Some(_) if name == me && here.role == Role::Stopping => Some(CandidateCondition::Stopping),
-        Some(line)
-            if line.holder
-                && line
-                    .reasons
-                    .iter()
-                    .flatten()
-                    .any(|reason| reason.cause == Cause::UnitStopped) =>
-        {
-            Some(CandidateCondition::Incomplete)
-        }
-        Some(line) if line.holder && line.serving == Some(false) => {
-            Some(if here.stopping.is_some() {
-                CandidateCondition::Stopping
-            } else {
-                CandidateCondition::Starting
-            })
-        }
-        Some(line) if name != me && line.serving.is_none() && is_unheard_holder(line, here) => None,
-        Some(line) if line.holder => Some(CandidateCondition::Primary),
-        Some(line) if line.ready => Some(CandidateCondition::Ready),
-        Some(line) if name != me && silent(line.silent_ms) => None,
-        Some(_) => Some(CandidateCondition::Unready),
-        None => None,
-    };
     let state = if name == me {
         here.state.clone()
     } else {
@@ -450,7 +413,7 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
     };
     CandidateState {
         name: name.into(),
-        condition,
+        condition: line.and_then(|line| condition_of(line, name == me, here)),
         state,
         reasons: line.and_then(|line| line.reasons.clone()),
         evidence: line.and_then(|line| line.evidence.clone()),
@@ -458,4 +421,28 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
         paused: here.paused,
         ..CandidateState::default()
     }
+}
+
+fn condition_of(
+    node: &CandidateSummary,
+    is_me: bool,
+    here: &GroupStatus,
+) -> Option<CandidateCondition> {
+    let has_stopped_unit = node
+        .reasons
+        .iter()
+        .flatten()
+        .any(|reason| reason.cause == Cause::UnitStopped);
+    Some(match node.serving {
+        _ if is_me && here.role == Role::Starting => Starting,
+        _ if is_me && here.role == Role::Stopping => Stopping,
+        _ if node.holder && has_stopped_unit => Incomplete,
+        Some(false) if node.holder && here.stopping.is_some() => Stopping,
+        Some(false) if node.holder => Starting,
+        None if !is_me && is_unheard_holder(node, here) => return None,
+        _ if node.holder => Primary,
+        _ if node.ready => Ready,
+        _ if !is_me && node.silent_ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS) => return None,
+        _ => Unready,
+    })
 }

@@ -84,3 +84,14 @@ pub fn evidence(voters: &[String]) -> Evidence<String> {
         fence: Some(FenceEvidence::Passed),
     }
 }
+
+/// Returns the command that a node has put in parentheses at the end of a reason.
+pub fn suggested_command(reason: &str) -> Option<&str> {
+    let (_, command) = reason.strip_suffix(')')?.rsplit_once(" (")?;
+    (command.starts_with("systemctl ") && !command.contains(';')).then_some(command)
+}
+
+/// Extracts the unit from a reason with the cause [`Cause::UnitStopped`].
+pub fn stopped_unit(reason: &str) -> Option<&str> {
+    Some(reason.split_once(" is not running")?.0)
+}

@@ -3,7 +3,14 @@
 #[macro_use]
 extern crate hotspare_daemon;
 
-pub mod absence;
+/// Builds a [`verdict::Finding`] from the name of a [`verdict::Problem`] and a formatted headline.
+macro_rules! finding {
+    ($cause:ident, $($text:tt)+) => {
+        $crate::verdict::Finding::new($crate::verdict::Problem::$cause, format!($($text)+))
+    };
+}
+
+mod absence;
 pub mod assessment;
 pub mod doctor;
 pub mod forecast;
@@ -21,3 +28,12 @@ pub mod tests;
 pub mod timeline;
 pub mod verdict;
 pub mod views;
+
+/// Returns the `names` that `is_chosen` accepts.
+fn select(names: &[String], is_chosen: impl Fn(&String) -> bool) -> Vec<String> {
+    names
+        .iter()
+        .filter(|name| is_chosen(name))
+        .cloned()
+        .collect()
+}

@@ -4,19 +4,17 @@ use crate::assessment::assess;
 use crate::group::GroupState;
 use crate::snapshot::Snapshot;
 use crate::verdict::Verdict;
-use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, escape_controls, print};
-use hotspare_local::replica::PeerProgress;
+use hotspare_daemon::{escape_controls, print};
+use hotspare_host::prelude::*;
 use hotspare_wire::CandidateCondition;
-use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// Maximum size of an HTTP request in bytes.
 const REQUEST_MAX: u64 = 8192;
 
 /// Prints the metrics. With `http`, standard input and output are a connection from hotspare-metrics.socket.
-pub fn metrics(http: bool) -> Result<Exit, Failure> {
+pub fn metrics(http: bool) -> Result<Exit> {
     if http {
         let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
         while lines
@@ -25,6 +23,7 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
             .is_some_and(|line| !line.is_empty())
         {}
     }
+
     let text =
         Snapshot::collect_with_details().map(|snapshot| render(&snapshot, &assess(&snapshot)));
     match (http, text) {
@@ -37,7 +36,7 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
         (true, Err(failure)) => respond(
             "503 Service Unavailable",
             "text/plain; charset=utf-8",
-            &failure.message,
+            &failure.to_string(),
         ),
     }
     Ok(Exit::Done)
@@ -52,22 +51,21 @@ fn respond(status: &str, kind: &str, body: &str) {
     let _ = std::io::stdout().write_all((head + body).as_bytes());
 }
 
-/// A writer for the samples of one gauge.
-struct Gauge<'a> {
-    text: &'a mut String,
-    name: &'static str,
+/// Writes gauges, whose samples all have the cluster as their first label.
+struct Writer<'a> {
+    text: String,
+    cluster: &'a str,
+    gauge: &'a str,
 }
 
-impl<'a> Gauge<'a> {
-    fn new(text: &'a mut String, name: &'static str, help: &str) -> Gauge<'a> {
-        let _ = writeln!(
-            text,
-            "# TYPE hotspare_{name} gauge\n# HELP hotspare_{name} {help}"
-        );
-        Gauge { text, name }
+impl<'a> Writer<'a> {
+    /// Begins the gauge to which the following samples belong.
+    fn gauge(&mut self, name: &'a str, help: &str) {
+        self.gauge = name;
+        self.text += &format!("# TYPE hotspare_{name} gauge\n# HELP hotspare_{name} {help}\n");
     }
 
-    fn line(&mut self, labels: &[(&str, &str)], value: f64) {
+    fn sample(&mut self, labels: &[(&str, &str)], value: impl Into<f64>) {
         // Escape control characters first, because the resulting backslashes need escaping too.
         let quoted = |text: &str| {
             escape_controls(text, false)
@@ -75,98 +73,132 @@ impl<'a> Gauge<'a> {
                 .replace('"', "\\\"")
                 .replace('\n', "\\n")
         };
-        let labels: Vec<_> = labels
+        let labels: Vec<_> = [("cluster", self.cluster)]
             .iter()
+            .chain(labels)
             .map(|(name, text)| format!("{name}=\"{}\"", quoted(text)))
             .collect();
-        let _ = writeln!(
-            self.text,
-            "hotspare_{}{{{}}} {value}",
-            self.name,
-            labels.join(",")
+        self.text += &format!(
+            "hotspare_{}{{{}}} {}\n",
+            self.gauge,
+            labels.join(","),
+            value.into()
         );
     }
-}
 
-/// Renders the metrics of replica units, if any group has one. Only the primary knows `peers`.
-fn render_replicas(
-    config: &Config,
-    facts: &[GroupState],
-    peers: &[(&str, &PeerProgress)],
-) -> String {
-    let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
-    if config.groups.iter().all(|group| group.replica.is_none()) {
-        return text;
-    }
-    let mut gauge = Gauge::new(
-        &mut text,
-        "replica_in_sync",
-        "1 if the node's replica unit is in the in-sync set",
-    );
-    for state in facts.iter().filter(|state| state.group.replica.is_some()) {
-        for node in &state.group.candidates {
-            gauge.line(
-                &[cluster, ("group", &state.group.name), ("node", node)],
-                state.copies.contains(node).into(),
-            );
+    /// Only the primary knows the progress of the replica units.
+    fn replicas(&mut self, snapshot: &Snapshot, states: &[GroupState]) {
+        self.gauge(
+            "replica_in_sync",
+            "1 if the node's replica unit is in the in-sync set",
+        );
+        for state in states.iter().filter(|state| state.group.replica.is_some()) {
+            for node in &state.group.candidates {
+                self.sample(
+                    &[("group", &state.group.name), ("node", node)],
+                    state.copies.contains(node),
+                );
+            }
+        }
+
+        self.gauge(
+            "replica_lag_bytes",
+            "Amount of the primary's log that the node has not applied",
+        );
+        for (group, peer) in snapshot.replicas() {
+            if let Some(bytes) = peer.lag_bytes {
+                self.sample(&[("group", group), ("node", &peer.node)], bytes as f64);
+            }
+        }
+
+        self.gauge(
+            "replica_clone_ratio",
+            "Progress of the node's clone, from 0 to 1",
+        );
+        for (group, peer) in snapshot.replicas() {
+            if let Some(percent) = peer.clone_percent {
+                self.sample(
+                    &[("group", group), ("node", &peer.node)],
+                    f64::from(percent) / 100.0,
+                );
+            }
         }
     }
-    let mut gauge = Gauge::new(
-        &mut text,
-        "replica_lag_bytes",
-        "Amount of the primary's log that the node has not applied",
-    );
-    for (group, peer, bytes) in peers
-        .iter()
-        .filter_map(|(group, peer)| Some((group, peer, peer.lag_bytes?)))
-    {
-        gauge.line(
-            &[cluster, ("group", group), ("node", &peer.node)],
-            bytes as f64,
+
+    fn network(&mut self, snapshot: &Snapshot, states: &[GroupState]) {
+        self.gauge(
+            "voter_answers",
+            "1 if the voter is reachable from the primary",
         );
-    }
-    let mut gauge = Gauge::new(
-        &mut text,
-        "replica_clone_ratio",
-        "Progress of the node's clone, from 0 to 1",
-    );
-    for (group, peer, percent) in peers
-        .iter()
-        .filter_map(|(group, peer)| Some((group, peer, peer.clone_percent?)))
-    {
-        gauge.line(
-            &[cluster, ("group", group), ("node", &peer.node)],
-            f64::from(percent) / 100.0,
+        if let Some(voters) = states
+            .iter()
+            .find_map(|state| state.primary()?.voters.as_ref())
+        {
+            for voter in &snapshot.config.voters {
+                self.sample(&[("node", voter)], voters.contains(voter));
+            }
+        }
+
+        self.gauge(
+            "links_silent",
+            "Number of links to the node that carry no heartbeats",
         );
+        for links in snapshot.links() {
+            self.sample(&[("node", &links.node)], links.silent.len() as f64);
+        }
+
+        self.gauge("address_reachable", "1 if another node reaches the address");
+        for state in states {
+            for checked in state.observations().iter().flat_map(|it| &it.addresses) {
+                if let Some(reachable) = checked.reachable {
+                    self.sample(
+                        &[
+                            ("group", &state.group.name),
+                            ("address", &checked.address.to_string()),
+                        ],
+                        reachable,
+                    );
+                }
+            }
+        }
     }
-    text
 }
 
 pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
     let Snapshot { config, me, .. } = snapshot;
-    let facts = &snapshot.groups();
-    let cluster = ("cluster", config.cluster.as_str());
-    let mut text = render_replicas(config, facts, &snapshot.replicas().collect::<Vec<_>>());
-    let mut gauge = Gauge::new(&mut text, "grade", "Group status: 0 OK, 1 degraded, 2 down");
-    for group in &verdict.groups {
-        gauge.line(
-            &[cluster, ("group", group.name())],
-            f64::from(group.grade() as u8),
-        );
+    let states = &snapshot.groups();
+    let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+    let mut out = Writer {
+        text: String::new(),
+        cluster: &config.cluster,
+        gauge: "",
+    };
+    if config.groups.iter().any(|group| group.replica.is_some()) {
+        out.replicas(snapshot, states);
     }
-    let help = "Worst status that this node sees, including faults outside any group: 0 OK, 1 degraded, 2 down";
-    Gauge::new(&mut text, "node_grade", help)
-        .line(&[cluster, ("node", me)], f64::from(verdict.grade() as u8));
-    let help = "Least time that remained before the primary would have been stopped, over the last 24 hours";
-    let mut gauge = Gauge::new(&mut text, "lease_margin_seconds", help);
-    for group in snapshot.leased.iter().flat_map(|status| &status.groups) {
+
+    out.gauge("grade", "Group status: 0 OK, 1 degraded, 2 down");
+    for group in &verdict.groups {
+        out.sample(&[("group", group.name())], group.grade() as u8);
+    }
+    out.gauge(
+        "node_grade",
+        "Worst status that this node sees, including faults outside any \
+         group: 0 OK, 1 degraded, 2 down",
+    );
+    out.sample(&[("node", me)], verdict.grade() as u8);
+
+    out.gauge(
+        "lease_margin_seconds",
+        "Least time that remained before the primary would have been stopped, \
+         over the last 24 hours",
+    );
+    for group in snapshot.local_groups() {
         if let Some(ms) = group.lease_margin_ms {
-            gauge.line(
-                &[cluster, ("group", &group.name)],
-                Duration::from_millis(ms).as_secs_f64(),
-            );
+            out.sample(&[("group", &group.name)], seconds(ms));
         }
     }
+
     for (name, condition, help) in [
         (
             "leads",
@@ -179,115 +211,49 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
             "1 if the node is an eligible standby",
         ),
     ] {
-        let mut gauge = Gauge::new(&mut text, name, help);
-        for group in facts {
-            for candidate in &group.candidates {
-                let is = f64::from(u8::from(candidate.condition == Some(condition)));
-                gauge.line(
-                    &[
-                        cluster,
-                        ("group", &group.group.name),
-                        ("node", &candidate.name),
-                    ],
-                    is,
+        out.gauge(name, help);
+        for state in states {
+            for node in &state.candidates {
+                out.sample(
+                    &[("group", &state.group.name), ("node", &node.name)],
+                    node.condition == Some(condition),
                 );
             }
         }
     }
-    let primary = |group: &GroupState| group.primary().cloned();
-    let mut gauge = Gauge::new(
-        &mut text,
-        "voter_answers",
-        "1 if the voter is reachable from the primary",
-    );
-    if let Some(voters) = facts
+    out.network(snapshot, states);
+
+    let moves = states
         .iter()
-        .filter_map(primary)
-        .find_map(|candidate| candidate.voters)
-    {
-        for voter in &config.voters {
-            gauge.line(
-                &[cluster, ("node", voter)],
-                f64::from(u8::from(voters.contains(voter))),
-            );
-        }
-    }
-    let mut gauge = Gauge::new(
-        &mut text,
-        "links_silent",
-        "Number of links to the node that carry no heartbeats",
-    );
-    for links in snapshot.links() {
-        gauge.line(
-            &[cluster, ("node", &links.node)],
-            f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)),
-        );
-    }
-    let mut gauge = Gauge::new(
-        &mut text,
-        "address_reachable",
-        "1 if another node reaches the address",
-    );
-    for group in facts {
-        for checked in group
-            .observations()
-            .iter()
-            .flat_map(|observed| &observed.addresses)
-        {
-            let Some(reachable) = checked.reachable else {
-                continue;
-            };
-            gauge.line(
-                &[
-                    cluster,
-                    ("group", &group.group.name),
-                    ("address", &checked.address.to_string()),
-                ],
-                reachable.into(),
-            );
-        }
-    }
-    let moves: Vec<_> = facts
-        .iter()
-        .filter_map(|group| Some((group.group.name.clone(), primary(group)?.moved?)))
-        .collect();
-    let mut gauge = Gauge::new(
-        &mut text,
+        .filter_map(|state| Some((&state.group.name, state.primary()?.moved.as_ref()?)));
+    let now = u64::try_from(snapshot.at.timestamp().as_millisecond()).unwrap_or_default();
+    out.gauge(
         "last_move_timestamp_seconds",
         "Time of the last failover or switchover",
     );
-    for (group, moved) in &moves {
-        let at = SystemTime::from(snapshot.at.timestamp())
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
-        let at = at.saturating_sub(Duration::from_millis(moved.ms)).as_secs();
-        gauge.line(
-            &[cluster, ("group", group)],
-            Duration::from_secs(at).as_secs_f64(),
+    for (group, moved) in moves.clone() {
+        out.sample(
+            &[("group", group)],
+            (now.saturating_sub(moved.ms) / 1000) as f64,
         );
     }
-    let mut gauge = Gauge::new(
-        &mut text,
+    out.gauge(
         "last_outage_seconds",
         "Time until the units had started in the last failover or switchover",
     );
-    for (group, moved) in &moves {
-        gauge.line(
-            &[cluster, ("group", group)],
-            Duration::from_millis(moved.out_ms).as_secs_f64(),
-        );
+    for (group, moved) in moves {
+        out.sample(&[("group", group)], seconds(moved.out_ms));
     }
+
     if let Some(findings) = &snapshot.details.health {
-        let health = findings
-            .iter()
-            .map(|finding| finding.grade)
-            .max()
-            .unwrap_or_default();
-        let help = "Result of hotspare health: 0 healthy, 1 warning, 2 critical";
-        Gauge::new(&mut text, "health", help)
-            .line(&[cluster, ("node", me)], f64::from(health as u8));
+        let worst = findings.iter().map(|finding| finding.grade).max();
+        out.gauge(
+            "health",
+            "Result of hotspare health: 0 healthy, 1 warning, 2 critical",
+        );
+        out.sample(&[("node", me)], worst.unwrap_or_default() as u8);
     }
-    text + "# EOF\n"
+    out.text + "# EOF\n"
 }
 
 #[cfg(test)]
@@ -328,24 +294,26 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
         assert!(text.ends_with("# EOF\n"));
-        let mut quoted = String::new();
-        Gauge {
-            text: &mut quoted,
-            name: "x",
-        }
-        .line(&[("node", "a\"\\\nb")], 1.0);
-        assert_eq!(quoted, "hotspare_x{node=\"a\\\"\\\\\\nb\"} 1\n");
+        assert_eq!(
+            sample("c", "a\"\\\nb"),
+            "hotspare_x{cluster=\"c\",node=\"a\\\"\\\\\\nb\"} 1\n"
+        );
+    }
+
+    fn sample(cluster: &str, node: &str) -> String {
+        let mut out = Writer {
+            text: String::new(),
+            cluster,
+            gauge: "x",
+        };
+        out.sample(&[("node", node)], 1.0);
+        out.text
     }
 
     #[test]
     fn label_values_are_escaped() {
         crate::samples::awkward(2, |words| {
-            let mut text = String::new();
-            Gauge {
-                text: &mut text,
-                name: "x",
-            }
-            .line(&[("cluster", &words[0]), ("node", &words[1])], 1.0);
+            let text = sample(&words[0], &words[1]);
             assert_eq!(
                 escape_controls(&text, false),
                 text,

@@ -12,8 +12,8 @@ use crate::snapshot::Snapshot;
 use crate::verdict::{Assessment, Finding, Grade};
 use hotspare_config::Config;
 use hotspare_core::Timestamp;
-use hotspare_daemon::{Exit, Failure, clock};
-use hotspare_host::atomic_file;
+use hotspare_daemon::clock;
+use hotspare_host::{files, prelude::*};
 use hotspare_node::hook::{Hook, Notification};
 use hotspare_ui::args::Notify;
 use queue::Queue;
@@ -33,7 +33,7 @@ struct Transition {
 }
 
 /// The last notified state of a group, and the grade that is currently observed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct GroupWatch {
     grade: Grade,
     primary: String,
@@ -42,18 +42,6 @@ struct GroupWatch {
     unsettled: Option<(Grade, Timestamp)>,
     /// Whether this node sent the open alert.
     alert_sent: bool,
-}
-
-impl Default for GroupWatch {
-    fn default() -> GroupWatch {
-        GroupWatch {
-            grade: Grade::Protected,
-            primary: String::new(),
-            observed: None,
-            unsettled: None,
-            alert_sent: false,
-        }
-    }
 }
 
 impl GroupWatch {
@@ -66,6 +54,7 @@ impl GroupWatch {
                 from,
             }));
         }
+
         let since = self
             .observed
             .filter(|(candidate, _)| *candidate == grade)
@@ -76,6 +65,7 @@ impl GroupWatch {
             .unsettled
             .map_or((grade, now), |(worst, began)| (worst.max(grade), began));
         self.unsettled = (!is_settled).then_some((worst, began));
+
         let grade = if is_settled { grade } else { worst };
         if grade != self.grade && (is_settled || now.longest_since(began) >= FLAPPING) {
             self.grade = grade;
@@ -112,19 +102,15 @@ impl GroupWatch {
 
     fn parse(line: &str) -> GroupWatch {
         let mut words = line.split(' ');
-        let (grade, alert_sent) = (words.next().unwrap_or_default(), words.next() == Some("1"));
-        let primary = words.next().unwrap_or_default();
-        let grade = match grade {
-            "1" => Grade::Unprotected,
-            "2" => Grade::Down,
-            _ => Grade::Protected,
-        };
         GroupWatch {
-            grade,
-            primary: primary.into(),
-            observed: None,
-            unsettled: None,
-            alert_sent,
+            grade: match words.next().unwrap_or_default() {
+                "1" => Grade::Unprotected,
+                "2" => Grade::Down,
+                _ => Grade::Protected,
+            },
+            alert_sent: words.next() == Some("1"),
+            primary: words.next().unwrap_or_default().into(),
+            ..GroupWatch::default()
         }
     }
 }
@@ -139,7 +125,7 @@ pub fn event_for(grade: Grade) -> &'static str {
 }
 
 /// Watches all groups until stopped, or sends one test notification.
-pub fn notify(args: &Notify) -> Result<Exit, Failure> {
+pub fn notify(args: &Notify) -> Result<Exit> {
     let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
     hook.validate()?;
     if args.test {
@@ -155,6 +141,7 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
             .map(|()| Exit::Done)
             .map_err(|why| Failure::new(Exit::No, why));
     }
+
     let mut groups: BTreeMap<String, GroupWatch> = BTreeMap::new();
     let mut queue = Queue::open(hook.state_directory().join(".pending"));
     loop {
@@ -202,6 +189,7 @@ pub fn subjects(snapshot: &Snapshot) -> Vec<Subject> {
             is_sender: true,
         }];
     }
+
     let subject = |group: &Assessment| Subject {
         group: group.name().into(),
         grade: group.grade(),
@@ -233,9 +221,10 @@ fn poll(
             .state_directory()
             .join(if group.is_empty() { ".node" } else { &group });
         let primary = primary.as_deref();
-        let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
+        let recall = || GroupWatch::parse(&files::read_or_empty(&path));
         let watched = groups.entry(group.clone()).or_insert_with(recall);
         let before = watched.serialize();
+
         for Transition { event, from } in watched.poll(clock::now(), grade, primary) {
             // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
             let sends = if event == "moved" {
@@ -257,24 +246,17 @@ fn poll(
                 queue.push(Duration::from_nanos(clock::now().boot), notification);
             }
         }
+
         if watched.serialize() != before
-            && let Err(error) = atomic_file::write(&path, watched.serialize().as_bytes(), 0o644)
+            && let Err(error) = files::write(&path, watched.serialize(), 0o644)
         {
-            eprintln!(
-                "cannot write {}: {error}; a restart may repeat a notification",
-                path.display()
-            );
+            eprintln!("{error}; a restart may repeat a notification");
         }
     }
 }
 
 /// Returns the group's first reachable candidate, or else the first reachable voter. Other nodes do not know the group.
 fn elected_sender<'a>(config: &'a Config, me: &str, group: &GroupState) -> Option<&'a str> {
-    let reports = |name: &str| {
-        group
-            .candidate(name)
-            .is_some_and(|candidate| candidate.condition.is_some())
-    };
     let votes = |name: &str| {
         group
             .candidates
@@ -285,7 +267,7 @@ fn elected_sender<'a>(config: &'a Config, me: &str, group: &GroupState) -> Optio
     };
     let names = || config.nodes.iter().map(|node| node.name.as_str());
     names()
-        .find(|name| reports(name))
+        .find(|name| group.reporting().any(|it| it.name == *name))
         .or_else(|| names().find(|name| *name == me || votes(name)))
 }
 

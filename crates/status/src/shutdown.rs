@@ -1,5 +1,6 @@
 //! Predicts whether shutting this node down would stop a service.
 
+use crate::select;
 use crate::snapshot::Snapshot;
 use crate::{forecast, group};
 use hotspare_core::NodeId;
@@ -40,30 +41,47 @@ pub fn shutdown_warning(snapshot: &Snapshot) -> Option<String> {
 
 /// Returns a warning if another node has quorum only with this node's vote.
 pub fn quorum_warning(snapshot: &Snapshot) -> Option<String> {
-    let (config, me) = (&snapshot.config, &snapshot.me);
+    let Snapshot { config, me, .. } = snapshot;
     // The survivor of a fence pair continues after fencing, and the primary of a manual pair needs no quorum.
     if config.is_pair() {
         return None;
     }
+
     let majority = hotspare_core::majority(config.voters.len());
     snapshot.groups().iter().find_map(|group| {
         let others = group.primary().into_iter().chain(&group.candidates);
-        let other = others.filter(|node| node.name != *me).find(|node| node.voters.is_some())?;
-        let mut reachable = other.voters.clone().filter(|_| !other.has(hotspare_core::eligibility::Cause::Pinned))?;
+        let other = others
+            .filter(|node| node.name != *me)
+            .find(|node| node.voters.is_some())?;
+        let mut reachable = other
+            .voters
+            .clone()
+            .filter(|_| !other.has(hotspare_core::eligibility::Cause::Pinned))?;
         // The evidence, on which the forecast relies, can be newer than that list.
         reachable.retain(|voter| other.evidence().vote(voter) != VoteEvidence::Unreachable);
+
         let waiting = other.voters_not_renewing();
-        let usable: Vec<&String> = reachable.iter().filter(|voter| !waiting.contains(voter)).collect();
-        let missing: Vec<_> = config.voters.iter().filter(|voter| !reachable.contains(voter)).cloned().collect();
+        let usable: Vec<&String> = reachable
+            .iter()
+            .filter(|voter| !waiting.contains(voter))
+            .collect();
+        let missing = select(&config.voters, |voter| !reachable.contains(voter));
         let cause = match missing.is_empty() {
             true if !waiting.is_empty() => {
-                format!("voters that do not renew the lease in time: {}", waiting.join(", "))
+                format!(
+                    "voters that do not renew the lease in time: {}",
+                    waiting.join(", ")
+                )
             }
             true => "there is no spare voter".into(),
             false => format!("unreachable voters: {}", missing.join(", ")),
         };
-        (usable.contains(&me) && usable.len() == majority)
-            .then(|| format!("warning: the cluster loses quorum and its services stop while {me} is down ({cause})"))
+        (usable.contains(&me) && usable.len() == majority).then(|| {
+            format!(
+                "warning: the cluster loses quorum and its services stop while {me} \
+                 is down ({cause})"
+            )
+        })
     })
 }
 

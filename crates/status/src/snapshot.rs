@@ -1,13 +1,15 @@
 //! Collects the state of the cluster from this node's daemons and files. All I/O for a verdict happens here.
 
 use super::absence;
-use super::group::{CandidateState, GroupState};
+use super::group::GroupState;
+use crate::select;
 use hotspare_checks::health::has_recovered;
-use hotspare_config::{Config, PATH};
+use hotspare_config::{Config, Group, PATH};
 use hotspare_core::eligibility::Reason;
 use hotspare_core::heartbeat::Health;
 use hotspare_daemon::datagrams::Port;
-use hotspare_daemon::{Exit, Failure, permissions};
+use hotspare_daemon::permissions;
+use hotspare_host::{paths, prelude::*, process, wait};
 use hotspare_local::replica::PeerProgress;
 use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::volume::{self, VolumeStatus};
@@ -16,7 +18,7 @@ use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, No
 use hotspare_node::{active, control, file, local_data, node};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long to wait for a daemon that only adds details.
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,9 +34,9 @@ pub struct Snapshot {
     pub data_left_behind: Option<String>,
     pub me: String,
     pub at: jiff::Zoned,
-    pub leased: Result<NodeStatus, Failure>,
+    pub leased: Result<NodeStatus>,
     /// The arbiter's status in each of its clusters.
-    pub arbiter: Result<Vec<ClusterStatus>, Failure>,
+    pub arbiter: Result<Vec<ClusterStatus>>,
     /// What keeps a missing daemon from starting.
     pub startup_problem: Option<String>,
     /// Whether commands can distribute the configuration, which they cannot on NixOS.
@@ -85,40 +87,32 @@ impl std::fmt::Display for LinkSummary {
 impl Snapshot {
     /// Queries the lease client and the arbiter, which is enough for every grade.
     ///
-    /// # Errors
     /// Fails if neither responds, or if access is denied.
-    pub fn collect() -> Result<Snapshot, Failure> {
-        let started = Instant::now();
-        loop {
-            let snapshot = Snapshot::query()?;
-            let is_partial = snapshot
-                .groups()
-                .iter()
-                .flat_map(|it| &it.candidates)
-                .any(|node| node.lacks_report);
-            if !is_partial || started.elapsed() > REPORT_DELAY {
-                return Ok(snapshot);
-            }
-            std::thread::sleep(REPORT_DELAY / 10);
-        }
+    pub fn collect() -> Result<Snapshot> {
+        wait::poll(REPORT_DELAY, 200, Snapshot::query, |result| {
+            !result.as_ref().is_ok_and(Snapshot::is_partial)
+        })
     }
 
-    fn query() -> Result<Snapshot, Failure> {
+    fn is_partial(&self) -> bool {
+        self.groups()
+            .iter()
+            .flat_map(|it| &it.candidates)
+            .any(|node| node.lacks_report)
+    }
+
+    fn query() -> Result<Snapshot> {
         let leased = match query_lease_client() {
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
             reply => reply,
         };
         let arbiter = control::arbiter_status();
         if let (Err(failure), Err(_)) = (&leased, &arbiter) {
-            return Err(Failure::new(
-                failure.exit,
-                node::no_daemons_message()
-                    .as_ref()
-                    .unwrap_or(&failure.message),
-            ));
+            return Err(node::no_daemons_message()
+                .map_or(failure.clone(), |text| Failure::new(failure.exit, text)));
         }
-        let config = node::config()
-            .ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
+
+        let config = active_config()?;
         // Take the node name from the daemons, because the key that may determine it is readable only by root.
         let voter = arbiter
             .iter()
@@ -133,6 +127,7 @@ impl Snapshot {
         let me = me
             .or_else(|| Some(node::config_and_name()?.1))
             .unwrap_or_default();
+
         // An edit that has not been applied has no effect on a failover, so it must have none on the verdict.
         let loaded = leased
             .as_ref()
@@ -143,9 +138,10 @@ impl Snapshot {
             loaded.and_then(|digest| active::applied_config(Path::new(PATH), &config, digest));
         let is_config_unknown = loaded.is_some() && applied.is_none();
         let config = applied.unwrap_or(config);
+
         let lacks_leased = leased.is_err() && config.groups_of(&me).next().is_some();
         let startup_problem = lacks_leased.then(node::startup_problem).flatten();
-        let data_left_behind = local_data::left_behind(Path::new(local_data::RECORD), &config, &me);
+        let data_left_behind = local_data::left_behind(Path::new(paths::LOCAL_DATA), &config, &me);
         Ok(Snapshot {
             config,
             is_config_unknown,
@@ -161,13 +157,16 @@ impl Snapshot {
     }
 
     /// Like [`Snapshot::collect`], but with the [`Details`].
-    pub fn collect_with_details() -> Result<Snapshot, Failure> {
+    pub fn collect_with_details() -> Result<Snapshot> {
         let snapshot = Snapshot::collect()?;
         let mut details = Details::default();
         match links::query(DETAIL_TIMEOUT) {
             Ok(links) => details.links = links,
-            Err(error) => details.links_error = is_installed("hotspare-heartbeat").then_some(error),
+            Err(error) => {
+                details.links_error = process::find("hotspare-heartbeat").and(Some(error))
+            }
         }
+
         let volumes = snapshot
             .config
             .groups_of(&snapshot.me)
@@ -179,16 +178,15 @@ impl Snapshot {
             .config
             .volumes()
             .map(|(_, volume)| volume.name.clone())
+            .filter(|name| hotspare_storage::is_migrating(name))
             .collect();
-        details
-            .unfinished
-            .retain(|name| hotspare_storage::is_migrating(name));
+
         details.local_versions = snapshot.local_versions();
-        details.health = health::read(Path::new(health::FINDINGS_FILE)).ok();
-        details
-            .health
-            .iter_mut()
-            .for_each(|findings| findings.retain(|it| !has_recovered(it)));
+        details.health = health::read(Path::new(paths::FINDINGS_FILE)).ok();
+        if let Some(findings) = &mut details.health {
+            findings.retain(|it| !has_recovered(it));
+        }
+
         details.responding = snapshot.probe_missing_nodes();
         details.pending = match &snapshot.leased {
             Ok(status) => active::pending(status, snapshot.voter(), &details.links),
@@ -234,9 +232,7 @@ impl Snapshot {
     /// Returns whether one of `groups` lacks the report or the vote of `node`.
     fn is_missing(&self, groups: &[GroupState], node: &String) -> bool {
         groups.iter().any(|group| {
-            group
-                .candidate(node)
-                .is_some_and(|candidate| candidate.condition.is_none())
+            group.missing().contains(node)
                 || self.config.voters.contains(node) && group.lacks_vote(node)
         })
     }
@@ -260,12 +256,13 @@ impl Snapshot {
             .find(|status| status.cluster == self.config.cluster)
     }
 
+    pub fn local_groups(&self) -> impl Iterator<Item = &GroupStatus> {
+        self.leased.iter().flat_map(|status| &status.groups)
+    }
+
     /// Returns the lease client's status for `group`.
     pub fn local_group(&self, group: &str) -> Option<&GroupStatus> {
-        self.leased
-            .iter()
-            .flat_map(|status| &status.groups)
-            .find(|here| here.name == group)
+        self.local_groups().find(|here| here.name == group)
     }
 
     /// Checks whether this witness is part of a change of the voters, but the candidates do not report to it yet.
@@ -281,34 +278,33 @@ impl Snapshot {
             .groups
             .iter()
             .filter(|group| !group.is_lock() && !self.is_between_lists());
-        let states = groups.filter_map(|group| {
-            let here = self.local_group(&group.name);
-            let voter = self.voter().and_then(|voter| voter.group(&group.name));
-            let mut state = GroupState::merge(group, &self.me, voter, here)?;
-            let current = state
-                .candidates
-                .iter_mut()
-                .filter(|node| !self.may_lack_reasons(&node.name));
-            current.for_each(CandidateState::require_reasons);
-            for node in state
-                .candidates
-                .iter_mut()
-                .filter(|node| node.condition.is_none())
-            {
+        groups.filter_map(|group| self.group_state(group)).collect()
+    }
+
+    fn group_state<'a>(&self, group: &'a Group) -> Option<GroupState<'a>> {
+        let here = self.local_group(&group.name);
+        let voter = self.voter().and_then(|voter| voter.group(&group.name));
+        let mut state = GroupState::merge(group, &self.me, voter, here)?;
+
+        for node in &mut state.candidates {
+            if !self.may_lack_reasons(&node.name) {
+                node.require_reasons();
+            }
+            if node.condition.is_none() {
                 node.absence = absence::explain(self, &node.name, Port::Lease);
             }
-            let explain =
-                |name: &String| Some((name.clone(), absence::explain(self, name, Port::Arbiter)?));
-            state.absent_voters = self
-                .config
-                .voters
-                .iter()
-                .filter(|name| state.lacks_vote(name))
-                .filter_map(explain)
-                .collect();
-            Some(state)
-        });
-        states.collect()
+        }
+
+        let explain =
+            |name: &String| Some((name.clone(), absence::explain(self, name, Port::Arbiter)?));
+        state.absent_voters = self
+            .config
+            .voters
+            .iter()
+            .filter(|name| state.lacks_vote(name))
+            .filter_map(explain)
+            .collect();
+        Some(state)
     }
 
     /// Returns the other voters that run, but look unreachable because they lack the group or have another voter list.
@@ -319,8 +315,7 @@ impl Snapshot {
         let seen = self
             .local_group(&state.group.name)
             .map_or(&[][..], |here| here.voters.as_slice());
-        let mut voters = self.config.voters.clone();
-        voters.retain(|name| {
+        select(&self.config.voters, |name| {
             let refuses = seen
                 .iter()
                 .any(|voter| voter.name == *name && voter.refuses);
@@ -329,8 +324,7 @@ impl Snapshot {
                 .is_some_and(|status| status.config_differs.contains(name));
             let is_missing = state.answering().is_some_and(|all| !all.contains(name));
             *name != self.me && (refuses || (differs && is_missing))
-        });
-        voters
+        })
     }
 
     /// Returns the versions that the local daemons know. `None` stands for a release up to 0.3.0.
@@ -362,8 +356,7 @@ impl Snapshot {
 
     /// Returns the other nodes' replica units of the groups that are primary here, each with its group.
     pub fn replicas(&self) -> impl Iterator<Item = (&str, &PeerProgress)> {
-        let groups = self.leased.iter().flat_map(|status| &status.groups);
-        groups.flat_map(|group| {
+        self.local_groups().flat_map(|group| {
             group
                 .replicas
                 .iter()
@@ -401,11 +394,7 @@ impl Snapshot {
     /// Returns whether the node at the end of `links` is reachable, but runs no heartbeat daemon for this cluster.
     fn lacks_heartbeats(&self, links: &[LinkStatus]) -> bool {
         let node = &links[0].peer;
-        let voters = self
-            .leased
-            .iter()
-            .flat_map(|status| &status.groups)
-            .flat_map(|group| &group.voters);
+        let voters = self.local_groups().flat_map(|group| &group.voters);
         let answers = voters
             .filter(|voter| voter.name == *node)
             .map(|voter| voter.answering)
@@ -440,18 +429,16 @@ impl Snapshot {
     }
 }
 
-pub fn query_lease_client() -> Result<NodeStatus, Failure> {
+pub fn query_lease_client() -> Result<NodeStatus> {
     match control::call(&ControlRequest::Status)? {
         ControlReply::Status(status) => Ok(*status),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply from hotspare-leased: {other:?}"),
+        other => Err(failure!(
+            Protocol,
+            "unexpected reply from hotspare-leased: {other:?}"
         )),
     }
 }
 
-fn is_installed(program: &str) -> bool {
-    std::env::var_os("PATH").is_some_and(|path| {
-        std::env::split_paths(&path).any(|directory| directory.join(program).exists())
-    })
+pub(crate) fn active_config() -> Result<Config> {
+    node::config().context(Exit::Config, "this node has no active configuration")
 }

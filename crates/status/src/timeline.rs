@@ -4,13 +4,13 @@ pub mod page;
 
 use crate::legacy;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, message_id as id};
-use hotspare_local::moves::{self, FILE, FailoverRecord};
-use hotspare_node::{journal, node};
+use hotspare_daemon::message_id as id;
+use hotspare_host::{paths, prelude::*, process};
+use hotspare_local::moves::{self, FailoverRecord};
+use hotspare_node::journal;
 use hotspare_remote::{NodeReply, NodeRequest};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
-use std::process::Command;
 
 /// systemd's message IDs for unit state changes.
 const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
@@ -63,6 +63,16 @@ fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         .map_err(serde::de::Error::custom)
 }
 
+impl Record {
+    fn is_any(&self, ids: &[&str]) -> bool {
+        ids.contains(&self.id.as_str())
+    }
+
+    fn epoch(&self) -> u64 {
+        self.epoch.parse().unwrap_or_default()
+    }
+}
+
 /// An event, timed in milliseconds since the start of the outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TimelineEvent {
@@ -98,45 +108,45 @@ pub struct Timeline {
 }
 
 /// Returns hotspare's local journal records, and systemd's records about `units`, as JSON lines.
-pub fn journal(units: &[String]) -> Result<String, Failure> {
-    let mut command = Command::new("journalctl");
-    command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
-    command
-        .arg(format!("--output-fields={FIELDS}"))
-        .args(journal::all_matches());
+pub fn journal(units: &[String]) -> Result<String> {
+    let mut command = cmd!(
+        "journalctl",
+        "--output=json",
+        "--all",
+        "--no-pager",
+        "-n",
+        RECORDS,
+        format!("--output-fields={FIELDS}")
+    );
+    command.args(journal::all_matches());
     for unit in units {
         command
             .args(["+", "_PID=1"])
             .args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
         command.arg(format!("UNIT={unit}"));
     }
-    let done = command
-        .output()
-        .map_err(Exit::Unavailable.context("cannot run journalctl"))?;
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    Ok(process::text(&command.capture()?.stdout))
 }
 
-pub fn local_history(group: &str) -> Result<Vec<FailoverRecord>, Failure> {
-    let all =
-        moves::read(Path::new(FILE)).map_err(Exit::IoErr.context(format!("cannot read {FILE}")))?;
+pub fn local_history(group: &str) -> Result<Vec<FailoverRecord>> {
+    let all = moves::read(Path::new(paths::MOVES)).reading(paths::MOVES)?;
     Ok(all.into_iter().filter(|one| one.group == group).collect())
 }
 
 /// Returns the active configuration and the named group.
-pub fn find(group: &str) -> Result<(Config, Group), Failure> {
-    let config = node::config()
-        .ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
+pub fn find(group: &str) -> Result<(Config, Group)> {
+    let config = crate::snapshot::active_config()?;
     let Some(of) = config.group(group).cloned() else {
         let known: Vec<_> = config
             .groups
             .iter()
             .map(|group| group.name.as_str())
             .collect();
-        let why = format!(
+        fail!(
+            Usage,
             "unknown group \"{group}\" (configured groups: {})",
             known.join(", ")
         );
-        return Err(Failure::new(Exit::Usage, why));
     };
     Ok((config, of))
 }
@@ -156,7 +166,8 @@ pub fn date(ms: u64) -> String {
 
 /// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
 pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timeline> {
-    let (mut records, mut away) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut away = Vec::new();
     for node in &config.nodes {
         match hotspare_remote::call(
             &node.name,
@@ -175,6 +186,7 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timelin
             }
         }
     }
+
     records.sort_by_key(|record| record.at);
     let timeline = build(config, of, epoch, &records)?;
     Some(Timeline { away, ..timeline })
@@ -200,41 +212,26 @@ fn build(
     records: &[Record],
 ) -> Option<Timeline> {
     let own = || records.iter().filter(|record| record.group == group.name);
-    let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
-    let wanted =
-        |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
-    let granted = own()
-        .filter(|record| record.id == id::ACQUIRED)
-        .rfind(wanted)?;
-    let epoch = number(granted);
-    let names = |record: &&Record| {
-        let of_ours = group.candidates.contains(&record.holder) && number(record) != epoch;
-        of_ours
-            && record.at <= granted.at
-            && [id::ACQUIRED, id::ARBITER_REGISTER].contains(&record.id.as_str())
-    };
+    let with_id = |id: &'static str| own().filter(move |record| record.id == id);
+    let granted = with_id(id::ACQUIRED)
+        .rfind(|it| epoch.map_or(it.epoch() > 1, |epoch| it.epoch() == epoch))?;
+    let epoch = granted.epoch();
     let from = own()
-        .rfind(names)
-        .map(|record| record.holder.clone())
+        .filter(|it| it.at <= granted.at && it.is_any(&[id::ACQUIRED, id::ARBITER_REGISTER]))
+        .rfind(|it| group.candidates.contains(&it.holder) && it.epoch() != epoch)
+        .map(|it| it.holder.clone())
         .unwrap_or_default();
-    let up = own().find(|record| {
-        record.id == id::ROLE_UP && number(record) == epoch && record.at >= granted.at
-    });
-    let next = own()
-        .find(|record| record.id == id::ACQUIRED && record.at > granted.at)
+
+    let later = |id| with_id(id).filter(|it| it.at >= granted.at);
+    let up = later(id::ROLE_UP).find(|it| it.epoch() == epoch);
+    let next = later(id::ACQUIRED)
+        .find(|it| it.at > granted.at)
         .map_or(u64::MAX, |next| next.at);
-    let answered = own().find(|record| {
-        record.id == id::ADDRESS_FIRST_RESPONSE
-            && record.node == granted.node
-            && (granted.at..next).contains(&record.at)
-    });
-    let restored = own().find(|record| {
-        record.id == id::SERVICE_RESTORED
-            && record.node == granted.node
-            && number(record) == epoch
-            && !record.peer.is_empty()
-            && record.at >= granted.at
-    });
+    let answered =
+        later(id::ADDRESS_FIRST_RESPONSE).find(|it| it.node == granted.node && it.at < next);
+    let restored = later(id::SERVICE_RESTORED)
+        .find(|it| it.node == granted.node && it.epoch() == epoch && !it.peer.is_empty());
+
     let last_served =
         restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
     let (logged_at, logged) = outage_start(group, records, granted, &from);
@@ -248,13 +245,9 @@ fn build(
         (None, _) if began == granted.at => "no records of the previous primary".into(),
         (None, _) => LAST_SEEN.into(),
     };
+
     let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
-    let ms = |at: u64| {
-        i64::try_from(at)
-            .unwrap_or(i64::MAX)
-            .saturating_sub(i64::try_from(began).unwrap_or(i64::MAX))
-            / 1000
-    };
+    let since = |at: u64| at.saturating_sub(began) / 1000;
     let mut timeline_events = vec![TimelineEvent {
         ms: 0,
         node: from.clone(),
@@ -265,12 +258,12 @@ fn build(
         .filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
     let entries = entries.chain(answered.filter(|record| record.at > end));
     timeline_events.extend(entries.map(|record| TimelineEvent {
-        ms: ms(record.at),
+        ms: since(record.at).cast_signed(),
         node: record.node.clone(),
         what: describe(record, &group.name),
     }));
     timeline_events.dedup_by(|next, before| next.what == before.what && next.node == before.node);
-    let since = |at: u64| at.saturating_sub(began) / 1000;
+
     Some(Timeline {
         cluster: config.cluster.clone(),
         group: group.name.clone(),
@@ -295,13 +288,10 @@ fn outage_start<'a>(
     granted: &Record,
     from: &str,
 ) -> (u64, Option<&'a Record>) {
-    let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
-    let before = || {
-        records
-            .iter()
-            .filter(near)
-            .filter(|record| record.at <= granted.at && record.node == from)
-    };
+    let is_near = |at: u64| at <= granted.at && at + SEARCH_WINDOW_US > granted.at;
+    let near = || records.iter().filter(|record| is_near(record.at));
+    let before = || near().filter(|record| record.node == from);
+
     let ends = [
         id::SWITCHOVER_STARTED,
         id::LOST,
@@ -310,16 +300,19 @@ fn outage_start<'a>(
     ];
     // A gate that began to stop and then got its renewal has gone on serving.
     let is_up = |record: &&Record| {
-        record.group == group.name && [id::ROLE_UP, id::GATE_RESUMED].contains(&&*record.id)
+        record.group == group.name && record.is_any(&[id::ROLE_UP, id::GATE_RESUMED])
     };
     let last_up = before().rfind(is_up).map_or(0, |up| up.at);
-    let end = before().find(|record| {
-        record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
-            || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
-    });
+    let end = before()
+        .filter(|record| record.at > last_up)
+        .find(|record| {
+            record.group == group.name && record.is_any(&ends)
+                || record.id == FAILED && group.units.contains(&record.unit)
+        });
     if let Some(end) = end {
         return (end.at, Some(end));
     }
+
     let silent = |record: &Record| {
         record.at.checked_sub(
             record
@@ -329,24 +322,18 @@ fn outage_start<'a>(
                 .or_else(|| legacy::silence_us(&record.reason))?,
         )
     };
-    let late = [id::PEER_LATE, id::PEER_DEAD];
     let last_seen = records
         .iter()
-        .filter(|record| record.peer == from && late.contains(&record.id.as_str()));
-    let last_seen = last_seen
+        .filter(|record| record.peer == from && record.is_any(&[id::PEER_LATE, id::PEER_DEAD]))
         .filter_map(silent)
-        .filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at)
+        .filter(|at| is_near(*at))
         .max();
     let wrote = before().map(|record| record.at).max();
+
     // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
-    let suspects = |record: &&Record| {
+    let suspected = near().rfind(|record| {
         record.id == id::HOLDER_NOT_RENEWING && record.group == group.name && record.peer == from
-    };
-    let suspected = records
-        .iter()
-        .filter(near)
-        .filter(suspects)
-        .rfind(|record| record.at <= granted.at);
+    });
     let unrenewed =
         u64::try_from((group.timetable.lease - group.timetable.expiry_margin()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
@@ -376,11 +363,10 @@ fn is_relevant(record: &Record, group: &Group) -> bool {
         id::VOTER_BACK,
         id::ARBITER_JOINED,
     ];
-    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str())
-        && relevant_units(group).contains(&record.unit);
+    let unit =
+        record.is_any(&[STARTED, STOPPED, FAILED]) && relevant_units(group).contains(&record.unit);
     // systemd logs a start that an unmet condition skipped with the same message ID as a real one.
-    unit && !record.text.contains("skipped")
-        || record.group == group.name && !noise.contains(&record.id.as_str())
+    unit && !record.text.contains("skipped") || record.group == group.name && !record.is_any(&noise)
 }
 
 fn describe(record: &Record, group: &str) -> String {
@@ -453,10 +439,10 @@ impl Timeline {
         // A later first response only means that no client was waiting.
         let answered = self
             .answered_ms
-            .filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
-        let answered =
-            answered.map(|ms| format!("; first response to a client after {}", span(ms)));
-        let answered = answered.unwrap_or_default();
+            .filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000)
+            .map(|ms| format!("; first response to a client after {}", span(ms)))
+            .unwrap_or_default();
+
         match self.out_ms {
             Some(out) => {
                 let start = span(self.start_ms().unwrap_or_default());

@@ -2,13 +2,14 @@
 
 use super::group::GroupState;
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
 use serde::Serialize;
 
 /// The severity of a finding. The discriminant is the value of the metric.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Grade {
+    #[default]
     Protected = 0,
     Unprotected = 1,
     Down = 2,
@@ -105,6 +106,15 @@ impl Finding {
         self
     }
 
+    /// Adds pairs of a reason and its action.
+    pub fn explain(mut self, pairs: impl IntoIterator<Item = (String, String)>) -> Finding {
+        for (reason, action) in pairs {
+            self.reasons.push(reason);
+            self.actions.push(action);
+        }
+        self
+    }
+
     /// Formats the finding as a line below the node table.
     pub fn note(&self) -> String {
         let label = match self.cause {
@@ -174,21 +184,20 @@ impl Assessment<'_> {
     }
 
     pub fn headline(&self) -> String {
-        match self.faults().next() {
-            Some(worst) => worst.text.clone(),
-            None if self.is_manual => {
-                format!(
-                    "{}, and {} can take over (manual failover)",
-                    self.state.runs_on(),
-                    self.successors.join(" or ")
-                )
-            }
-            None => format!(
-                "{}, and {} can take over",
-                self.state.runs_on(),
-                self.successors.join(" or ")
-            ),
+        if let Some(worst) = self.faults().next() {
+            return worst.text.clone();
         }
+
+        let mode = if self.is_manual {
+            " (manual failover)"
+        } else {
+            ""
+        };
+        format!(
+            "{}, and {} can take over{mode}",
+            self.state.runs_on(),
+            self.successors.join(" or ")
+        )
     }
 
     /// Returns the reasons of all faults, so that one does not hide another.
@@ -209,20 +218,14 @@ impl Assessment<'_> {
 
     /// Returns the assessment as plain text.
     pub fn text(&self) -> String {
-        let reasons = self
-            .reasons()
-            .into_iter()
-            .map(|reason| format!("\nreason: {reason}"));
-        let actions = self
-            .actions()
-            .iter()
-            .map(|action| format!("\naction: {action}"));
-        format!(
-            "{} {}{}",
-            self.word(),
-            self.headline(),
-            reasons.chain(actions).collect::<String>()
-        )
+        let mut text = format!("{} {}", self.word(), self.headline());
+        for reason in self.reasons() {
+            text += &format!("\nreason: {reason}");
+        }
+        for action in self.actions() {
+            text += &format!("\naction: {action}");
+        }
+        text
     }
 }
 

@@ -1,9 +1,9 @@
 //! `hotspare status`: show the state of the cluster.
 
 mod brief;
-pub mod check;
-pub mod json;
-pub mod screen;
+pub(crate) mod check;
+pub(crate) mod json;
+pub(crate) mod screen;
 mod verbose;
 mod watch;
 mod witness;
@@ -14,8 +14,9 @@ pub use watch::watch;
 use crate::assessment::{assess, missing_lease_client, without_configuration};
 use crate::snapshot::{Snapshot, query_lease_client};
 use crate::verdict::Grade;
+use hotspare_daemon::print;
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_daemon::{Exit, Failure, print};
+use hotspare_host::{paths, prelude::*};
 use hotspare_local::NodeStatus;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_node::control::arbiter_status;
@@ -24,12 +25,13 @@ use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::path::Path;
 
-pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
+pub fn show_status(json: bool, verbose: bool) -> Result<Exit> {
     let terminal = std::io::stdout().is_terminal();
     let as_text = !json && (verbose || terminal);
     if node::config().is_none() {
         return show_without_configuration(json, as_text);
     }
+
     let snapshot = Snapshot::collect_with_details()?;
     let verdict = assess(&snapshot);
     // On a witness, piped output has been JSON since the first release, even without --json.
@@ -37,6 +39,7 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
         print(screen::render(&snapshot, &verdict, terminal));
         return Ok(verdict.grade().exit());
     }
+
     let clusters = snapshot.arbiter.as_deref().unwrap_or_default();
     let answers = json::answers(&snapshot, &verdict);
     let notes = verdict.notes();
@@ -44,6 +47,7 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
     if as_text {
         print(screen::render_faults(&verdict, terminal));
     }
+
     match &snapshot.leased {
         Ok(status) if json => print_json(&StatusJson {
             status,
@@ -74,36 +78,28 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
             ));
         }
     }
+
     if as_text {
-        print(
-            verdict
-                .warnings()
-                .into_iter()
-                .map(|warning| warning + "\n")
-                .collect::<String>(),
-        );
+        for warning in verdict.warnings() {
+            say!("{warning}");
+        }
     }
     if let Some(message) = missing_lease_client(&snapshot) {
         return Err(Failure::new(Exit::Unavailable, message));
     }
     // With JSON, the grade is in the output and not in the exit status.
-    Ok(if as_text {
-        verdict.grade().exit()
-    } else {
-        Exit::Done
-    })
+    Ok(if as_text { grade.exit() } else { Exit::Done })
 }
 
 /// Shows the daemons' replies. The state is unknown, unless this machine votes only in other clusters.
-fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit, Failure> {
+fn show_without_configuration(json: bool, as_text: bool) -> Result<Exit> {
     let terminal = std::io::stdout().is_terminal();
     let error = hotspare_node::active::load_file().err();
     let verdict = without_configuration(error.as_deref().unwrap_or("it has just changed"));
+
     // A permission error is reported by the request itself.
-    let votes = Path::new(hotspare_local::ARBITER)
-        .try_exists()
-        .unwrap_or(true);
-    if votes && !Path::new(hotspare_local::LEASED).exists() {
+    let votes = Path::new(paths::ARBITER).try_exists().unwrap_or(true);
+    if votes && !Path::new(paths::LEASED).exists() {
         let clusters = arbiter_status()?;
         if !as_text {
             print(format!("{}\n", json!(clusters)));
@@ -146,10 +142,9 @@ struct StatusJson<'a, Reply> {
     grade: Grade,
 }
 
-fn print_json(document: &StatusJson<NodeStatus>) -> Result<(), Failure> {
+fn print_json(document: &StatusJson<NodeStatus>) -> Result {
     print(
-        serde_json::to_string_pretty(document)
-            .map_err(Exit::Software.context("cannot encode JSON"))?
+        serde_json::to_string_pretty(document).context(Exit::Software, "cannot encode JSON")?
             + "\n",
     );
     Ok(())

@@ -54,11 +54,11 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         .iter()
         .map(|finding| finding.grade)
         .max()
-        .unwrap_or(Grade::Passed);
+        .unwrap_or(Grade::Good);
     if json {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
-                Grade::Passed => "fine",
+                Grade::Good => "fine",
                 Grade::Warn => "warn",
                 Grade::Bad => "bad",
             };
@@ -71,7 +71,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     } else {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
-                Grade::Passed => "ok  ",
+                Grade::Good => "ok  ",
                 Grade::Warn => "warn",
                 Grade::Bad => "BAD ",
             };

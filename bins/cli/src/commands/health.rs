@@ -1,6 +1,7 @@
 //! `hotspare health`: print the findings of the health monitor, or run the monitor.
 
-use hotspare_checks::health::{read_findings, render, run_monitor};
+use hotspare_checks::components::exec_monitor;
+use hotspare_checks::health::{read_findings, render};
 use hotspare_daemon::{Exit, Failure, print};
 use hotspare_local::health::Grade;
 use std::io::IsTerminal;
@@ -9,7 +10,7 @@ use std::time::Duration;
 /// Prints the current findings or, with `every`, runs the monitor at that interval.
 pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
     if let Some(every) = every {
-        return run_monitor(every);
+        return Err(exec_monitor("hotspare-health", every));
     }
     let found = read_findings()?;
     if json {

@@ -4,16 +4,21 @@ use assert_cmd::Command;
 use std::fs::File;
 use std::process::Stdio;
 
-const PROGRAMS: [(&str, &str); 12] = [
+const PROGRAMS: [(&str, &str); 14] = [
     ("hotspare", env!("CARGO_BIN_EXE_hotspare")),
     ("hotspare-arbiter", env!("CARGO_BIN_EXE_hotspare-arbiter")),
     ("hotspare-database", env!("CARGO_BIN_EXE_hotspare-database")),
     ("hotspare-fence", env!("CARGO_BIN_EXE_hotspare-fence")),
+    (
+        "hotspare-footprint",
+        env!("CARGO_BIN_EXE_hotspare-footprint"),
+    ),
     ("hotspare-gate", env!("CARGO_BIN_EXE_hotspare-gate")),
     (
         "hotspare-generator",
         env!("CARGO_BIN_EXE_hotspare-generator"),
     ),
+    ("hotspare-health", env!("CARGO_BIN_EXE_hotspare-health")),
     (
         "hotspare-heartbeat",
         env!("CARGO_BIN_EXE_hotspare-heartbeat"),

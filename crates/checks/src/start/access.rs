@@ -1,9 +1,10 @@
 //! Checks whether an account may execute a program or enter a directory.
 
+use crate::Finding;
 use nix::unistd::{Gid, Group, User, getgrouplist};
 use std::ffi::CString;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The extended attributes that can grant more than the mode shows.
 const ACLS: [&str; 2] = ["system.posix_acl_access", "system.nfs4_acl"];
@@ -71,12 +72,16 @@ impl Account {
         account
     }
 
-    /// Returns `path` or a directory above it, if this account lacks the execute permission for that.
-    pub fn denied_component(&self, path: &Path) -> Option<PathBuf> {
+    /// Reports `path` or a directory above it, if this account lacks the execute permission for that. A dynamic `user`
+    /// has no name.
+    pub fn check_access(&self, user: Option<&str>, path: &Path) -> Option<Finding> {
         let path = path.canonicalize().ok().filter(|_| self.uid != 0)?;
-        path.ancestors()
-            .find(|component| self.is_denied(component))
-            .map(Path::to_path_buf)
+        let denied = path.ancestors().find(|it| self.is_denied(it))?.display();
+        let account = user.map_or("a dynamic user".into(), |user| format!("user {user}"));
+        Some(super::problem(
+            format!("{account} has no execute permission for {denied}"),
+            "give it the owner and mode that it has on the primary",
+        ))
     }
 
     fn is_denied(&self, path: &Path) -> bool {

@@ -1,9 +1,9 @@
 //! Has systemd evaluate a unit's `Condition…=` and `Assert…=` settings.
 
 use super::links::leads_into;
-use super::unit_text;
+use hotspare_host::{paths, prelude::*, process};
+use hotspare_units::unit_files::{section, shared_list};
 use std::path::Path;
-use std::process::Command;
 
 /// Tests whose result depends on the process that evaluates them, or on the moment.
 const VOLATILE: [&str; 3] = ["Credential", "Environment", "Pressure"];
@@ -19,20 +19,14 @@ pub enum Outcome {
 
 /// Evaluates the settings of one `kind`, "Condition" or "Assert". `appears_later` identifies the paths that the start of
 /// the group provides.
-///
-/// # Errors
-/// Fails if systemd-analyze gives no result.
-pub fn evaluate(
-    text: &str,
-    kind: &str,
-    appears_later: &dyn Fn(&Path) -> bool,
-) -> Result<Outcome, String> {
-    let text = unit_text::unit_section(text);
-    let mut settings = unit_text::list(&text, kind);
+pub fn evaluate(text: &str, kind: &str, appears_later: &dyn Fn(&Path) -> bool) -> Result<Outcome> {
+    let text = section(text, "[Unit]");
+    let mut settings = shared_list(&text, kind);
     // hotspare's drop-ins test the gate.
     settings.retain(|(_, value)| {
-        !value.contains("/run/hotspare") && !value.ends_with("/50-hotspare.conf")
+        !value.contains(paths::RUNTIME) && !value.ends_with("/50-hotspare.conf")
     });
+
     let is_undecided = |key: &str, value: &str| {
         let path = Path::new(value.trim_start_matches(['|', '!', ' ']));
         // A running service may itself have created a file that must be absent.
@@ -49,6 +43,7 @@ pub fn evaluate(
     if undecided.iter().any(|(_, value)| value.starts_with('|')) {
         decidable.retain(|(_, value)| !value.starts_with('|'));
     }
+
     let passed = if undecided.is_empty() {
         Outcome::Met
     } else {
@@ -62,23 +57,21 @@ pub fn evaluate(
 }
 
 /// Returns the setting for which systemd would not start a unit that has these `settings`.
-fn find_unmet(mut settings: Vec<String>) -> Result<Option<String>, String> {
+fn find_unmet(mut settings: Vec<String>) -> Result<Option<String>> {
     if settings.is_empty() {
         return Ok(None);
     }
-    let mut analyze = Command::new("systemd-analyze");
-    analyze.arg("condition").args(&settings).envs([
-        ("SYSTEMD_LOG_TARGET", "console"),
-        ("SYSTEMD_LOG_LEVEL", "info"),
-    ]);
-    let output = analyze
-        .output()
-        .map_err(|error| format!("cannot run systemd-analyze: {error}"))?;
+
+    let output = cmd!("systemd-analyze", "condition")
+        .args(&settings)
+        .env("SYSTEMD_LOG_TARGET", "console")
+        .env("SYSTEMD_LOG_LEVEL", "info")
+        .capture()?;
     if output.status.success() {
         return Ok(None);
     }
-    let log = [output.stdout, output.stderr].concat();
-    let log = String::from_utf8_lossy(&log);
+
+    let log = process::text(&[output.stdout, output.stderr].concat());
     // In a unit, systemd ignores a setting that its version does not know.
     if let Some(unknown) = settings
         .iter()
@@ -87,12 +80,14 @@ fn find_unmet(mut settings: Vec<String>) -> Result<Option<String>, String> {
         settings.remove(unknown);
         return find_unmet(settings);
     }
+
     match log.lines().rev().find_map(unmet_setting) {
         Some(setting) => Ok(Some(setting.to_owned())),
-        None => Err(format!(
+        None => fail!(
+            No,
             "systemd-analyze condition failed: {}",
             log.lines().next().unwrap_or_default()
-        )),
+        ),
     }
 }
 

@@ -1,10 +1,12 @@
 //! Runs the configuration test of well-known services, such as `nginx -t`.
 
-use super::unit::{Problem, StartSettings};
-use crate::components::find_program;
+use super::problem;
+use super::settings::StartSettings;
+use crate::Finding;
+use hotspare_host::{prelude::*, process};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Output};
+use std::process::Output;
 
 /// The time limit of a test, in seconds.
 const TIMEOUT: &str = "30";
@@ -15,14 +17,11 @@ const NO_ADDRESS: &str = "Cannot assign requested address";
 
 /// Returns the error that a service reports about its configuration, if any. Errors about opening a path below
 /// `primary_only`, or about binding one of the groups' `addresses`, are expected on a standby and ignored.
-///
-/// # Errors
-/// Fails if the test cannot be run.
 pub fn test(
     settings: &StartSettings,
     primary_only: &[String],
     addresses: &[IpAddr],
-) -> Result<Option<Problem>, String> {
+) -> Result<Option<Finding>> {
     let command = settings
         .commands
         .iter()
@@ -32,19 +31,22 @@ pub fn test(
     let (Some(command), Some((uid, gid))) = (command, settings.runs_as()) else {
         return Ok(None);
     };
+
     // The service's own PATH need not contain it.
-    let mut test = Command::new(find_program("timeout").ok_or("timeout is not in PATH")?);
-    test.arg(TIMEOUT)
+    let timeout = process::find("timeout").context(Exit::No, "timeout is not in PATH")?;
+    let output = cmd!(timeout, TIMEOUT)
         .args(&command)
         .envs(&settings.environment)
         .env("LC_ALL", "C")
         .uid(uid)
         .gid(gid)
-        .current_dir("/");
-    let output = test.output().map_err(|error| error.to_string())?;
+        .current_dir("/")
+        .output()
+        .map_err(|error| failure!(No, "{error}"))?;
     if matches!(output.status.code(), Some(126 | 127)) {
-        return Err(format!("cannot run {}", command[0]));
+        fail!(No, "cannot run {}", command[0]);
     }
+
     let expected = |line: &String| {
         let absent = [
             "No such file",
@@ -61,7 +63,7 @@ pub fn test(
     };
     let fix = format!("reproduce with `{}`, and fix the error", command.join(" "));
     let line = error_line(&output, addresses).filter(|line| !expected(line));
-    Ok(line.map(|line| Problem::new(line.chars().take(OUTPUT_MAX).collect(), fix)))
+    Ok(line.map(|line| problem(line.chars().take(OUTPUT_MAX).collect::<String>(), fix)))
 }
 
 /// Returns the command that tests the configuration which `command` uses.
@@ -78,37 +80,7 @@ fn test_command(command: &[String], settings: &StartSettings) -> Option<Vec<Stri
         }
         None => vec![word.clone()],
     });
-    let words: Vec<String> = words.collect();
-    let given = |flags: &[&str]| {
-        let pairs = words
-            .windows(2)
-            .filter(|pair| flags.contains(&pair[0].as_str()));
-        pairs.flatten().cloned().collect::<Vec<String>>()
-    };
-    let with = |fixed: &[&str], more: Vec<String>| {
-        Some(
-            fixed
-                .iter()
-                .map(|word| (*word).to_owned())
-                .chain(more)
-                .collect(),
-        )
-    };
-    match program.rsplit('/').next()? {
-        "nginx" => with(&[program, "-t", "-q"], given(&["-c", "-p"])),
-        "haproxy" => match given(&["-f"]) {
-            files if files.is_empty() => None,
-            files => with(&[program, "-c", "-q"], files),
-        },
-        "apache2ctl" | "apachectl" => with(&[program, "configtest"], Vec::new()),
-        "httpd" => with(&[program, "-t"], given(&["-f", "-d"])),
-        "sshd" => with(&[program, "-t"], given(&["-f"])),
-        "named" => with(
-            &["named-checkconf"],
-            given(&["-c"]).into_iter().skip(1).collect(),
-        ),
-        _ => None,
-    }
+    hotspare_host::known_services::config_test(program, &Vec::from_iter(words))
 }
 
 /// Returns the most relevant error line, or `None` if the test passed or could not run.
@@ -132,6 +104,7 @@ fn error_line(ended: &Output, addresses: &[IpAddr]) -> Option<String> {
         _ if message.lines().any(is_expected) => return None,
         _ => {}
     }
+
     let matters = |line: &&str| {
         ["emerg", "alert", "error", "fatal"]
             .iter()
@@ -142,6 +115,7 @@ fn error_line(ended: &Output, addresses: &[IpAddr]) -> Option<String> {
         .find(matters)
         .or_else(|| message.lines().find(|line| !line.trim().is_empty()));
     let line = line.unwrap_or("the configuration test failed").trim();
+
     // Strip a log prefix, as in `2026/12/22 21:13:20 [emerg] 131#131: unknown directive`.
     let dated = line.starts_with(|c: char| c.is_ascii_digit());
     let line = line
@@ -265,7 +239,7 @@ mod tests {
             settings.commands = vec![vec![program.display().to_string()]];
             test(&settings, &[], &[])
                 .unwrap_or_default()
-                .map(|problem| problem.cause)
+                .map(|problem| problem.text)
         };
         assert_eq!(
             message("User=nobody\n"),

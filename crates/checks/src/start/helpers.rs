@@ -1,37 +1,32 @@
 //! Checks what the generated units for probes and addresses need, because they run only on the primary.
 
 use super::access::Account;
+use super::problem;
 use super::program::{check_program, interpreter};
-use super::unit::{Problem, is_unknown_user};
-use crate::components::find_tool;
+use super::unit::is_unknown_user;
+use crate::Finding;
 use hotspare_config::{Group, ProbeKind};
+use hotspare_host::process;
 use std::path::Path;
 
-/// Returns each problem with its subject. A dynamic user exists only while its service runs.
-pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<(String, Problem)> {
+/// Returns the problems. A dynamic user exists only while its service runs.
+pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<Finding> {
     let mut found = Vec::new();
     for (n, probe) in group.probes.iter().enumerate() {
-        let user = probe
-            .user
-            .as_ref()
-            .filter(|user| !has_dynamic_users && is_unknown_user(user));
-        let user =
-            user.map(|user| Problem::new(format!("unknown user {user}"), "create the user".into()));
-        let command = if let ProbeKind::Exec(words) = &probe.kind {
-            check_command(group, words, probe.user.as_deref())
-        } else {
-            None
+        let finding = match (probe.user.as_deref(), &probe.kind) {
+            (Some(user), _) if !has_dynamic_users && is_unknown_user(user) => {
+                Some(problem(format!("unknown user {user}"), "create the user"))
+            }
+            (user, ProbeKind::Exec(words)) => check_command(group, words, user),
+            _ => None,
         };
-        found.extend(
-            user.or(command)
-                .map(|problem| (group.probe_unit(n), problem)),
-        );
+        found.extend(finding.map(|it| it.about(group.probe_unit(n))));
     }
+
     for (unit, .., attach) in group.attachments() {
-        found.extend(
-            check_command(group, &attach.command, Some("0")).map(|problem| (unit, problem)),
-        );
+        found.extend(check_command(group, &attach.command, Some("0")).map(|it| it.about(unit)));
     }
+
     for address in group
         .addresses
         .iter()
@@ -42,18 +37,20 @@ pub fn problems(group: &Group, me: &str, has_dynamic_users: bool) -> Vec<(String
         let is_disabled = std::fs::read_to_string(format!("/proc/sys/{setting}"))
             .is_ok_and(|it| it.trim() != "0");
         if is_disabled || !Path::new("/proc/sys/net/ipv6").exists() {
-            let problem = Problem::new(
-                format!("IPv6 is disabled on {interface}"),
-                format!("sysctl {setting}=0"),
+            found.push(
+                problem(
+                    format!("IPv6 is disabled on {interface}"),
+                    format!("sysctl {setting}=0"),
+                )
+                .about(address.net),
             );
-            found.push((address.net.to_string(), problem));
         }
     }
     found
 }
 
 /// Checks a command that runs as `user`, or else as a dynamic user.
-fn check_command(group: &Group, words: &[String], user: Option<&str>) -> Option<Problem> {
+fn check_command(group: &Group, words: &[String], user: Option<&str>) -> Option<Finding> {
     let program = words.first()?;
     let is_local = |program: &str| {
         !group
@@ -63,17 +60,19 @@ fn check_command(group: &Group, words: &[String], user: Option<&str>) -> Option<
     if !is_local(program) {
         return None;
     }
-    let path = find_tool(program).unwrap_or_else(|| program.into());
+
+    let path = process::find_tool(program).unwrap_or_else(|| program.into());
     let file = path.to_string_lossy();
     let check = |program: &str| check_program(program, "install it on every candidate");
-    let problem = check(&file).or_else(|| check(&interpreter(&file).filter(|it| is_local(it))?));
-    problem.or_else(|| {
-        let (account, name) = match user {
-            Some(user) => (Account::look_up(user, "", &[])?, format!("user {user}")),
-            None => (Account::dynamic(), "a dynamic user".to_owned()),
-        };
-        Some(Problem::denied(&name, &account.denied_component(&path)?))
-    })
+    check(&file)
+        .or_else(|| check(&interpreter(&file).filter(|it| is_local(it))?))
+        .or_else(|| {
+            let account = match user {
+                Some(user) => Account::look_up(user, "", &[])?,
+                None => Account::dynamic(),
+            };
+            account.check_access(user, &path)
+        })
 }
 
 #[cfg(test)]
@@ -120,7 +119,7 @@ mod tests {
             let config = hotspare_config::Config::parse("cluster.kdl", &text).unwrap();
             let found = problems(&config.groups[0], "beta", false);
             assert_eq!(
-                found.first().map(|(_, problem)| problem.cause.as_str()),
+                found.first().map(|problem| problem.text.as_str()),
                 expected,
                 "{setting}"
             );

@@ -1,8 +1,9 @@
 //! Recognises paths that an earlier step of a group's start creates.
 
 use super::links::leads_into;
-use super::unit::MANAGED;
-use crate::properties::{LoadedUnits, Properties};
+use crate::properties::{LoadedUnits, MANAGED, directories, start_commands};
+use hotspare_bus::Unit;
+use hotspare_host::files;
 use std::path::Path;
 
 /// Returns whether a unit that `starts` with the group, and is ordered before `unit`, may create `path`.
@@ -18,8 +19,7 @@ pub fn is_prepared(
         next += 1;
         let pulled_in = later.list(&["Wants", "Requires", "BindsTo"]);
         for other in later.list(&["After"]) {
-            let is_started =
-                pulled_in.contains(&other) && loaded.get(&other).get("ActiveState") != "active";
+            let is_started = pulled_in.contains(&other) && loaded.get(&other).state() != "active";
             if !earlier.contains(&other) && (is_started || starts(&other)) {
                 earlier.push(other);
             }
@@ -40,27 +40,26 @@ pub fn pending_mounts(loaded: &LoadedUnits, unit: &str) -> Vec<String> {
         .collect()
 }
 
-fn pending_mount_point(mount: &Properties) -> Option<String> {
-    let is_pending = mount.get("LoadState") == "loaded" && mount.get("ActiveState") != "active";
+fn pending_mount_point(mount: &Unit) -> Option<String> {
+    let is_pending = mount.is_loaded() && mount.state() != "active";
     let place = mount.get("Where");
     (is_pending && place.starts_with('/')).then(|| place.to_owned())
 }
 
-fn may_create(unit: &Properties, path: &Path) -> bool {
+fn may_create(unit: &Unit, path: &Path) -> bool {
     let is_managed = MANAGED.into_iter().any(|(key, base)| {
-        unit.list(&[key])
+        directories(unit, key, base)
             .iter()
-            .any(|name| Path::new(base).join(name).starts_with(path))
+            .any(|it| Path::new(it).starts_with(path))
     });
     // A service fills its runtime directory, for example with a socket.
-    let runtime: Vec<String> = unit
-        .list(&["RuntimeDirectory"])
-        .iter()
-        .map(|name| format!("/run/{name}"))
-        .collect();
+    let runtime = directories(unit, "RuntimeDirectory", "/run");
     is_managed
         || leads_into(path, &runtime)
-        || (unit.get("Type") == "oneshot" && unit.commands().any(|command| mentions(command, path)))
+        || (unit.get("Type") == "oneshot"
+            && start_commands(unit)
+                .iter()
+                .any(|command| mentions(command, path)))
 }
 
 /// Returns whether `command`, or a script that it runs, names `path` or something below it.
@@ -69,18 +68,16 @@ pub fn mentions(command: &str, path: &Path) -> bool {
         let mut words = text.split(|c: char| c.is_whitespace() || "\"'=;&|<>()".contains(c));
         words.any(|word| Path::new(word).starts_with(path))
     };
-    let scripts = command
+    let mut scripts = command
         .split([' ', '='])
         .filter(|word| word.starts_with('/') && super::program::interpreter(word).is_some());
-    names_path(command)
-        || scripts
-            .filter_map(|script| std::fs::read_to_string(script).ok())
-            .any(|text| names_path(&text))
+    names_path(command) || scripts.any(|script| names_path(&files::read_or_empty(script)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::parse_unit;
 
     #[test]
     fn only_a_mount_that_a_start_would_add_hides_its_directory() {
@@ -97,7 +94,7 @@ mod tests {
             ("LoadState=loaded\nActiveState=inactive", None),
         ] {
             assert_eq!(
-                pending_mount_point(&Properties::parse(shown)).as_deref(),
+                pending_mount_point(&parse_unit(shown)).as_deref(),
                 expected,
                 "{shown}"
             );
@@ -119,12 +116,12 @@ mod tests {
             ("LogsDirectory=other app".to_owned(), true),
         ] {
             assert_eq!(
-                may_create(&Properties::parse(&shown), Path::new("/var/log/app")),
+                may_create(&parse_unit(&shown), Path::new("/var/log/app")),
                 expected,
                 "{shown}"
             );
         }
-        let server = Properties::parse("RuntimeDirectory=app");
+        let server = parse_unit("RuntimeDirectory=app");
         assert!(may_create(&server, Path::new("/run/app/socket")));
         assert!(!may_create(&server, Path::new("/run/other/socket")));
     }

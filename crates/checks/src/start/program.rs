@@ -1,6 +1,7 @@
 //! Checks whether the kernel could execute a file.
 
-use super::unit::Problem;
+use super::problem;
+use crate::Finding;
 use rustix::fs::StatVfsMountFlags;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -10,26 +11,21 @@ use std::path::Path;
 const HEAD_BYTES: u64 = 256;
 
 /// Returns why `program` cannot be executed. `fix` applies if it is missing.
-pub fn check_program(program: &str, fix: &str) -> Option<Problem> {
+pub fn check_program(program: &str, fix: &str) -> Option<Finding> {
     match std::fs::metadata(program) {
         // The escape shows the carriage return in the first line of a script with DOS line endings.
-        Err(error) => Some(Problem::new(
-            format!("{}: {error}", program.escape_debug()),
-            fix.into(),
+        Err(error) => Some(problem(format!("{}: {error}", program.escape_debug()), fix)),
+        Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => Some(problem(
+            format!("{program} is not executable"),
+            format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
         )),
-        Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
-            Some(Problem::new(
-                format!("{program} is not executable"),
-                format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
-            ))
-        }
         Ok(_)
             if rustix::fs::statvfs(program)
                 .is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::NOEXEC)) =>
         {
-            Some(Problem::new(
+            Some(problem(
                 format!("{program} is on a noexec mount"),
-                "move it, or change the mount options".into(),
+                "move it, or change the mount options",
             ))
         }
         Ok(_) => None,
@@ -37,12 +33,12 @@ pub fn check_program(program: &str, fix: &str) -> Option<Problem> {
 }
 
 /// Reports a text file or an empty file without `#!`. Unlike a shell, systemd does not fall back to /bin/sh.
-pub fn check_format(program: &str) -> Option<Problem> {
-    let head = read_head(program)?;
+pub fn check_format(program: &str) -> Option<Finding> {
+    let head = read_head(program, HEAD_BYTES)?;
     (!head.starts_with(b"#!") && !head.contains(&0)).then(|| {
-        Problem::new(
+        problem(
             format!("{program} has no #! line"),
-            "add one, or copy it from the primary".into(),
+            "add one, or copy it from the primary",
         )
     })
 }
@@ -65,18 +61,19 @@ pub fn env_command(program: &str) -> Option<String> {
 
 /// Returns the words after `#!`.
 fn interpreter_line(program: &str) -> Option<Vec<String>> {
-    let head = read_head(program)?;
+    let head = read_head(program, HEAD_BYTES)?;
     let text = String::from_utf8_lossy(head.strip_prefix(b"#!")?);
     let line = text.split('\n').next()?.trim_start_matches([' ', '\t']);
     Some(line.split([' ', '\t']).map(str::to_owned).collect())
 }
 
-fn read_head(program: &str) -> Option<Vec<u8>> {
+/// Reads the beginning of a regular file that has an absolute path.
+pub fn read_head(program: &str, bytes: u64) -> Option<Vec<u8>> {
     let path = Some(Path::new(program)).filter(|path| path.is_absolute() && path.is_file())?;
     let mut head = Vec::new();
     std::fs::File::open(path)
         .ok()?
-        .take(HEAD_BYTES)
+        .take(bytes)
         .read_to_end(&mut head)
         .ok()?;
     Some(head)

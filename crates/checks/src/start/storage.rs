@@ -1,16 +1,16 @@
 //! Checks that a standby could open its disks and volumes. Replication needs neither drivers nor keys, and an idle
 //! standby does not touch its disks.
 
-use super::unit::Problem;
-use crate::components::find_tool;
+use super::problem;
+use crate::Finding;
 use crate::volumes::missing_driver;
 use hotspare_config::{Group, Volume};
-use hotspare_node::process::output;
+use hotspare_host::prelude::*;
+use hotspare_host::process::{self, output};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -20,31 +20,32 @@ const LUKS_HEADER_BYTES: usize = 16 << 20;
 /// The exit status of cryptsetup(8) for a key that opens no slot.
 const WRONG_KEY: i32 = 2;
 
-/// Returns each problem with its subject.
-pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
-    let disks = group.shared.iter().map(|disk| {
-        (
-            "shared disk".into(),
-            check_shared(group, &disk.device).err(),
+pub fn problems(group: &Group, me: &str) -> Vec<Finding> {
+    let disks = group.shared.iter().filter_map(|disk| {
+        Some(
+            check_shared(group, &disk.device)
+                .err()?
+                .about("shared disk"),
         )
     });
-    let volumes = group
-        .volumes
-        .iter()
-        .map(|volume| (format!("volume {}", volume.name), check(volume, me).err()));
-    disks
-        .chain(volumes)
-        .filter_map(|(subject, problem)| Some((subject, problem?)))
-        .collect()
+    let volumes = group.volumes.iter().filter_map(|volume| {
+        Some(
+            check(volume, me)
+                .err()?
+                .about(format!("volume {}", volume.name)),
+        )
+    });
+    disks.chain(volumes).collect()
 }
 
 /// Looks for mounts and holders, because an exclusive open could fail a takeover at the same moment.
-fn check_shared(group: &Group, device: &Path) -> Result<(), Problem> {
+fn check_shared(group: &Group, device: &Path) -> Result<(), Finding> {
     read_head(device, BLOCK_BYTES)?;
     let mut users = hotspare_daemon::block::used_by(device).into_iter();
     let user = users
         .find(|(user, mounted)| mounted.is_some() || user.starts_with("held by"))
         .map(|(user, _)| user);
+
     // btrfs has anonymous device numbers, so only the source of its mount names the disk.
     let by_source = || {
         let place = output(
@@ -60,36 +61,35 @@ fn check_shared(group: &Group, device: &Path) -> Result<(), Problem> {
         Some(format!("mounted on {}", place.trim()))
     };
     match user.or_else(by_source) {
-        Some(user) if !hotspare_local::health::runs_here(&group.name) => Err(Problem::new(
+        Some(user) if !hotspare_local::health::runs_here(&group.name) => Err(problem(
             format!("{} is {user}", device.display()),
-            "unmount or release it".into(),
+            "unmount or release it",
         )),
         _ => Ok(()),
     }
 }
 
-fn check(volume: &Volume, me: &str) -> Result<(), Problem> {
+fn check(volume: &Volume, me: &str) -> Result<(), Finding> {
     // A container cannot see which modules its host has.
     if !Path::new("/run/systemd/container").exists()
         && let Some(cause) = missing_driver(volume)
     {
-        return Err(Problem::new(
-            cause,
-            "install the modules of the running kernel".into(),
-        ));
+        return Err(problem(cause, "install the modules of the running kernel"));
     }
+
     let stack = &volume.stack;
     for (tool, is_needed) in [
         ("cryptsetup", stack.key_file.is_some()),
         ("lvm", stack.volume_group.is_some()),
     ] {
-        if is_needed && find_tool(tool).is_none() {
-            return Err(Problem::new(
+        if is_needed && process::find_tool(tool).is_none() {
+            return Err(problem(
                 format!("{tool} is not installed"),
                 format!("install {tool}"),
             ));
         }
     }
+
     // The replica reports missing storage itself.
     let Some(backing) = volume
         .backings
@@ -102,30 +102,31 @@ fn check(volume: &Volume, me: &str) -> Result<(), Problem> {
         return read_head(&backing.path, BLOCK_BYTES).map(drop);
     };
     test_key(key, &read_head(&backing.path, LUKS_HEADER_BYTES)?).map_err(|error| {
-        Problem::new(
+        problem(
             format!("cannot use the key file {}: {error}", key.display()),
-            "copy it from the primary".into(),
+            "copy it from the primary",
         )
     })
 }
 
 /// Reads the beginning of a disk, bypassing the cache. A read from a disk without paths cannot be interrupted, so it
 /// has a process of its own.
-fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Problem> {
-    let mut dd = Command::new("dd");
-    dd.args([
-        &format!("if={}", path.display()),
-        &format!("bs={bytes}"),
+fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Finding> {
+    let mut dd = cmd!(
+        "dd",
+        format!("if={}", path.display()),
+        format!("bs={bytes}"),
         "count=1",
-        "status=none",
-    ]);
+        "status=none"
+    );
     dd.args(
         path.metadata()
             .is_ok_and(|file| file.file_type().is_block_device())
             .then_some("iflag=direct"),
     );
+
     let (done, result) = std::sync::mpsc::channel();
-    std::thread::spawn(move || done.send(dd.output()));
+    std::thread::spawn(move || done.send(dd.capture()));
     let cause = match result.recv_timeout(READ_TIMEOUT) {
         Ok(Ok(output)) if output.status.success() && !output.stdout.is_empty() => {
             return Ok(output.stdout);
@@ -136,13 +137,13 @@ fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Problem> {
             .rsplit(": ")
             .take(1)
             .collect(),
-        Ok(Err(error)) => format!("cannot run dd: {error}"),
+        Ok(Err(failure)) => failure.into(),
         Err(_) => format!("no response within {} s", READ_TIMEOUT.as_secs()),
     };
     let fix = "check the disk and its connection (journalctl -k)";
-    Err(Problem::new(
+    Err(problem(
         format!("cannot read {}: {cause}", path.display()),
-        fix.into(),
+        fix,
     ))
 }
 
@@ -155,15 +156,22 @@ fn test_key(key: &Path, header: &[u8]) -> io::Result<()> {
     {
         return Err(io::Error::other("it is empty"));
     }
+
     let mut copy = File::from(rustix::fs::memfd_create(
         "luks-header",
         rustix::fs::MemfdFlags::CLOEXEC,
     )?);
     copy.write_all(header)?;
-    let mut test = Command::new(find_tool("cryptsetup").ok_or(io::ErrorKind::NotFound)?);
-    test.args(["open", "--test-passphrase", "--disable-locks", "--key-file"])
-        .arg(key)
-        .arg("/proc/self/fd/0");
+
+    let mut test = cmd!(
+        process::find_tool("cryptsetup").ok_or(io::ErrorKind::NotFound)?,
+        "open",
+        "--test-passphrase",
+        "--disable-locks",
+        "--key-file",
+        key,
+        "/proc/self/fd/0"
+    );
     match test.stdin(copy).output()?.status.code() {
         Some(WRONG_KEY) => Err(io::Error::other("it does not unlock the volume")),
         _ => Ok(()),
@@ -178,7 +186,7 @@ mod tests {
     fn a_disk_must_return_data() {
         let directory = tempfile::tempdir().unwrap();
         let disk = directory.path().join("disk");
-        let read = || read_head(&disk, 4).map_err(|problem| problem.cause);
+        let read = || read_head(&disk, 4).map_err(|problem| problem.text);
         assert!(read().unwrap_err().starts_with("cannot read"));
         std::fs::write(&disk, "").unwrap();
         assert!(read().unwrap_err().ends_with("it is empty"));

@@ -1,299 +1,36 @@
 //! Checks the prerequisites of a unit that systemd verifies only when starting it.
 
 use super::access::{Account, find_group, find_user};
-use super::preparation::mentions;
-use super::program::{check_format, check_program, env_command, interpreter};
-use super::unit_text;
-use crate::components::{SEARCH_PATH, find_program};
-use std::collections::BTreeMap;
+use super::program::{check_format, check_program, env_command};
+use super::settings::{StartSettings, credentials, stream_file};
+use super::{problem, unit_problem};
+use crate::Finding;
+use crate::components::SEARCH_PATH;
+use crate::properties::{binds, is_chrooted};
+use hotspare_host::{prelude::*, process};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-
-/// The sandbox settings whose paths must exist, unless they have the prefix `-`.
-const SANDBOX: [&str; 5] = [
-    "ReadWritePaths",
-    "ReadOnlyPaths",
-    "InaccessiblePaths",
-    "ExecPaths",
-    "NoExecPaths",
-];
-/// The directories that systemd creates when it starts a unit, with their base paths.
-pub const MANAGED: [(&str, &str); 4] = [
-    ("RuntimeDirectory", "/run"),
-    ("StateDirectory", "/var/lib"),
-    ("CacheDirectory", "/var/cache"),
-    ("LogsDirectory", "/var/log"),
-];
-
-/// A reason why a unit cannot start.
-pub struct Problem {
-    pub cause: String,
-    pub fix: String,
-}
-
-impl Problem {
-    pub fn new(cause: String, fix: String) -> Problem {
-        Problem { cause, fix }
-    }
-
-    /// Reports that `account` may not execute or enter `path`.
-    pub fn denied(account: &str, path: &Path) -> Problem {
-        let cause = format!("{account} has no execute permission for {}", path.display());
-        Problem::new(
-            cause,
-            "give it the owner and mode that it has on the primary".into(),
-        )
-    }
-}
-
-/// The settings that determine whether a unit can start.
-#[derive(Debug, Default)]
-pub struct StartSettings {
-    state: String,
-    error: String,
-    /// The start commands whose failure is fatal, with variables unexpanded.
-    pub commands: Vec<Vec<String>>,
-    /// The programs of these commands, and of the others without which the unit does not start.
-    programs: Vec<String>,
-    /// The programs that the unit's user must be allowed to execute, and the directory that it must be able to enter.
-    unprivileged: Vec<String>,
-    /// `ExecSearchPath=`.
-    search_path: Vec<String>,
-    owners: [String; 2],
-    supplementary_groups: Vec<String>,
-    /// `DynamicUser=`: the user exists only while the unit runs.
-    dynamic: bool,
-    /// The variables available to the commands.
-    pub environment: BTreeMap<String, String>,
-    /// Directories that need not exist until the unit starts.
-    pub managed_directories: Vec<String>,
-    /// The files that systemd reads before it runs a command.
-    files: Vec<String>,
-    /// The names and paths in `LoadCredentialEncrypted=`.
-    encrypted: Vec<(String, String)>,
-    /// The paths from which systemd builds the unit's mount namespace.
-    sandbox: Vec<String>,
-    /// The destinations of bind mounts, which only the unit sees.
-    bound: Vec<String>,
-    /// `ProtectHome=yes`.
-    hides_home: bool,
-    /// The addresses that a socket unit binds without `FreeBind=`.
-    listens_on: Vec<IpAddr>,
-    socket_owners: [String; 2],
-    /// The files that receive standard output and standard error.
-    outputs: Vec<PathBuf>,
-    directory: String,
-    /// It has `RootDirectory=` or `RootImage=`.
-    chrooted: bool,
-    /// It has `ExecCondition=`, so systemd may skip it.
-    pub has_exec_condition: bool,
-}
+use std::process::Stdio;
 
 impl StartSettings {
-    /// Parses the output of `systemctl show` and the text of the unit's files.
-    pub fn parse(shown: &str, text: &str) -> StartSettings {
-        let all = |key: &str| {
-            shown
-                .lines()
-                .filter_map(move |line| {
-                    line.strip_prefix(key)?.strip_prefix('=').map(str::to_owned)
-                })
-                .collect::<Vec<_>>()
-        };
-        let one = |key: &str| all(key).into_iter().next_back().unwrap_or_default();
-        let commands_of = |keys: [&'static str; 2]| {
-            keys.into_iter()
-                .flat_map(all)
-                .filter_map(|line| command(&line))
-        };
-        let commands: Vec<Vec<String>> = commands_of(["ExecStartPre", "ExecStart"]).collect();
-        let programs = commands
-            .iter()
-            .cloned()
-            .chain(commands_of(["ExecCondition", "ExecStartPost"]));
-        let with_interpreter = |program: String| {
-            [Some(program.clone()), interpreter(&program)]
-                .into_iter()
-                .flatten()
-        };
-        let programs = programs
-            .filter_map(|words| words.into_iter().next())
-            .flat_map(with_interpreter)
-            .collect();
-        let keys = [
-            "ExecCondition",
-            "ExecStartPre",
-            "ExecStart",
-            "ExecStartPost",
-        ];
-        let unprivileged = keys
-            .into_iter()
-            .filter(|key| !may_bypass_modes(text, key))
-            .flat_map(all);
-        let mut unprivileged: Vec<String> = unprivileged
-            .filter_map(|line| command(&line)?.into_iter().next())
-            .flat_map(with_interpreter)
-            .collect();
-        let words = |key: &str| {
-            one(key)
-                .split_whitespace()
-                .map(str::to_owned)
-                .collect::<Vec<_>>()
-        };
-        let mut files: Vec<String> = all("EnvironmentFiles")
-            .iter()
-            .filter_map(|line| Some(line.strip_suffix(" (ignore_errors=no)")?.to_owned()))
-            .collect();
-        files.extend(credentials(text));
-        files.extend(stream_file(text, "StandardInput").map(|path| path.display().to_string()));
-        let encrypted = unit_text::list(text, "LoadCredential")
-            .into_iter()
-            .filter(|(key, _)| key.ends_with("Encrypted"));
-        let encrypted = encrypted.filter_map(|(_, value)| value.split_once(':'));
-        let pair = |word: &str| {
-            word.split_once('=')
-                .map(|(key, value)| (key.to_owned(), value.trim_matches(['"', '\'']).to_owned()))
-        };
-        let mut environment: BTreeMap<String, String> =
-            one("Environment").split(' ').filter_map(pair).collect();
-        for line in all("EnvironmentFiles") {
-            let name = line.split(" (ignore_errors=").next().unwrap_or_default();
-            let text = std::fs::read_to_string(name).unwrap_or_default();
-            environment.extend(
-                text.lines()
-                    .map(str::trim)
-                    .filter(|line| !line.starts_with(['#', ';']))
-                    .filter_map(pair),
-            );
-        }
-        let dynamic = one("DynamicUser") == "yes";
-        let owners = [one("User"), one("Group")];
-        let mut directory = one("WorkingDirectory");
-        if directory == "~"
-            && !dynamic
-            && let Some(user) = find_user(&owners[0])
-        {
-            directory = user.dir.to_string_lossy().into_owned();
-        }
-        // A privileged command may change the owner of the directory first.
-        if !keys.into_iter().any(|key| may_bypass_modes(text, key)) {
-            unprivileged.push(directory.clone());
-        }
-        let mut managed_directories = vec!["/run/credentials".to_owned()];
-        for (key, base) in MANAGED {
-            managed_directories.extend(
-                one(key)
-                    .split_whitespace()
-                    .map(|name| format!("{base}/{name}")),
-            );
-            if dynamic {
-                managed_directories.extend(
-                    one(key)
-                        .split_whitespace()
-                        .map(|name| format!("{base}/private/{name}")),
-                );
-            }
-        }
-        let [root, image] = [one("RootDirectory"), one("RootImage")];
-        let chrooted = !image.is_empty() || !["", "/"].contains(&root.as_str());
-        let mut sandbox = vec![root, image];
-        sandbox.extend(SANDBOX.into_iter().filter(|_| !chrooted).flat_map(words));
-        let mut bound = Vec::new();
-        for bind in [words("BindPaths"), words("BindReadOnlyPaths")].concat() {
-            if let [source, destination, ..] = bind.split(':').collect::<Vec<_>>()[..] {
-                sandbox.push(source.to_owned());
-                if !chrooted && source.trim_start_matches('-') != destination {
-                    bound.push(destination.to_owned());
-                }
-            }
-        }
-        // systemd creates its directories first, and a privileged command runs outside the sandbox.
-        let configuration = words("ConfigurationDirectory")
-            .into_iter()
-            .map(|name| format!("/etc/{name}"));
-        let mut creators: Vec<String> = managed_directories
-            .iter()
-            .cloned()
-            .chain(configuration)
-            .collect();
-        if may_bypass_modes(text, "ExecStartPre") {
-            creators.extend(all("ExecStartPre"));
-        }
-        sandbox.retain(|path| {
-            path.starts_with('/') && !creators.iter().any(|it| mentions(it, Path::new(path)))
-        });
-        // hotspare's own helpers provide these during the start.
-        sandbox.retain(|path| !path.starts_with("/run/hotspare"));
-        let sockets = all("Listen")
-            .into_iter()
-            .filter(|_| one("FreeBind") != "yes");
-        let sockets = sockets.filter_map(|line| line.split(' ').next()?.parse::<SocketAddr>().ok());
-        StartSettings {
-            state: one("LoadState"),
-            error: one("LoadError"),
-            commands,
-            programs,
-            unprivileged,
-            search_path: words("ExecSearchPath"),
-            owners,
-            supplementary_groups: words("SupplementaryGroups"),
-            dynamic,
-            environment,
-            managed_directories,
-            files,
-            encrypted: encrypted
-                .map(|(name, path)| (name.to_owned(), path.to_owned()))
-                .collect(),
-            sandbox,
-            bound,
-            hides_home: one("ProtectHome") == "yes",
-            listens_on: sockets.map(|socket| socket.ip()).collect(),
-            socket_owners: [one("SocketUser"), one("SocketGroup")],
-            outputs: ["StandardOutput", "StandardError"]
-                .into_iter()
-                .filter_map(|key| stream_file(text, key))
-                .collect(),
-            directory,
-            has_exec_condition: !one("ExecCondition").is_empty(),
-            chrooted,
-        }
-    }
-
-    /// Returns the unit's uid and gid, or `None` if only systemd can set up its environment.
-    pub fn runs_as(&self) -> Option<(u32, u32)> {
-        let [user, group] = Some(&self.owners).filter(|_| !self.dynamic && !self.chrooted)?;
-        let user = find_user(if user.is_empty() { "0" } else { user })?;
-        let group = group
-            .parse()
-            .ok()
-            .or_else(|| Some(find_group(group)?.gid.as_raw()));
-        Some((user.uid.as_raw(), group.unwrap_or(user.gid.as_raw())))
-    }
-
     /// Returns why systemd cannot load the unit, if it cannot.
-    pub fn unloadable(&self, unit: &str) -> Option<Problem> {
-        match self.state.as_str() {
-            "loaded" => None,
-            "not-found" => Some(Problem::new(
-                "the unit is not installed".into(),
+    pub fn unloadable(&self, unit: &str) -> Option<Finding> {
+        Some(match self.unit.get("LoadState") {
+            "loaded" => return None,
+            "not-found" => problem(
+                "the unit is not installed",
                 format!("install the package that provides {unit}"),
-            )),
-            "masked" => Some(Problem::new(
-                "the unit is masked".into(),
-                format!("systemctl unmask {unit}"),
-            )),
+            ),
+            "masked" => problem("the unit is masked", format!("systemctl unmask {unit}")),
             state => {
-                let why = self
-                    .error
-                    .split_once(' ')
-                    .map_or(state, |(_, why)| why.trim_matches('"'));
-                Some(Problem::new(
+                let (_, error): (String, String) = self.unit.value("LoadError");
+                let why = if error.is_empty() { state } else { &error };
+                problem(
                     format!("the unit cannot be loaded: {why}"),
                     format!("systemctl status {unit}; systemctl cat {unit}"),
-                ))
+                )
             }
-        }
+        })
     }
 
     /// Returns the first missing prerequisite. `is_primary_only` identifies paths that exist only on the primary, and
@@ -303,163 +40,150 @@ impl StartSettings {
         unit: &str,
         is_primary_only: &dyn Fn(&Path) -> bool,
         is_prepared: &dyn Fn(&Path) -> bool,
-    ) -> Option<Problem> {
-        let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_quote(unit));
-        for [user, group] in Some(&self.owners)
-            .filter(|_| !self.dynamic)
-            .into_iter()
-            .chain([&self.socket_owners])
-        {
+    ) -> Option<Finding> {
+        let fault = |cause| Some(unit_problem(unit, cause));
+        let owners = (!self.dynamic).then_some(["User", "Group"]);
+        for keys in owners.into_iter().chain([["SocketUser", "SocketGroup"]]) {
+            let [user, group] = keys.map(|key| self.unit.get(key));
             if is_unknown_user(user) {
-                return Some(Problem::new(format!("unknown user {user}"), edit()));
+                return fault(format!("unknown user {user}"));
             }
             if is_unknown_group(group) {
-                return Some(Problem::new(format!("unknown group {group}"), edit()));
+                return fault(format!("unknown group {group}"));
             }
         }
-        let is_hidden =
-            |path: &Path| is_primary_only(path) || self.bound.iter().any(|it| path.starts_with(it));
-        let is_missing = |path: &&String| {
-            let path = Path::new(path.as_str());
-            path.is_absolute()
+
+        // Only the unit sees the destinations of its bind mounts.
+        let chrooted = is_chrooted(&self.unit);
+        let mut bound = binds(&self.unit);
+        bound.retain(|it| !chrooted && it.source != it.destination);
+        let is_hidden = |path: &Path| {
+            is_primary_only(path) || bound.iter().any(|it| path.starts_with(&it.destination))
+        };
+
+        let edit = unit_problem(unit, "").next;
+        let directories = self
+            .sandbox_paths()
+            .into_iter()
+            .chain((!chrooted).then(|| self.directory.clone()));
+        for name in self.files.iter().cloned().chain(directories) {
+            let path = Path::new(&name);
+            let is_missing = path.is_absolute()
                 && !path.exists()
                 && !is_hidden(path)
-                && !path.to_string_lossy().contains(['*', '?', '[', '%'])
-        };
-        let directories = self
-            .sandbox
-            .iter()
-            .chain(Some(&self.directory).filter(|_| !self.chrooted));
-        let is_created = |path: &Path| {
-            self.managed_directories
-                .iter()
-                .any(|it| Path::new(it).starts_with(path))
-                || is_prepared(path)
-        };
-        let directories = directories
-            .filter(is_missing)
-            .filter(|path| !is_created(Path::new(path.as_str())));
-        if let Some(path) = self
-            .files
-            .iter()
-            .filter(is_missing)
-            .chain(directories)
-            .next()
-        {
-            return Some(Problem::new(
-                format!("{path} does not exist"),
-                format!("copy it from the primary; {}", edit()),
-            ));
+                && !name.contains(['*', '?', '[', '%']);
+            let is_created = || {
+                self.managed_directories
+                    .iter()
+                    .any(|it| Path::new(it).starts_with(path))
+                    || is_prepared(path)
+            };
+            if is_missing && (self.files.contains(&name) || !is_created()) {
+                return Some(problem(
+                    format!("{name} does not exist"),
+                    format!("copy it from the primary; {edit}"),
+                ));
+            }
         }
-        if let Some((_, path)) = self
-            .encrypted
-            .iter()
-            .find(|(name, path)| is_undecryptable(name, path))
-        {
-            let fix = "encrypt it on this node with `systemd-creds encrypt`";
-            return Some(Problem::new(
-                format!("cannot decrypt the credential {path}"),
-                fix.into(),
-            ));
+
+        for (name, path) in credentials(&self.text, "LoadCredential", "Encrypted") {
+            if is_undecryptable(name, path) {
+                return Some(problem(
+                    format!("cannot decrypt the credential {path}"),
+                    "encrypt it on this node with `systemd-creds encrypt`",
+                ));
+            }
         }
-        if self.chrooted {
+        if chrooted {
             return None;
         }
+
         if Path::new(&self.directory).is_file() {
-            return Some(Problem::new(
-                format!("{} is not a directory", self.directory),
-                edit(),
-            ));
+            return fault(format!("{} is not a directory", self.directory));
         }
-        let is_in_home = |path: &&String| {
+        let is_in_home = |path: &String| {
             ["/home/", "/root/"]
                 .iter()
-                .any(|home| path.starts_with(*home) && path.len() > home.len())
+                .any(|home| path.starts_with(home) && path != home)
         };
-        if let Some(path) = self
-            .unprivileged
-            .iter()
-            .find(is_in_home)
-            .filter(|_| self.hides_home)
+        if self.unit.get("ProtectHome") == "yes"
+            && let Some(path) = self.unprivileged_paths().into_iter().find(is_in_home)
         {
-            return Some(Problem::new(
-                format!("ProtectHome=yes hides {path}"),
-                edit(),
-            ));
+            return fault(format!("ProtectHome=yes hides {path}"));
         }
-        let check = |program: &String| match program.starts_with('/') {
-            true if is_hidden(Path::new(program)) => None,
-            true => check_program(program, &edit()).or_else(|| check_format(program)),
-            false => (!self.finds_program(program, &is_hidden)).then(|| {
-                Problem::new(format!("{program} is not in systemd's search path"), edit())
-            }),
-        };
-        let problem = self
-            .programs
+
+        let programs = self.programs(&[
+            "ExecStartPre",
+            "ExecStart",
+            "ExecCondition",
+            "ExecStartPost",
+        ]);
+        programs
             .iter()
-            .find_map(check)
-            .or_else(|| self.missing_env_command(&is_hidden));
-        problem.or_else(|| self.denied_path(&is_hidden))
+            .find_map(|program| match program.starts_with('/') {
+                true if is_hidden(Path::new(program)) => None,
+                true => check_program(program, &edit).or_else(|| check_format(program)),
+                false if self.finds_program(program, &is_hidden) => None,
+                false => fault(format!("{program} is not in systemd's search path")),
+            })
+            .or_else(|| self.missing_env_command(&programs, &is_hidden))
+            .or_else(|| self.denied_path(&is_hidden))
     }
 
     /// Reports an interpreter that env(1) would not find, unless a file that is hidden here may set PATH.
-    fn missing_env_command(&self, is_hidden: &dyn Fn(&Path) -> bool) -> Option<Problem> {
+    fn missing_env_command(
+        &self,
+        programs: &[String],
+        is_hidden: &dyn Fn(&Path) -> bool,
+    ) -> Option<Finding> {
         let may_exist = |file: PathBuf| file.is_relative() || is_hidden(&file) || file.exists();
         let is_found = |name: &str| match self.environment.get("PATH") {
             Some(path) => path
                 .split(':')
                 .any(|directory| may_exist(Path::new(directory).join(name))),
-            None => self.finds_program(name, is_hidden) || find_program(name).is_some(),
+            None => self.finds_program(name, is_hidden) || process::find(name).is_some(),
         };
-        let scripts = self
-            .programs
+        let name = programs
             .iter()
-            .filter(|_| !self.files.iter().any(|file| is_hidden(Path::new(file))));
-        let name = scripts
+            .filter(|_| !self.files.iter().any(|file| is_hidden(Path::new(file))))
             .filter_map(|script| env_command(script))
             .find(|name| !is_found(name.as_str()))?;
         let cause = format!(
             "the interpreter {} is not in the unit's PATH",
             name.escape_debug()
         );
-        Some(Problem::new(
-            cause,
-            "install it, or set PATH in the unit".into(),
-        ))
+        Some(problem(cause, "install it, or set PATH in the unit"))
     }
 
     /// Reports a socket's address that is neither on this node nor among the groups' `addresses`.
-    pub fn foreign_address(&self, addresses: &[IpAddr]) -> Option<Problem> {
+    pub fn foreign_address(&self, addresses: &[IpAddr]) -> Option<Finding> {
         let is_absent = |ip: IpAddr| {
             UdpSocket::bind((ip, 0))
                 .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrNotAvailable)
         };
-        let ip = self
-            .listens_on
+        let sockets: Vec<(String, String)> = self.unit.value("Listen");
+        let ip = sockets
             .iter()
-            .copied()
+            .filter(|_| !self.unit.flag("FreeBind"))
+            .filter_map(|(_, address)| Some(address.parse::<SocketAddr>().ok()?.ip()))
             .find(|ip| !addresses.contains(ip) && is_absent(*ip))?;
         let fix = "listen on an address of the group, or set FreeBind=yes";
-        Some(Problem::new(
+        Some(problem(
             format!("this node does not have the address {ip}"),
-            fix.into(),
+            fix,
         ))
     }
 
     /// Reports a program that the unit's user may not execute, or a working directory that it may not enter.
-    fn denied_path(&self, is_primary_only: &dyn Fn(&Path) -> bool) -> Option<Problem> {
-        let [user, group] = &self.owners;
-        let (account, name) = if self.dynamic {
-            (
-                Account::look_up_dynamic(user, group, &self.supplementary_groups),
-                "a dynamic user".to_owned(),
-            )
+    fn denied_path(&self, is_primary_only: &dyn Fn(&Path) -> bool) -> Option<Finding> {
+        let [user, group] = ["User", "Group"].map(|key| self.unit.get(key));
+        let others = self.unit.list(&["SupplementaryGroups"]);
+        let account = if self.dynamic {
+            Account::look_up_dynamic(user, group, &others)
         } else {
-            (
-                Account::look_up(user, group, &self.supplementary_groups)?,
-                format!("user {user}"),
-            )
+            Account::look_up(user, group, &others)?
         };
+
         // systemd gives a dynamic user its directories, although only root can enter /var/lib/private.
         let is_granted = |path: &Path| {
             self.dynamic
@@ -469,19 +193,18 @@ impl StartSettings {
                         .any(|it| path.starts_with(it))
                 })
         };
-        let paths = self.unprivileged.iter().map(Path::new);
-        let mut local =
-            paths.filter(|path| path.is_absolute() && !is_primary_only(path) && !is_granted(path));
-        local
-            .find_map(|path| account.denied_component(path))
-            .map(|path| Problem::denied(&name, &path))
+        self.unprivileged_paths()
+            .iter()
+            .map(Path::new)
+            .filter(|path| path.is_absolute() && !is_primary_only(path) && !is_granted(path))
+            .find_map(|path| account.check_access((!self.dynamic).then_some(user), path))
     }
 
     /// Returns whether systemd could find a program that is named without its directory.
     fn finds_program(&self, program: &str, is_primary_only: &dyn Fn(&Path) -> bool) -> bool {
         let has_program =
             |directory: &str| check_program(&format!("{directory}/{program}"), "").is_none();
-        match self.search_path.as_slice() {
+        match self.unit.list(&["ExecSearchPath"]).as_slice() {
             [] => SEARCH_PATH.into_iter().any(has_program),
             own => own
                 .iter()
@@ -490,14 +213,15 @@ impl StartSettings {
     }
 
     /// Reports a supplementary group that does not exist.
-    pub fn unknown_supplementary_group(&self) -> Option<Problem> {
+    pub fn unknown_supplementary_group(&self) -> Option<Finding> {
         let group = self
-            .supplementary_groups
-            .iter()
+            .unit
+            .list(&["SupplementaryGroups"])
+            .into_iter()
             .find(|group| is_unknown_group(group))?;
-        Some(Problem::new(
+        Some(problem(
             format!("unknown group {group}"),
-            "create the group".into(),
+            "create the group",
         ))
     }
 
@@ -506,111 +230,44 @@ impl StartSettings {
     pub fn missing_output_directory(
         &self,
         appears_later: &dyn Fn(&Path) -> bool,
-    ) -> Option<Problem> {
+    ) -> Option<Finding> {
         let is_missing = |path: &&Path| !path.exists() && !appears_later(path);
-        let directory = self
-            .outputs
+        let directory = ["StandardOutput", "StandardError"]
             .iter()
-            .filter_map(|file| file.parent())
+            .filter_map(|key| stream_file(&self.text, key)?.parent())
             .find(is_missing)?
             .display();
         let fix = format!("mkdir -p {}", hotspare_daemon::shell_quote(&directory));
-        Some(Problem::new(
+        Some(problem(
             format!("the output directory {directory} does not exist"),
             fix,
         ))
     }
 }
 
-/// Returns whether the commands of `key` may get privileges, or see other directories than this process does.
-fn may_bypass_modes(text: &str, key: &str) -> bool {
-    text.lines()
-        .filter_map(|line| line.split_once('='))
-        .any(|(name, value)| match name.trim() {
-            "AmbientCapabilities" => {
-                value.contains('~') || value.to_uppercase().contains("CAP_DAC_")
-            }
-            "PermissionsStartOnly" => key != "ExecStart",
-            "ProtectHome" => value.contains("tmpfs"),
-            "TemporaryFileSystem" => true,
-            name => name == key && value.split(" ; ").any(has_privileged_prefix),
-        })
-}
-
-/// Returns whether a command line has the prefix `+` or `!`. In an argument, these characters mean nothing to systemd.
-fn has_privileged_prefix(command: &str) -> bool {
-    command
-        .trim_start()
-        .trim_start_matches(['"', '\'', '-', '@', ':', '|'])
-        .starts_with(['+', '!'])
-}
-
 /// Returns whether a credential file exists, but was encrypted for another machine or under another name.
 fn is_undecryptable(name: &str, path: &str) -> bool {
-    let mut decrypt = Command::new("systemd-creds");
-    decrypt
-        .args(["decrypt", &format!("--name={name}"), path, "-"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
     path.starts_with('/')
         && Path::new(path).is_file()
-        && !decrypt.status().is_ok_and(|status| status.success())
+        && cmd!(
+            "systemd-creds",
+            "decrypt",
+            format!("--name={name}"),
+            path,
+            "-"
+        )
+        .stdout(Stdio::null())
+        .run()
+        .is_err()
 }
 
 fn is_unknown_group(group: &str) -> bool {
     !group.is_empty() && find_group(group).is_none()
 }
 
-/// Returns the file that the last assignment of `key` names, which `systemctl show` omits. Unexpanded specifiers
-/// may appear only in the file's own name.
-fn stream_file(text: &str, key: &str) -> Option<PathBuf> {
-    let value = text.lines().rev().find_map(|line| {
-        line.trim()
-            .strip_prefix(key)?
-            .trim_start()
-            .strip_prefix('=')
-    })?;
-    let path = Path::new(
-        ["file:", "append:", "truncate:"]
-            .iter()
-            .find_map(|mode| value.trim().strip_prefix(mode))?,
-    );
-    (path.is_absolute() && !path.parent()?.to_string_lossy().contains('%')).then(|| path.into())
-}
-
 /// Returns whether systemd could not resolve `user`. A lookup fails while a directory service is down, also for systemd.
 pub fn is_unknown_user(user: &str) -> bool {
     !user.is_empty() && find_user(user).is_none()
-}
-
-/// Parses `{ path=/usr/sbin/nginx ; argv[]=... ; ignore_errors=no ; ...`. Returns `None` if the command may fail.
-fn command(line: &str) -> Option<Vec<String>> {
-    let (_, rest) = line.split_once("path=")?;
-    let (path, rest) = rest.split_once(" ; argv[]=")?;
-    let (words, rest) = rest.split_once(" ; ignore_errors=")?;
-    let original = hotspare_units::hostname::original_command(words);
-    let path = original
-        .and_then(|words| words.split_whitespace().next())
-        .unwrap_or(path);
-    let words = original.unwrap_or(words);
-    let words = words.split_whitespace().skip(1).map(str::to_owned);
-    (!rest.starts_with("yes")).then(|| std::iter::once(path.to_owned()).chain(words).collect())
-}
-
-/// Returns the credential files that have no `SetCredential=` fallback.
-fn credentials(text: &str) -> Vec<String> {
-    let of = |key: &str| {
-        unit_text::list(text, key)
-            .into_iter()
-            .filter_map(|(_, value)| value.split_once(':'))
-            .collect::<Vec<_>>()
-    };
-    let set = of("SetCredential");
-    let given = of("LoadCredential");
-    let needed = given
-        .into_iter()
-        .filter(|(name, _)| !set.iter().any(|(other, _)| other == name));
-    needed.map(|(_, path)| path.to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -634,7 +291,7 @@ mod tests {
             .or_else(|| settings.unknown_supplementary_group())
             .or_else(|| settings.missing_output_directory(&is_primary_only))
             .or_else(|| settings.foreign_address(&[IpAddr::from([192, 0, 2, 10])]))
-            .map(|problem| problem.cause)
+            .map(|problem| problem.text)
             .unwrap_or_default()
     }
 
@@ -775,7 +432,7 @@ mod tests {
             assert_eq!(problem(more, text), expected, "{more}{text}");
         }
         assert_eq!(
-            StartSettings::parse("", "").unloadable("x").unwrap().cause,
+            StartSettings::parse("", "").unloadable("x").unwrap().text,
             "the unit cannot be loaded: ",
             "empty output"
         );
@@ -958,13 +615,5 @@ mod tests {
             settings.commands[1],
             ["/bin/sh", "-c", "/etc/x.conf", "-g", "daemon", "on;"]
         );
-        for malformed in [
-            "",
-            "{ path=/x }",
-            "{ path=/x ; argv[]=",
-            "ignore_errors=no ; path=/x ; argv[]=/x",
-        ] {
-            assert_eq!(command(malformed), None, "{malformed:?}");
-        }
     }
 }

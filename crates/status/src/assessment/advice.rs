@@ -2,11 +2,15 @@
 
 use super::are;
 use crate::group::{CandidateState, GroupState};
-use crate::legacy;
+use crate::legacy::{self, suggested_command};
+use crate::select;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
 
 pub const SYNC_CONFIG: &str = "run `hotspare config sync --yes` (without SSH or on NixOS: apply the newest configuration on every node)";
+
+/// Begins the action for a paused group without a primary.
+pub const RESUME: &str = "run `hotspare resume`";
 
 pub fn run_doctor(node: &str) -> String {
     format!("on {node}, run `hotspare doctor`")
@@ -42,26 +46,22 @@ pub fn missing_voters(
         Some(candidate) => candidate.absence.as_ref(),
         None => state.absent_voters.get(name),
     };
-    let silent: Vec<String> = voters
-        .iter()
-        .filter(|name| absence(name).is_none())
-        .cloned()
-        .collect();
-    let unreachable = (!silent.is_empty()).then(|| {
-        (
+    let silent = select(voters, |name| absence(name).is_none());
+
+    let mut pairs = Vec::new();
+    if !silent.is_empty() {
+        pairs.push((
             format!("{} unreachable", are(&silent)),
             check_voters(config, &silent),
-        )
-    });
-    unreachable
-        .into_iter()
-        .chain(
-            voters
-                .iter()
-                .filter_map(absence)
-                .map(|it| (it.reason.clone(), it.action.clone())),
-        )
-        .collect()
+        ));
+    }
+    pairs.extend(
+        voters
+            .iter()
+            .filter_map(absence)
+            .map(|it| (it.reason.clone(), it.action.clone())),
+    );
+    pairs
 }
 
 /// Returns the action for candidates that do not report.
@@ -77,12 +77,6 @@ pub fn log_command(what: &str) -> String {
     legacy::failed_unit(what).map_or("hotspare events".into(), |unit| {
         format!("journalctl -u {}", hotspare_daemon::shell_quote(unit))
     })
-}
-
-/// Returns the command that a node has put in parentheses at the end of a reason.
-fn suggested_command(reason: &str) -> Option<&str> {
-    let (_, command) = reason.strip_suffix(')')?.rsplit_once(" (")?;
-    (command.starts_with("systemctl ") && !command.contains(';')).then_some(command)
 }
 
 pub fn check_quorum_disk(disk: &str) -> String {
@@ -137,24 +131,30 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
         )];
         if config.forced.is_some() {
             actions.push(format!(
-                "if {name} is running, it may have missed an override: run `hotspare config sync --yes`"
+                "if {name} is running, it may have missed an override: run `hotspare \
+                 config sync --yes`"
             ));
             actions.push(format!(
-                "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`"
+                "if {name} is gone for good, reinstall it, then run `hotspare \
+                 replace-node {name} --yes`"
             ));
         }
         return actions;
     }
+
     if node.reasons().iter().any(legacy::is_address_conflict) {
-        let lost: Vec<String> = excluded_voters(config)
-            .into_iter()
-            .filter(|node| config.is_lost(node))
-            .collect();
+        let lost = select(&excluded_voters(config), |node| config.is_lost(node));
         return vec![match lost.is_empty() {
-            true => "remove the address from the other host; if that host has declared this node lost, power this node off now".into(),
-            false => format!("power off {} now: a lost node must not run with its old disks", lost.join(" and ")),
+            true => "remove the address from the other host; if that host has declared \
+                this node lost, power this node off now"
+                .into(),
+            false => format!(
+                "power off {} now: a lost node must not run with its old disks",
+                lost.join(" and ")
+            ),
         }];
     }
+
     let specific = node.faults().into_iter().find_map(|reason| {
         Some(match reason.cause {
             Cause::Out => format!("on {name}, run `hotspare back`"),
@@ -168,9 +168,9 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::LinkQuality => {
                 "check the cable, switch port and interface errors (ip -s link)".into()
             }
-            Cause::SlowDisk => {
-                "check the disk, or replace it (see `hotspare volume replace-disk --help`)".into()
-            }
+            Cause::SlowDisk => "check the disk, or replace it (see `hotspare volume replace-disk \
+                --help`)"
+                .into(),
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
             Cause::StartBlocked if suggested_command(&reason.text).is_none() => {
                 format!("on {name}, run `hotspare doctor`, and check `systemctl list-jobs`")
@@ -179,12 +179,18 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             _ => format!("on {name}, run `{}`", suggested_command(&reason.text)?),
         })
     });
+
     let volumes = group
         .volumes
         .iter()
         .filter(|_| node.has(Cause::Replica) && config.forced.is_some());
     let rebuild = volumes.map(|volume| {
-        format!("if the replica on {name} is missing or refused, erase and rebuild it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; writes that only this replica has are lost", volume.name)
+        format!(
+            "if the replica on {name} is missing or refused, erase and rebuild \
+             it: run `hotspare volume replace-disk {} {name} --overwrite --yes`; \
+             writes that only this replica has are lost",
+            volume.name
+        )
     });
     let log = node.failed.as_ref().map(|failed| {
         format!(

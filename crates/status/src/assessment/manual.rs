@@ -2,6 +2,7 @@
 
 use super::advice;
 use crate::group::{CandidateState, GroupState};
+use crate::select;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Finding, Problem, is_intended};
 use hotspare_config::Config;
@@ -11,24 +12,22 @@ use hotspare_local::status::voter::VotingState;
 
 /// Reports a pause, and whether it pins the primary.
 pub fn paused(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
-    let text = match primary.has(Cause::Pinned) {
-        true => format!(
-            "{}, pinned: it needs no quorum, and automatic failover is paused",
-            state.runs_on()
-        ),
-        false => format!("{}, but automatic failover is paused", state.runs_on()),
+    let is_pinned = primary.has(Cause::Pinned);
+    let mode = if is_pinned {
+        "pinned: it needs no quorum, and"
+    } else {
+        "but"
     };
 
     // A pinned primary needs its voters again after a resume.
-    let mut missing = config.voters.clone();
-    missing.retain(|voter| primary.has(Cause::Pinned) && state.lacks_vote(voter));
-    let (reasons, actions): (Vec<_>, Vec<_>) = advice::missing_voters(config, state, &missing)
-        .into_iter()
-        .unzip();
-    Finding::new(Problem::Paused, text)
-        .because(reasons)
-        .advise(actions)
-        .advise(["hotspare resume".into()])
+    let missing = select(&config.voters, |voter| is_pinned && state.lacks_vote(voter));
+    finding!(
+        Paused,
+        "{}, {mode} automatic failover is paused",
+        state.runs_on()
+    )
+    .explain(advice::missing_voters(config, state, &missing))
+    .advise(["hotspare resume".into()])
 }
 
 /// Adds the takeover to the advice for an outage, if this node waits for one that it does not hear.
@@ -54,6 +53,7 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
     let Some(name) = here.depends_on.as_ref().or(peer).filter(is_silent) else {
         return finding;
     };
+
     let mode = if is_manual {
         "manual failover"
     } else {
@@ -62,16 +62,11 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
     if finding.cause == Problem::NoPrimary {
         finding.text = format!("{} has no reachable primary", here.name);
         // A standby that waits as it has promised is not at fault.
-        let waits = |node: &&CandidateState| {
-            node.condition.is_some() && node.faults().iter().all(|it| is_intended(it.cause))
-        };
-        finding.details.extend(
-            state
-                .candidates
-                .iter()
-                .filter(waits)
-                .map(CandidateState::problem),
-        );
+        for node in state.reporting() {
+            if node.faults().iter().all(|it| is_intended(it.cause)) {
+                finding.details.push(node.problem());
+            }
+        }
     }
     finding.reasons.push(format!(
         "{mode}: {name} needs no quorum, so it may still be running {}",
@@ -98,9 +93,9 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
         };
         let check = advice::find_candidates(state, std::slice::from_ref(name));
         // Neither a resume nor a switchover helps while it is missing.
-        finding.actions.retain(|action| {
-            !action.starts_with("run `hotspare resume`") && !action.starts_with(&check)
-        });
+        finding
+            .actions
+            .retain(|action| !action.starts_with(advice::RESUME) && !action.starts_with(&check));
         let action = format!(
             "{check}; if it has failed, power it off and run `hotspare force --takeover-from {name}`{loss}"
         );

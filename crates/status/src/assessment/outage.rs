@@ -3,6 +3,7 @@
 use super::{advice, are};
 use crate::group::{CandidateState, GroupState, QuorumLoss, is_unheard_holder};
 use crate::legacy;
+use crate::select;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Finding, Problem};
 use hotspare_config::{FenceProofKind, Group};
@@ -16,25 +17,22 @@ const REBUILD: &str = "set the cluster up again (see `hotspare setup --help`)";
 pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Finding {
     let Snapshot { config, me, .. } = snapshot;
     let reachable = &loss.reachable_voters;
-    let text = format!(
+    let finding = finding!(
+        CutOff,
         "{me} reaches {} of {} voters, so the state of {} is unknown",
         reachable.len(),
         config.voters.len(),
         state.group.name
-    );
-    let finding = Finding::new(Problem::CutOff, text).on(me);
+    )
+    .on(me);
     if loss.rejected {
         let action = "copy the configuration from a working node, then run `hotspare apply`";
         return finding
             .because([hotspare_local::OTHER_VOTERS.into()])
             .advise([action.into()]);
     }
-    let mut silent: Vec<String> = config
-        .voters
-        .iter()
-        .filter(|voter| !reachable.contains(voter))
-        .cloned()
-        .collect();
+
+    let mut silent = select(&config.voters, |voter| !reachable.contains(voter));
     let waiting = local_voter_waits(snapshot, state.group);
     let mismatched = snapshot.mismatched_voters(state);
     silent.retain(|voter| (voter != me || waiting.is_none()) && !mismatched.contains(voter));
@@ -46,10 +44,12 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
         .filter(|node| node.failed.is_some())
         .map(CandidateState::problem);
     let finding = finding.because(failed).because(reasons).because(waiting);
+
     silent.retain(|voter| voter != me);
     if silent.is_empty() {
         return finding.advise([advice::run_doctor(me)]);
     }
+
     let names = silent.join(" and ");
     if silent
         .iter()
@@ -59,23 +59,43 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
     }
     if config.forced.is_some() {
         actions.push(
-            "if a running node has missed an override, run `hotspare config sync --yes`".into(),
+            "if a running node has missed an override, run `hotspare config sync \
+             --yes`"
+                .into(),
         );
     }
     if config.fence_votes()
         && reachable.contains(me)
         && state.group.proofs.contains(&FenceProofKind::Human)
     {
-        actions.push(format!("if you have verified that {names} is powered off, run `hotspare-fence confirm {names} --reason 'verified to be off'`"));
+        actions.push(format!(
+            "if you have verified that {names} is powered off, run \
+             `hotspare-fence confirm {names} --reason 'verified to be off'`"
+        ));
     }
+
     let gone = format!("if {} gone for good", are(&silent));
     actions.push(if config.voters.len() == 1 {
-        format!("{gone}, no voter is left: follow \"The only voter is lost\" in troubleshooting.md; data that exists only there and the record of which replica is in sync are lost")
+        format!(
+            "{gone}, no voter is left: follow \"The only voter is lost\" in \
+             troubleshooting.md; data that exists only there and the record of \
+             which replica is in sync are lost"
+        )
     } else if silent.len() == config.voters.len() {
-        format!("{gone}, no voter is left: {REBUILD}; the epochs and the record of which replica is in sync are lost")
+        format!(
+            "{gone}, no voter is left: {REBUILD}; the epochs and the record of \
+             which replica is in sync are lost"
+        )
     } else {
-        let lost: String = silent.iter().map(|voter| format!(" --lost {voter}")).collect();
-        format!("{gone} and powered off, run `hotspare force{lost} --reason 'permanently lost'`; data that exists only there is lost, and a lost node that still runs could be a second primary")
+        let lost: String = silent
+            .iter()
+            .map(|voter| format!(" --lost {voter}"))
+            .collect();
+        format!(
+            "{gone} and powered off, run `hotspare force{lost} --reason \
+             'permanently lost'`; data that exists only there is lost, and a lost \
+             node that still runs could be a second primary"
+        )
     });
     finding.advise(actions)
 }
@@ -104,10 +124,11 @@ fn local_voter_waits(snapshot: &Snapshot, group: &Group) -> Option<String> {
 
 /// Assesses a group for which no node reports that it is primary.
 pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
-    let missing = missing_candidates(state);
+    let missing = state.missing();
     if let Some(finding) = unreachable_primary(snapshot, state, &missing) {
         return finding;
     }
+
     let finding = explain_outage(snapshot, state);
     // The other outages have their own advice on missing nodes, because those hold data that is needed.
     if finding.cause == Problem::Starting
@@ -116,6 +137,7 @@ pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
     {
         return finding;
     }
+
     let replace = |name: &String| {
         format!(
             "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`; data that exists only there is lost"
@@ -146,12 +168,10 @@ fn unreachable_primary(
         .find(|node| node.name != *me && is_unheard_holder(node, here))?
         .name;
     missing.contains(name).then(|| {
-        Finding::new(
-            Problem::PrimaryUnreachable,
-            format!(
-                "{name} holds the lease of {}, but does not report to {me}",
-                here.name
-            ),
+        finding!(
+            PrimaryUnreachable,
+            "{name} holds the lease of {}, but does not report to {me}",
+            here.name
         )
         .on(name)
         .because([format!(
@@ -182,6 +202,7 @@ pub fn replica_choice(snapshot: &Snapshot) -> Option<String> {
     {
         return None;
     }
+
     let is_undecided = |state: &GroupState| {
         let name = &state.group.name;
         let recorded = snapshot
@@ -217,33 +238,31 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
             node.name,
             away.unwrap_or_default()
         );
-        let finding = Finding::new(
-            Problem::Starting,
-            format!("{name} is starting on {}", node.name),
-        );
+        let finding = finding!(Starting, "{name} is starting on {}", node.name);
         return finding
             .on(&node.name)
             .because([node.state.clone()])
             .advise([action]);
     }
+
     let since = state
         .served_ms
         .map(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms)))
         .unwrap_or_default();
     let problems = state.candidates.iter().map(CandidateState::problem);
     // If no candidate reports at all, this node may be the one that is partitioned.
-    let Some(reachable) = state
-        .candidates
-        .iter()
-        .find(|node| node.condition.is_some())
-    else {
-        return Finding::new(Problem::NoPrimary, format!("{name} has no reachable candidate{since}"))
+    let Some(reachable) = state.reporting().next() else {
+        return finding!(NoPrimary, "{name} has no reachable candidate{since}")
             .because(problems)
             .advise([
                 advice::find_candidates(state, &state.group.candidates),
-                format!("if every candidate is gone for good, {REBUILD} and restore a backup; later writes are lost"),
+                format!(
+                    "if every candidate is gone for good, {REBUILD} and restore a backup; \
+                     later writes are lost"
+                ),
             ]);
     };
+
     let text = format!("{name} is not running{since}");
     let data_recovery = recover_data(snapshot, state);
     if let Some(finding) = service_failure(snapshot, state, &text) {
@@ -261,25 +280,21 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
             .because(problems.chain([reason]))
             .advise(data_recovery);
     }
+
     let action = match state.candidates.iter().any(|node| node.paused) {
         true => replica_choice(snapshot)
-            .or_else(|| Some(format!("run `hotspare resume` or `{switchover}`"))),
+            .or_else(|| Some(format!("{} or `{switchover}`", advice::RESUME))),
         false => {
             let in_sync = state
-                .candidates
-                .iter()
-                .find(|node| node.condition.is_some() && state.copies.contains(&node.name));
+                .reporting()
+                .find(|node| state.copies.contains(&node.name));
             advice::repair(&snapshot.config, state.group, in_sync.unwrap_or(reachable))
                 .into_iter()
                 .next()
         }
     };
-    let reporting = state
-        .candidates
-        .iter()
-        .filter(|node| node.condition.is_some());
     Finding::new(Problem::NoPrimary, text)
-        .because(reporting.map(CandidateState::problem))
+        .because(state.reporting().map(CandidateState::problem))
         .advise(action)
 }
 
@@ -321,15 +336,6 @@ pub fn service_failure(snapshot: &Snapshot, state: &GroupState, text: &str) -> O
     )
 }
 
-fn missing_candidates(state: &GroupState) -> Vec<String> {
-    state
-        .candidates
-        .iter()
-        .filter(|node| node.condition.is_none())
-        .map(|node| node.name.clone())
-        .collect()
-}
-
 /// Returns whether this node knows the in-sync set from a majority, and no member contradicts it. A single voter's
 /// record can be outdated.
 fn has_recorded_set(snapshot: &Snapshot, state: &GroupState) -> bool {
@@ -343,21 +349,17 @@ fn has_recorded_set(snapshot: &Snapshot, state: &GroupState) -> bool {
 /// Returns the ways to recover if no in-sync replica is usable, and nothing otherwise.
 fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
     let group = state.group;
-    let reachable = || {
-        state
-            .candidates
-            .iter()
-            .filter(|node| node.condition.is_some())
-    };
-    let (in_sync, outdated): (Vec<_>, Vec<_>) =
-        reachable().partition(|node| state.copies.contains(&node.name));
+    let (in_sync, outdated): (Vec<_>, Vec<_>) = state
+        .reporting()
+        .partition(|node| state.copies.contains(&node.name));
     if !group.has_data()
         || state.copies.is_empty()
         || in_sync.iter().any(|node| !node.has(Cause::Replica))
     {
         return Vec::new();
     }
-    let missing = missing_candidates(state);
+
+    let missing = state.missing();
     if !has_recorded_set(snapshot, state) {
         let bring_back = (!missing.is_empty()).then(|| {
             format!(
@@ -365,11 +367,16 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
                 missing.join(" and ")
             )
         });
-        let ask = reachable().next().map(|node| {
-            format!("if that data is gone for good: on {}, run `hotspare status` to see how to recover and which writes that loses", node.name)
+        let ask = state.reporting().next().map(|node| {
+            format!(
+                "if that data is gone for good: on {}, run `hotspare status` to see \
+                 how to recover and which writes that loses",
+                node.name
+            )
         });
         return bring_back.into_iter().chain(ask).collect();
     }
+
     let force = force_commands(snapshot, group);
     let missing = missing.iter().filter(|name| state.copies.contains(name));
     let mut actions: Vec<String> = missing
@@ -377,34 +384,33 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
         .collect();
     actions.extend(in_sync.iter().map(|node| advice::run_doctor(&node.name)));
     for CandidateState { name, .. } in in_sync {
-        actions.push(format!("if the data on {name} was replaced by a copy and no better replica can return: on {name}, {force}; writes newer than that copy are lost"));
+        actions.push(format!(
+            "if the data on {name} was replaced by a copy and no better replica \
+             can return: on {name}, {force}; writes newer than that copy are lost"
+        ));
     }
-    let all_outdated: Vec<String> = group
-        .candidates
-        .iter()
-        .filter(|name| !state.copies.contains(name))
-        .cloned()
-        .collect();
+
+    let all_outdated = select(&group.candidates, |name| !state.copies.contains(name));
     if all_outdated.len() > 1 {
-        let (names, how) = (
-            all_outdated.join(" and "),
-            compare_replicas(group, &all_outdated),
-        );
-        actions.push(format!("if that data is gone for good, find which of {names} has the newest data ({how}), and only there {force}; the writes that it lacks are lost, so back up the other replicas first"));
+        let names = all_outdated.join(" and ");
+        let how = compare_replicas(group, &all_outdated);
+        actions.push(format!(
+            "if that data is gone for good, find which of {names} has the newest \
+             data ({how}), and only there {force}; the writes that it lacks are \
+             lost, so back up the other replicas first"
+        ));
     } else if let Some(CandidateState { name, .. }) = outdated.first() {
-        let is_local = |volume: &String| {
-            *name == snapshot.me && group.volumes.iter().any(|it| it.name == *volume)
-        };
-        let local = snapshot
-            .details
-            .volumes
-            .iter()
-            .find(|status| is_local(&status.volume));
+        let local = snapshot.details.volumes.iter().find(|status| {
+            *name == snapshot.me && group.volumes.iter().any(|it| it.name == status.volume)
+        });
         let age = match local.and_then(|status| status.heard_seconds) {
             Some(seconds) => format!("last contact with a primary: {} ago", span(seconds * 1000)),
             None => "for the time, see `hotspare events`".into(),
         };
-        actions.push(format!("if that data is gone for good: on {name}, {force}; all writes that have not reached {name} are lost ({age})"));
+        actions.push(format!(
+            "if that data is gone for good: on {name}, {force}; all writes that \
+             have not reached {name} are lost ({age})"
+        ));
     }
     actions
 }
@@ -442,11 +448,7 @@ fn compare_replicas(group: &Group, nodes: &[String]) -> String {
         "on each, `hotspare volume status {}` shows the last message from the primary; after a restart, see `hotspare events`",
         volume.name
     );
-    let asynchronous: Vec<String> = nodes
-        .iter()
-        .filter(|node| volume.asynchronous.nodes.contains(node))
-        .cloned()
-        .collect();
+    let asynchronous = select(nodes, |node| volume.asynchronous.nodes.contains(node));
     if !asynchronous.is_empty() {
         text += &format!(
             "; {} asynchronous and usually the newest",

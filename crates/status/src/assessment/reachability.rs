@@ -1,7 +1,7 @@
 //! Assesses what the other nodes observe of a group's addresses.
 
 use crate::group::GroupState;
-use crate::verdict::{Finding, Problem};
+use crate::verdict::Finding;
 use hotspare_local::reachability::AddressReachability;
 use hotspare_ui::format::span;
 
@@ -12,7 +12,8 @@ pub fn assess(state: &GroupState) -> Vec<Finding> {
 /// Reports addresses that no observer reaches.
 fn outage(state: &GroupState) -> Option<Finding> {
     let observed = state.observations()?;
-    let (name, on) = (&state.group.name, &observed.primary);
+    let name = &state.group.name;
+    let on = &observed.primary;
     let unreachable = observed
         .addresses
         .iter()
@@ -21,6 +22,7 @@ fn outage(state: &GroupState) -> Option<Finding> {
     if why.is_empty() {
         return None;
     }
+
     let isolated = observed.isolated.contains(on);
     why.extend(isolated.then(|| format!("{on} has lost the service network")));
     let next = Some(if isolated {
@@ -28,31 +30,25 @@ fn outage(state: &GroupState) -> Option<Finding> {
     } else {
         format!("check the service network and the firewall of {on}")
     });
-    if !isolated
+
+    let finding = if !isolated
         && observed
             .addresses
             .iter()
             .any(|address| address.reachable == Some(true))
     {
-        let what = format!("{name} runs on {on}, but not all of its addresses are reachable");
-        return Some(
-            Finding::new(Problem::PartlyUnreachable, what)
-                .on(on)
-                .because(why)
-                .advise(next),
-        );
-    }
-    let duration = observed
-        .outage_ms
-        .map(|ms| format!(" (for {})", span(ms)))
-        .unwrap_or_default();
-    let what = format!("{name} is unreachable on {on}{duration}");
-    Some(
-        Finding::new(Problem::Unreachable, what)
-            .on(on)
-            .because(why)
-            .advise(next),
-    )
+        finding!(
+            PartlyUnreachable,
+            "{name} runs on {on}, but not all of its addresses are reachable"
+        )
+    } else {
+        let duration = observed
+            .outage_ms
+            .map(|ms| format!(" (for {})", span(ms)))
+            .unwrap_or_default();
+        finding!(Unreachable, "{name} is unreachable on {on}{duration}")
+    };
+    Some(finding.on(on).because(why).advise(next))
 }
 
 /// Returns warnings about failing checks that do not amount to an outage.
@@ -60,31 +56,28 @@ fn warnings(state: &GroupState) -> Vec<Finding> {
     let Some(observed) = state.observations() else {
         return Vec::new();
     };
-    let warning = |address: &AddressReachability| match address.reachable {
-        _ if address
-            .unreachable_from
-            .iter()
-            .all(|node| observed.isolated.contains(node)) =>
-        {
-            None
-        }
-        Some(false) => None,
-        Some(true) => Some(format!(
-            "{}, but reachable from {}",
-            describe(address),
-            address.reachable_from.join(" and ")
-        )),
-        None => Some(format!(
-            "{}; a firewall may be blocking the check",
-            describe(address)
-        )),
-    };
-    observed
-        .addresses
-        .iter()
-        .filter_map(warning)
-        .map(|text| Finding::new(Problem::Warning, text))
-        .collect()
+
+    let mut findings = Vec::new();
+    for address in &observed.addresses {
+        let text = describe(address);
+        findings.push(match address.reachable {
+            _ if address
+                .unreachable_from
+                .iter()
+                .all(|node| observed.isolated.contains(node)) =>
+            {
+                continue;
+            }
+            Some(false) => continue,
+            Some(true) => finding!(
+                Warning,
+                "{text}, but reachable from {}",
+                address.reachable_from.join(" and ")
+            ),
+            None => finding!(Warning, "{text}; a firewall may be blocking the check"),
+        });
+    }
+    findings
 }
 
 fn describe(address: &AddressReachability) -> String {

@@ -4,7 +4,7 @@ use super::{advice, outage};
 use crate::group::{CandidateState, GroupState};
 use crate::legacy;
 use crate::snapshot::Snapshot;
-use crate::verdict::{Finding, Problem};
+use crate::verdict::Finding;
 use hotspare_core::eligibility::{CandidateCondition, Cause};
 use hotspare_ui::format::span;
 
@@ -20,13 +20,17 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
             &format!("{} has failed on {on}", state.group.name),
         ));
     } else if primary.condition == Some(CandidateCondition::Incomplete) {
-        let text = format!("{} is only partly running on {on}", state.group.name);
         findings.push(
-            Finding::new(Problem::Incomplete, text)
-                .on(on)
-                .advise(advice::repair(config, state.group, primary)),
+            finding!(
+                Incomplete,
+                "{} is only partly running on {on}",
+                state.group.name
+            )
+            .on(on)
+            .advise(advice::repair(config, state.group, primary)),
         );
     }
+
     if state
         .group
         .replica
@@ -34,14 +38,21 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
         .is_some_and(|replica| replica.strict)
         && state.copies.len() == 1
     {
-        let text = format!("{runs}, but writes wait in strict mode because no standby is in sync");
-        findings.push(Finding::new(Problem::WritesBlocked, text).advise([
-            "restore a standby".into(),
-            format!(
-                "if none can return, turn off strict mode in the configuration; new writes then exist only on {on}"
-            ),
-        ]));
+        findings.push(
+            finding!(
+                WritesBlocked,
+                "{runs}, but writes wait in strict mode because no standby is in sync"
+            )
+            .advise([
+                "restore a standby".into(),
+                format!(
+                    "if none can return, turn off strict mode in the configuration; new \
+                     writes then exist only on {on}"
+                ),
+            ]),
+        );
     }
+
     for node in [primary]
         .into_iter()
         .chain(state.with(CandidateCondition::Ready))
@@ -52,32 +63,19 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
             .into_iter()
             .filter(|it| node.failed.is_none() || it.cause != Cause::UnitStopped)
         {
-            let (cause, text) = match reason.cause {
-                _ if node.lacks_report && name == on => (
-                    Problem::PrimaryUnhealthy,
-                    format!("{runs}, but its health is unknown"),
-                ),
-                _ if name != on => (
-                    Problem::StandbyUnhealthy,
-                    format!("{runs}, but {name} is unhealthy"),
-                ),
-                Cause::NotServing => (
-                    Problem::NotServing,
-                    format!("{runs}, but does not serve its clients"),
-                ),
-                _ => {
-                    let cause = if legacy::is_address_conflict(&reason) {
-                        Problem::AddressConflict
-                    } else {
-                        Problem::PrimaryUnhealthy
-                    };
-                    (cause, format!("{runs}, which reports a problem"))
-                }
+            let mut finding = if name != on {
+                finding!(StandbyUnhealthy, "{runs}, but {name} is unhealthy")
+            } else if node.lacks_report {
+                finding!(PrimaryUnhealthy, "{runs}, but its health is unknown")
+            } else if reason.cause == Cause::NotServing {
+                finding!(NotServing, "{runs}, but does not serve its clients")
+            } else if legacy::is_address_conflict(&reason) {
+                finding!(AddressConflict, "{runs}, which reports a problem")
+            } else {
+                finding!(PrimaryUnhealthy, "{runs}, which reports a problem")
             };
-            let finding = Finding {
-                reported: Some(reason.cause),
-                ..Finding::new(cause, text)
-            };
+            finding.reported = Some(reason.cause);
+
             let detail = if name == on {
                 reason.text
             } else {
@@ -90,6 +88,7 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
             )));
         }
     }
+
     findings.extend(single_replica(state, primary));
     findings
 }
@@ -104,33 +103,25 @@ fn single_replica(state: &GroupState, primary: &CandidateState) -> Option<Findin
     let [only] = state.copies.as_slice() else {
         return None;
     };
+
     let on = &primary.name;
     let inspect = format!("on {on}, run `hotspare volume status {}`", volume.name);
-    let (so_far, next) = match &primary.catching_up {
+    let runs = state.runs_on();
+    let finding = match &primary.catching_up {
         Some(copy) => {
             let left = copy
                 .seconds_left
                 .map(|seconds| format!(", {} left", span(u64::from(seconds) * 1000)));
             let next = format!("wait for {} to resync (for details: {inspect})", copy.node);
-            (
-                format!(", resync at {} %{}", copy.percent, left.unwrap_or_default()),
-                next,
+            finding!(
+                Resync,
+                "one replica in sync, resync at {} %{}: {runs}",
+                copy.percent,
+                left.unwrap_or_default()
             )
+            .advise([next])
         }
-        None => (String::new(), inspect),
+        None => finding!(OneReplica, "one replica in sync: {runs}").advise([inspect]),
     };
-    let cause = if primary.catching_up.is_some() {
-        Problem::Resync
-    } else {
-        Problem::OneReplica
-    };
-    let finding = Finding::new(
-        cause,
-        format!("one replica in sync{so_far}: {}", state.runs_on()),
-    );
-    Some(
-        finding
-            .because([format!("only {only} has all acknowledged writes")])
-            .advise([next]),
-    )
+    Some(finding.because([format!("only {only} has all acknowledged writes")]))
 }

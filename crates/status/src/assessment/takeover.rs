@@ -2,12 +2,14 @@
 
 use super::advice;
 use crate::group::{CandidateState, GroupState};
+use crate::select;
 use crate::verdict::{Finding, Problem};
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::takeover::{FenceEvidence, Obstacle, Outlook, VoteEvidence, write_limit};
 use hotspare_core::timetable::LEASE_MAX;
+use hotspare_host::paths;
 use hotspare_node::local_data;
 use hotspare_ui::format::span;
 
@@ -24,6 +26,7 @@ pub fn assess(
             vec![super::manual::paused(config, state, primary)],
         );
     }
+
     let successors: Vec<String> = outlook
         .successors
         .iter()
@@ -39,6 +42,7 @@ pub fn assess(
     } else if findings.is_empty() {
         findings.push(no_standby(config, state, primary));
     }
+
     // `running::assess` lists the faults of every standby, one by one.
     findings.retain(|finding| finding.cause != Problem::StandbyUnhealthy);
     let lacks_majority = findings
@@ -66,13 +70,13 @@ fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> 
             (None, None) => vec!["add a second candidate (see `hotspare add-node --help`)".into()],
         },
     };
-    let text = format!(
+    finding!(
+        NoStandby,
         "no standby: {}, and no other node can take over",
         state.runs_on()
-    );
-    Finding::new(Problem::NoStandby, text)
-        .because(others().map(CandidateState::problem))
-        .advise(actions)
+    )
+    .because(others().map(CandidateState::problem))
+    .advise(actions)
 }
 
 /// Describes what keeps `standby` from taking over while so many groups are `writers` to the voters.
@@ -85,44 +89,68 @@ pub fn explain(
 ) -> Finding {
     let runs = state.runs_on();
     let name = &standby.name;
+
     match obstacle {
         Obstacle::TooFewVoters => {
-            let action =
-                advice::restore_lost_node(config).unwrap_or("use three voters (see `hotspare voters --help`)".into());
-            Finding::new(Problem::TooFewVoters, format!("no failover: {runs}, and there is no majority without it"))
-                .because([format!("too few voters: {}", config.voters.join(", "))])
-                .advise([action])
+            let action = advice::restore_lost_node(config)
+                .unwrap_or("use three voters (see `hotspare voters --help`)".into());
+            finding!(
+                TooFewVoters,
+                "no failover: {runs}, and there is no majority without it"
+            )
+            .because([format!("too few voters: {}", config.voters.join(", "))])
+            .advise([action])
         }
         Obstacle::NoRoom => {
-            let room = config.node(name).and_then(|node| node.room).unwrap_or_default();
-            Finding::new(Problem::NoRoom, format!("no room: {runs}, and {name} cannot take over all groups at once"))
-                .because([format!("{name} has room={room}, and other groups could use it up")])
-                .advise([format!("raise `room` on {name}, add a candidate, or move a group to another node")])
+            let room = config
+                .node(name)
+                .and_then(|node| node.room)
+                .unwrap_or_default();
+            finding!(
+                NoRoom,
+                "no room: {runs}, and {name} cannot take over all groups at once"
+            )
+            .because([format!(
+                "{name} has room={room}, and other groups could use it up"
+            )])
+            .advise([format!(
+                "raise `room` on {name}, add a candidate, or move a group to another \
+                 node"
+            )])
         }
-        Obstacle::Faulty => Finding::new(Problem::StandbyUnhealthy, format!("{runs}, but {name} is unhealthy"))
+        Obstacle::Faulty => finding!(StandbyUnhealthy, "{runs}, but {name} is unhealthy")
             .because([standby.problem()]),
         Obstacle::Fencing => fence_problem(state, standby),
-        Obstacle::Promise => Finding::new(Problem::NoMajority, format!("no failover: {runs}, and is still pinned"))
-            .because([format!("{name} would not get a majority that includes the primary's vote")])
-            .advise(
-                ["wait for two outage budgets; if this persists, check `hotspare events` on the candidates".into()],
-            ),
+        Obstacle::Promise => finding!(NoMajority, "no failover: {runs}, and is still pinned")
+            .because([format!(
+                "{name} would not get a majority that includes the primary's vote"
+            )])
+            .advise([
+                "wait for two outage budgets; if this persists, check `hotspare \
+                 events` on the candidates"
+                    .into(),
+            ]),
         Obstacle::Voters(voters) | Obstacle::SlowVoters(voters) => {
-            let (reasons, actions): (Vec<_>, Vec<_>) = voters
-                .iter()
-                .map(|voter| vote_problem(config, state, standby, &config.node_name(*voter).to_owned(), writers))
-                .unzip();
+            let problems = voters.iter().map(|voter| {
+                vote_problem(
+                    config,
+                    state,
+                    standby,
+                    &config.node_name(*voter).to_owned(),
+                    writers,
+                )
+            });
             let finding = match obstacle {
-                Obstacle::Voters(_) => Finding::new(
-                    Problem::NoMajority,
-                    format!("no failover: {runs}, and {name} would not get a majority without it"),
+                Obstacle::Voters(_) => finding!(
+                    NoMajority,
+                    "no failover: {runs}, and {name} would not get a majority without it"
                 ),
-                _ => Finding::new(
-                    Problem::SlowVoter,
-                    format!("slow failover: {runs}, and a takeover would exceed the outage budget"),
+                _ => finding!(
+                    SlowVoter,
+                    "slow failover: {runs}, and a takeover would exceed the outage budget"
                 ),
             };
-            finding.because(reasons).advise(actions)
+            finding.explain(problems)
         }
     }
 }
@@ -133,8 +161,13 @@ fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
     let (reason, action) = match node.evidence().fence {
         Some(FenceEvidence::Failed) => (format!("the fence test on {name} has failed"), test),
         Some(FenceEvidence::NoProof) => (
-            format!("the configuration gives {name} no way to fence a peer that has lost power"),
-            "give each `fence \"pill\"` a `level` of its own, and include \"power-off\" in the group's `proof`".into(),
+            format!(
+                "the configuration gives {name} no way to fence a peer that has lost \
+                 power"
+            ),
+            "give each `fence \"pill\"` a `level` of its own, and include \
+             \"power-off\" in the group's `proof`"
+                .into(),
         ),
         Some(FenceEvidence::Inactive) => (
             format!("the units that run a fence action on {name} are inactive or masked"),
@@ -142,15 +175,16 @@ fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
         ),
         _ => (
             format!("the fence test on {name} has not run recently"),
-            format!("{test}, and check `systemctl status hotspare-fence-test.timer hotspare-fence-test.service`"),
+            format!(
+                "{test}, and check `systemctl status hotspare-fence-test.timer \
+                 hotspare-fence-test.service`"
+            ),
         ),
     };
-    Finding::new(
-        Problem::FenceDevice,
-        format!(
-            "{}, but {name} may be unable to fence its peer",
-            state.runs_on()
-        ),
+    finding!(
+        FenceDevice,
+        "{}, but {name} may be unable to fence its peer",
+        state.runs_on()
     )
     .because([reason])
     .advise([action])
@@ -165,11 +199,16 @@ fn vote_problem(
     writers: u32,
 ) -> (String, String) {
     let name = &standby.name;
+    let timetable = &state.group.timetable;
     let is_disk = config.quorum_disk(voter).is_some();
     let check_disk = match is_disk {
         true => advice::check_quorum_disk(voter),
-        false => format!("check the disk that holds /var/lib/hotspare-arbiter on {voter}"),
+        false => format!(
+            "check the disk that holds {} on {voter}",
+            paths::ARBITER_STATE
+        ),
     };
+
     match standby.evidence().vote(voter) {
         VoteEvidence::Unreachable if is_disk => (
             format!("{name} cannot reach the quorum disk {voter}"),
@@ -183,7 +222,7 @@ fn vote_problem(
             format!("check the network and firewalls between {name} and {voter}"),
         ),
         VoteEvidence::Distant { ms } => {
-            let limit = state.group.timetable.step().as_millis();
+            let limit = timetable.step().as_millis();
             // A renewal allows about a thirteenth of the budget. A twentieth leaves room for jitter.
             let budget = u64::from(ms.div_ceil(1000 / 20)).min(LEASE_MAX.as_secs() * 11 / 10);
             (
@@ -203,10 +242,7 @@ fn vote_problem(
             format!("{voter} does not renew the lease of {name} yet"),
             format!(
                 "wait {} for earlier leases to expire; if this persists: {}",
-                span(
-                    (state.group.timetable.quarantine() + state.group.timetable.hello_every())
-                        .as_millis() as u64
-                ),
+                span((timetable.quarantine() + timetable.hello_every()).as_millis() as u64),
                 advice::run_doctor(voter)
             ),
         ),
@@ -217,21 +253,24 @@ fn vote_problem(
                 check_disk,
             )
         }
-        VoteEvidence::Written { ms } if writers > 1 => {
-            let limit = write_limit(state.group.outage_budget, writers).as_millis();
-            let reason = format!(
-                "a synced write takes {ms} ms on {voter}, and the outage budget allows {limit} ms for each of the \
-                 {writers} groups that would need it at once"
-            );
-            (reason, format!("{check_disk}, or raise outage-budget"))
-        }
         VoteEvidence::Written { ms } => {
-            let limit = span(write_limit(state.group.outage_budget, 1).as_millis() as u64);
-            let reason = format!(
-                "a synced write takes {} on {voter}, and the outage budget allows {limit}",
-                span(ms.into())
-            );
-            (reason, format!("{check_disk}, or raise outage-budget"))
+            let limit = write_limit(state.group.outage_budget, writers.max(1)).as_millis();
+            let (taken, allowed) = if writers > 1 {
+                (
+                    format!("{ms} ms"),
+                    format!(
+                        "{limit} ms for each of the {writers} groups that would need it at once"
+                    ),
+                )
+            } else {
+                (span(ms.into()), span(limit as u64))
+            };
+            (
+                format!(
+                    "a synced write takes {taken} on {voter}, and the outage budget allows {allowed}"
+                ),
+                format!("{check_disk}, or raise outage-budget"),
+            )
         }
         VoteEvidence::Stalled => (format!("the disk of {voter} does not respond"), check_disk),
         VoteEvidence::Untested | VoteEvidence::OlderRelease => (
@@ -275,15 +314,12 @@ fn without_one_voter(
         return (primary.evidence().fence != Some(FenceEvidence::Passed))
             .then(|| fence_problem(state, primary).on(&primary.name));
     }
+
     let answering = primary.voters.as_ref()?;
-    let silent: Vec<String> = config
-        .voters
-        .iter()
-        .filter(|voter| !answering.contains(voter))
-        .cloned()
-        .collect();
+    let silent = select(&config.voters, |voter| !answering.contains(voter));
     let mut waiting = primary.voters_not_renewing();
     waiting.retain(|voter| answering.contains(voter));
+
     let renewing = answering.len() - waiting.len();
     let is_any_missing = !silent.is_empty() || (!waiting.is_empty() && !lacks_majority);
     (is_any_missing && renewing <= hotspare_core::majority(config.voters.len())).then(|| {
@@ -291,15 +327,12 @@ fn without_one_voter(
         let waiting = waiting
             .iter()
             .map(|voter| vote_problem(config, state, primary, voter, 1));
-        let (reasons, actions): (Vec<_>, Vec<_>) = unreachable.into_iter().chain(waiting).unzip();
-        Finding::new(
-            Problem::QuorumAtRisk,
-            format!(
-                "quorum at risk: {}, and stops if one more voter fails",
-                state.runs_on()
-            ),
+        finding!(
+            QuorumAtRisk,
+            "quorum at risk: {}, and stops if one more voter fails",
+            state.runs_on()
         )
-        .because(reasons)
-        .advise(actions)
+        .explain(unreachable)
+        .explain(waiting)
     })
 }

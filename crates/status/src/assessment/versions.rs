@@ -1,7 +1,7 @@
 //! Warns of an unfinished upgrade. Mixed versions work together, so this leaves the grade alone.
 
 use crate::snapshot::Snapshot;
-use crate::verdict::{Finding, Problem};
+use crate::verdict::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the releases that do not report their version. Their voters lack the rules M1, M4, V9 and G2.
@@ -16,27 +16,31 @@ pub fn assess(snapshot: &Snapshot) -> Vec<Finding> {
             .or_default()
             .insert(node);
     }
+
     let mut findings = Vec::new();
     if nodes.len() > 1 {
         let parts = nodes.iter().map(|(version, names)| {
             format!("{version} on {}", Vec::from_iter(names.clone()).join(", "))
         });
-        let text = format!(
+        findings.push(finding!(
+            Warning,
             "the nodes run different versions: {}",
             parts.collect::<Vec<_>>().join("; ")
-        );
-        findings.push(Finding::new(Problem::Warning, text));
+        ));
     }
+
     let outdated = nodes
         .get(UNREPORTED)
         .into_iter()
         .flatten()
         .filter(|node| snapshot.config.runs_voter(node));
     findings.extend(outdated.map(|voter| {
-        let text = format!(
-            "the voter {voter} lacks safety fixes, such as the refusal of a cloned machine; upgrade hotspare on {voter}"
-        );
-        Finding::new(Problem::Warning, text).on(voter)
+        finding!(
+            Warning,
+            "the voter {voter} lacks safety fixes, such as the refusal of a \
+             cloned machine; upgrade hotspare on {voter}"
+        )
+        .on(voter)
     }));
     findings.extend(pending_restart(snapshot));
     findings
@@ -51,11 +55,15 @@ fn pending_restart(snapshot: &Snapshot) -> Option<Finding> {
         .map(|version| version.as_deref().unwrap_or(UNREPORTED));
     let running = versions.find(|version| *version != INSTALLED)?;
     let me = &snapshot.me;
-    let text = format!(
-        "hotspare {INSTALLED} is installed on {me}, but its daemons still run {running}; restart them one at a time, as \
-         described under \"Upgrade hotspare\" in the manual"
-    );
-    Some(Finding::new(Problem::Warning, text).on(me))
+    Some(
+        finding!(
+            Warning,
+            "hotspare {INSTALLED} is installed on {me}, but its daemons still run \
+             {running}; restart them one at a time, as described under \"Upgrade \
+             hotspare\" in the manual"
+        )
+        .on(me),
+    )
 }
 
 #[cfg(test)]

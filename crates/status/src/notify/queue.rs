@@ -1,6 +1,6 @@
 //! Notifications that have not been delivered yet. They are retried with back-off and survive a restart.
 
-use hotspare_host::atomic_file;
+use hotspare_host::{files, prelude::*};
 use hotspare_node::hook::Notification;
 use hotspare_ui::format::span;
 use serde::{Deserialize, Serialize};
@@ -31,12 +31,9 @@ pub struct Queue {
 impl Queue {
     /// Loads the queue from `file`, or starts empty.
     pub fn open(file: PathBuf) -> Queue {
-        let pending = std::fs::read(&file)
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
         Queue {
+            pending: files::read_json(&file).unwrap_or_default(),
             file,
-            pending: pending.unwrap_or_default(),
         }
     }
 
@@ -72,11 +69,10 @@ impl Queue {
         if groups.is_empty() {
             return;
         }
+
         for entry in std::mem::take(&mut self.pending) {
-            let (mut notification, age) = (
-                entry.notification.clone(),
-                now.saturating_sub(entry.created),
-            );
+            let mut notification = entry.notification.clone();
+            let age = now.saturating_sub(entry.created);
             if !groups.contains(&notification.group) {
                 self.pending.push(entry);
                 continue;
@@ -87,6 +83,7 @@ impl Queue {
                     span(age.as_millis() as u64)
                 );
             }
+
             let Notification { group, event, .. } = &notification;
             match send(&notification) {
                 // An alert must not arrive after the recovery that ended it.
@@ -114,12 +111,8 @@ impl Queue {
     }
 
     fn save(&self) {
-        let bytes = serde_json::to_vec(&self.pending).expect("plain data");
-        if let Err(error) = atomic_file::write(&self.file, &bytes, 0o644) {
-            eprintln!(
-                "cannot write {}: {error}; a restart would lose pending notifications",
-                self.file.display()
-            );
+        if let Err(error) = files::write_json(&self.file, &self.pending, 0o644) {
+            eprintln!("{error}; a restart would lose pending notifications");
         }
     }
 }

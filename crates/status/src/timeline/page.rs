@@ -16,9 +16,11 @@ const LANE: f64 = 44.0;
 pub fn render(timeline: &Timeline) -> String {
     let title = escape(&timeline.title());
     let mut text = format!(
-        "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n{}\n\
-         <p><small>Green: running. Yellow: starting. Red: outage.</small></p>\n<table><tr><th>ms<th>node<th>event\n",
+        "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta \
+         name=\"viewport\" \
+         content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n{}\n<p><small>Green: \
+         running. Yellow: starting. Red: \
+         outage.</small></p>\n<table><tr><th>ms<th>node<th>event\n",
         escape(&timeline.summary()),
         chart(timeline)
     );
@@ -38,39 +40,28 @@ pub fn render(timeline: &Timeline) -> String {
 
 /// Draws one lane per node, with bars for the group's state and a dot for each event.
 fn chart(timeline: &Timeline) -> String {
-    let mut nodes: Vec<&str> = [timeline.from.as_str(), timeline.to.as_str()]
+    let events = &timeline.timeline_events;
+    let primaries = [&timeline.from, &timeline.to]
         .into_iter()
-        .filter(|name| !name.is_empty())
-        .collect();
-    nodes.extend(
-        timeline
-            .timeline_events
-            .iter()
-            .map(|moment| moment.node.as_str()),
-    );
-    let mut lanes: Vec<&str> = Vec::new();
-    nodes.into_iter().for_each(|name| {
-        if !lanes.contains(&name) {
-            lanes.push(name)
-        }
-    });
-    let last = timeline
-        .timeline_events
+        .filter(|name| !name.is_empty());
+    let lanes = crate::verdict::unique(primaries.chain(events.iter().map(|event| &event.node)));
+
+    let last = events
         .iter()
-        .map(|moment| moment.ms)
+        .map(|event| event.ms)
         .max()
         .unwrap_or_default()
         .max(1);
-    let (whole, margin) = (to_float(last), to_float(last) * 0.12);
+    let whole = to_float(last);
+    let margin = whole * 0.12;
     let x = |ms: f64| LEFT + (ms + margin) / (whole + 2.0 * margin) * (WIDTH - LEFT);
-    let (height, bottom) = (
-        lanes.len() as f64 * LANE + 40.0,
-        lanes.len() as f64 * LANE + 8.0,
-    );
+    let bottom = lanes.len() as f64 * LANE + 8.0;
+    let height = bottom + 32.0;
     let mut text = format!(
         "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n",
         escape(&timeline.summary())
     );
+
     let granted = to_float(i64::try_from(timeline.granted_ms).unwrap_or(last));
     let up = timeline
         .out_ms
@@ -83,10 +74,12 @@ fn chart(timeline: &Timeline) -> String {
         x(up) - x(0.0),
         bottom - 4.0
     );
-    for (n, name) in lanes.iter().enumerate() {
+
+    for (n, name) in lanes.into_iter().enumerate() {
         let y = n as f64 * LANE + 14.0;
         let mut bar = |from: f64, to: f64, colour: &str, words: &str| {
-            let (from, to) = (from.max(LEFT), to.min(WIDTH));
+            let from = from.max(LEFT);
+            let to = to.min(WIDTH);
             let _ = writeln!(
                 text,
                 "<rect x=\"{from:.1}\" y=\"{y:.1}\" width=\"{:.1}\" height=\"20\" rx=\"3\" fill=\"{colour}\"><title>{words}</title></rect>",
@@ -108,21 +101,19 @@ fn chart(timeline: &Timeline) -> String {
             y + 15.0,
             escape(name)
         );
-        for moment in timeline
-            .timeline_events
-            .iter()
-            .filter(|moment| moment.node == *name)
-        {
+
+        for event in events.iter().filter(|event| event.node == *name) {
             let _ = writeln!(
                 text,
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\" fill=\"#0969da\" stroke=\"#fff\"><title>{} ms: {}</title></circle>",
-                x(to_float(moment.ms)),
+                x(to_float(event.ms)),
                 y + 10.0,
-                moment.ms,
-                escape(&moment.what)
+                event.ms,
+                escape(&event.what)
             );
         }
     }
+
     for (ms, words) in [(0.0, "0".to_owned()), (up, format!("{up:.0} ms"))] {
         let _ = writeln!(
             text,

@@ -49,9 +49,8 @@ fn has_crashed(assessment: &Assessment, stopped: &str) -> bool {
         .faults()
         .filter(|it| it.reported == Some(Cause::ServiceFault))
         .flat_map(|it| &it.reasons);
-    stopped
-        .split_once(" is not running")
-        .is_some_and(|(unit, _)| crashes.any(|crash| crash.starts_with(unit)))
+    crate::legacy::stopped_unit(stopped)
+        .is_some_and(|unit| crashes.any(|crash| crash.starts_with(unit)))
 }
 
 /// Splits a reason into the nodes that it is about, and what it says of them. That is `None` for unreachable nodes.

@@ -3,16 +3,14 @@
 use crate::assessment::assess;
 use crate::snapshot::Snapshot;
 use crate::verdict::{Assessment, Grade, Verdict};
-use hotspare_daemon::{Exit, print};
+use hotspare_daemon::print;
+use hotspare_host::prelude::*;
 use std::cmp::Reverse;
 
 pub fn check() -> Exit {
     let (exit, text) = match Snapshot::collect() {
         Ok(snapshot) => render(&assess(&snapshot)),
-        Err(failure) => (
-            Exit::Unknown,
-            format!("UNKNOWN: {}\n", escape_pipes(&failure.message)),
-        ),
+        Err(failure) => unknown(&failure.to_string()),
     };
     print(text);
     exit
@@ -29,11 +27,8 @@ pub fn render(verdict: &Verdict) -> (Exit, String) {
             },
         )
     };
-    if let Some(unknown) = verdict.unknown() {
-        return (
-            Exit::Unknown,
-            format!("UNKNOWN: {}\n", escape_pipes(&unknown.text)),
-        );
+    if let Some(finding) = verdict.unknown() {
+        return unknown(&finding.text);
     }
     format_plugin_output(
         verdict.groups.iter().map(line).collect(),
@@ -42,6 +37,10 @@ pub fn render(verdict: &Verdict) -> (Exit, String) {
             .map(|finding| (finding.grade, finding.note()))
             .collect(),
     )
+}
+
+fn unknown(text: &str) -> (Exit, String) {
+    (Exit::Unknown, format!("UNKNOWN: {}\n", escape_pipes(text)))
 }
 
 /// Puts the worst problem and the performance data on the first line, and other problems below it.
@@ -56,10 +55,12 @@ fn format_plugin_output(
         [(_, only)] => only.clone(),
         _ => format!("{ok} groups are running, each with an eligible standby"),
     };
+
     output.extend(notes);
     output.retain(|(grade, _)| *grade > Grade::Protected);
     output.sort_by_key(|(grade, _)| Reverse(*grade));
     let grade = output.first().map_or(Grade::Protected, |(worst, _)| *worst);
+
     let wrong: String = output
         .iter()
         .map(|(_, text)| escape_pipes(text) + "\n")

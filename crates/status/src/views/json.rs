@@ -20,13 +20,9 @@ pub fn answers(snapshot: &Snapshot, verdict: &Verdict) -> Vec<Value> {
 fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -> Value {
     let config = &snapshot.config;
     let state = &assessment.state;
-    let at = |ms| snapshot.clock_time(ms);
     let answering = state.answering();
     let node = |node: &hotspare_config::Node| {
-        let candidate = state
-            .candidates
-            .iter()
-            .find(|candidate| candidate.name == node.name);
+        let candidate = state.candidate(&node.name);
         json!({
             "node": node.name,
             "condition": candidate.and_then(|candidate| candidate.condition).map(CandidateCondition::as_str),
@@ -39,11 +35,13 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
             "links": links.iter().find(|links| links.node == node.name),
         })
     };
+
     let moved = state
         .primary()
         .and_then(|candidate| Some((&candidate.name, candidate.moved.as_ref()?)));
     let moved =
-        moved.map(|(to, it)| json!({"from": it.from, "to": to, "at": at(it.ms), "ms": it.ms, "out_ms": it.out_ms}));
+        moved.map(|(to, it)| json!({"from": it.from, "to": to, "at": snapshot.clock_time(it.ms), "ms": it.ms, "out_ms": it.out_ms}));
+
     let mut answer = json!({
         "group": assessment.name(),
         "grade": assessment.grade(),
@@ -58,6 +56,7 @@ fn answer(snapshot: &Snapshot, assessment: &Assessment, links: &[LinkSummary]) -
         "moved": moved,
         "catching_up": state.primary().and_then(|primary| primary.catching_up.as_ref()),
     });
+
     if assessment.is_manual {
         answer["failover"] = "manual".into();
     } else if state

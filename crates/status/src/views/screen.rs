@@ -32,6 +32,7 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
         };
         text += &format!("{word:<8} no group has a service; `hotspare status -v` lists locks\n");
     }
+
     let facts = snapshot.groups();
     text.push_str(&table(
         &snapshot.config,
@@ -49,6 +50,7 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
             .replicas()
             .map(|(group, peer)| format!("replica  {group} on {peer}\n")),
     );
+
     let is_shown = |note: &String| {
         let mut reasons = answers.iter().flat_map(|group| group.reasons());
         reasons.any(|reason| reason == note.trim_start_matches("DEGRADED "))
@@ -99,6 +101,7 @@ fn lines(
         Grade::Unprotected => paint.warn(&word),
         Grade::Down => paint.bad(&word),
     };
+
     let mut text = format!("{word} {}\n", assessment.headline());
     text.extend(reasons.iter().map(|why| format!("  reason: {why}\n")));
     text.extend(
@@ -125,7 +128,8 @@ fn last_takeover(group: &GroupState, named: bool, snapshot: &Snapshot) -> Option
     let failed = failed
         .map(|failed| format!(", {} failed", failed_subject(&failed.what)))
         .unwrap_or_default();
-    let (at, out) = (snapshot.clock_time(moved.ms), span(moved.out_ms));
+    let at = snapshot.clock_time(moved.ms);
+    let out = span(moved.out_ms);
     Some(format!(
         "last takeover  {at} {name}{} -> {}{failed}, units started within {out}\n",
         moved.from, primary.name
@@ -149,6 +153,7 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
             .map(|cell| format!("  {cell:<width$}"))
             .collect::<Vec<_>>()
     };
+
     let mut columns = vec![column("node", &|node| {
         Some(if node == me {
             format!("{node} *")
@@ -165,6 +170,7 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
             })
         }));
     }
+
     let answering = facts.iter().find_map(GroupState::answering);
     let absent = |node: &String| {
         if facts.iter().any(|it| it.absent_voters.contains_key(node)) {
@@ -184,6 +190,7 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
                 .map(LinkSummary::to_string)
         }));
     }
+
     let row = |n: usize| {
         columns
             .iter()

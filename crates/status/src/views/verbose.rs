@@ -40,6 +40,7 @@ pub fn render(
     for line in pending {
         let _ = writeln!(text, "{}", paint.warn(&format!("pending: {line}")));
     }
+
     for group in &status.groups {
         text.push('\n');
         render_group(group, &paint, &mut text);
@@ -47,6 +48,7 @@ pub fn render(
             let _ = writeln!(text, "  {}", paint.bad(line));
         }
     }
+
     if !status.fences.is_empty() || !watchdogs.is_empty() {
         text.push('\n');
     }
@@ -71,6 +73,7 @@ pub fn render(
         };
         let _ = writeln!(text, "fence  {}: {found}", line.node);
     }
+
     if status.groups.is_empty() {
         text.push_str("\nthis node is not a candidate of any group\n");
     }
@@ -89,6 +92,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         &group.summary
     };
     let _ = writeln!(text, "{}  {role}: {summary}", paint.bold(&group.name));
+
     let holder = group.holder.as_deref().unwrap_or("none");
     let left = group
         .left_ms
@@ -103,33 +107,8 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
     if !group.why.is_empty() {
         let _ = writeln!(text, "  last event  {}", group.why);
     }
-    let voters: Vec<_> = group
-        .voters
-        .iter()
-        .map(|voter| match (voter.answering, voter.silent_ms) {
-            _ if voter.refuses => paint.bad(&format!("{} (different voter list)", voter.name)),
-            (true, _) => voter.name.clone(),
-            (false, Some(ms)) => paint.warn(&format!(
-                "{} (unreachable for {:.1} s)",
-                voter.name,
-                seconds(ms)
-            )),
-            (false, None) => paint.warn(&format!("{} (never seen)", voter.name)),
-        })
-        .collect();
-    let answering = group.voters.iter().filter(|voter| voter.answering).count();
-    let quorum = if group.quorum {
-        "quorum".into()
-    } else {
-        paint.bad("NO QUORUM")
-    };
-    let all = group.voters.len();
-    let few = if answering < all {
-        paint.warn(&format!("; {answering} of {all} reachable"))
-    } else {
-        String::new()
-    };
-    let _ = writeln!(text, "  votes       {} ({quorum}){few}", voters.join(", "));
+    let _ = writeln!(text, "  votes       {}", describe_votes(group, paint));
+
     let candidates: Vec<_> = group
         .candidates
         .iter()
@@ -140,6 +119,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         })
         .collect();
     let _ = writeln!(text, "  candidates  {}", candidates.join(", "));
+
     if !group.units.is_empty() || !group.addresses.is_empty() {
         let shown = |unit: &String| match group.stopped.contains(unit) {
             true => paint.bad(&format!("{unit} (stopped)")),
@@ -153,6 +133,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
             .collect();
         let _ = writeln!(text, "  resources   {}", all.join(", "));
     }
+
     for checked in group
         .reachability
         .iter()
@@ -174,6 +155,7 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         };
         let _ = writeln!(text, "  address     {}: {results}", checked.address);
     }
+
     if !group.copies.is_empty() {
         let _ = writeln!(text, "  in sync     {}", group.copies.join(", "));
     }
@@ -184,16 +166,43 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
     );
 }
 
+fn describe_votes(group: &GroupStatus, paint: &Paint) -> String {
+    let voters: Vec<_> = group
+        .voters
+        .iter()
+        .map(|voter| match (voter.answering, voter.silent_ms) {
+            _ if voter.refuses => paint.bad(&format!("{} (different voter list)", voter.name)),
+            (true, _) => voter.name.clone(),
+            (false, Some(ms)) => paint.warn(&format!(
+                "{} (unreachable for {:.1} s)",
+                voter.name,
+                std::time::Duration::from_millis(ms).as_secs_f64()
+            )),
+            (false, None) => paint.warn(&format!("{} (never seen)", voter.name)),
+        })
+        .collect();
+
+    let answering = group.voters.iter().filter(|voter| voter.answering).count();
+    let quorum = if group.quorum {
+        "quorum".into()
+    } else {
+        paint.bad("NO QUORUM")
+    };
+    let all = group.voters.len();
+    let few = if answering < all {
+        paint.warn(&format!("; {answering} of {all} reachable"))
+    } else {
+        String::new()
+    };
+    format!("{} ({quorum}){few}", voters.join(", "))
+}
+
 fn format_age(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7200 => format!("{} min", seconds / 60),
         _ => format!("{} h", seconds / 3600),
     }
-}
-
-fn seconds(ms: u64) -> f64 {
-    std::time::Duration::from_millis(ms).as_secs_f64()
 }
 
 #[cfg(test)]

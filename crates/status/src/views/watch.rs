@@ -2,7 +2,8 @@
 
 use crate::assessment::assess;
 use crate::snapshot::Snapshot;
-use hotspare_daemon::{Exit, Failure, escape_controls, try_print};
+use hotspare_daemon::{escape_controls, try_print};
+use hotspare_host::prelude::*;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -12,14 +13,15 @@ const DEFAULT_SIZE: (usize, usize) = (80, 24);
 const INDENT: &str = "         ";
 
 /// Runs until interrupted or until the output is closed. It keeps running while the daemons are down.
-pub fn watch() -> Result<Exit, Failure> {
+pub fn watch() -> Result<Exit> {
     let mut out = std::io::stdout();
     loop {
         let time = jiff::Zoned::now().strftime("%H:%M:%S").to_string();
         let text = Snapshot::collect_with_details().map_or_else(
-            |failure| format!("UNKNOWN  {}\n", failure.message),
+            |failure| format!("UNKNOWN  {failure}\n"),
             |snapshot| super::screen::render(&snapshot, &assess(&snapshot), out.is_terminal()),
         );
+
         if out.is_terminal() {
             let (columns, rows) = terminal_size::terminal_size_of(&out)
                 .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
@@ -28,7 +30,7 @@ pub fn watch() -> Result<Exit, Failure> {
             let shown = out
                 .write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes())
                 .and_then(|()| out.flush());
-            shown.map_err(Exit::IoErr.context("cannot write the output"))?;
+            shown.context(Exit::IoErr, "cannot write the output")?;
         } else if !try_print(format_args!("{text}{time}\n\n"))? {
             return Ok(Exit::Done);
         }

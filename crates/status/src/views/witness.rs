@@ -16,10 +16,9 @@ pub fn render(clusters: &[ClusterStatus], colour: bool) -> String {
             paint.bold(&status.cluster),
             paint.bold(&status.node)
         );
-        status
-            .groups
-            .iter()
-            .for_each(|group| render_group(group, &paint, &mut text));
+        for group in &status.groups {
+            render_group(group, &paint, &mut text);
+        }
     }
     text
 }
@@ -44,6 +43,7 @@ fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
         },
     };
     let _ = writeln!(text, "\n{}  {state}", paint.bold(&group.name));
+
     let Some(record) = group.record() else { return };
     let epoch = record.epoch;
     let left = record

@@ -3,8 +3,8 @@
 //!
 //! A page has the manifest's digest (8 bytes), its own index (2) and the number of pages (2), then a part of the JSON.
 
-use super::files::{MISSING, add_root, digest, fingerprint};
-use hotspare_remote::footprint::{Accepted, Entries, Roots};
+use hotspare_footprint::files::{MISSING, add_roots, digest, fingerprint};
+use hotspare_protocol::footprint::{Accepted, Entries, Roots};
 use hotspare_wire::footprint::MESSAGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,18 +38,14 @@ impl Manifest {
     pub fn of_standby(roots: Roots) -> Manifest {
         Manifest {
             is_primary: false,
-            roots,
-            files: BTreeMap::new(),
-            accepted: Accepted::default(),
+            ..Manifest::new(roots, &Entries::new())
         }
     }
 
     /// Adds the paths of a standby to those that the primary scans.
     pub fn add_standby_roots(&self, roots: &mut Roots) {
         if !self.is_primary {
-            self.roots
-                .iter()
-                .for_each(|(path, depth)| add_root(roots, path.clone(), *depth));
+            add_roots(roots, self.roots.clone());
         }
     }
 
@@ -90,7 +86,7 @@ impl Manifest {
 
     /// Checks whether the service has opened `path`, refers to it, or reads it by convention.
     pub fn needs(&self, path: &str) -> bool {
-        self.roots.contains_key(path) || super::places::is_in_effect(Path::new(path))
+        self.roots.contains_key(path) || hotspare_footprint::places::is_in_effect(Path::new(path))
     }
 
     pub fn pages(&self) -> Vec<Vec<u8>> {
@@ -146,7 +142,7 @@ impl Assembler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_remote::footprint::{Content, Entry};
+    use hotspare_protocol::footprint::{Content, Entry};
 
     fn entries(files: std::ops::Range<u32>, digest: u64) -> Entries {
         let entry = Entry {

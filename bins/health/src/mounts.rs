@@ -1,6 +1,5 @@
 //! Mount points of a group that show another file system than the configured one.
 
-use super::bad;
 use hotspare_config::Group;
 use hotspare_daemon::foreign_mounts::MountTable;
 use hotspare_local::health::Finding;
@@ -11,21 +10,23 @@ pub fn sample(groups: &[&Group]) -> Vec<Finding> {
     let table = match MountTable::read() {
         Ok(table) => table,
         Err(failure) => {
-            return vec![bad(
+            return vec![Finding::bad(
                 "mounts",
-                failure.message,
+                failure,
                 "systemctl cat hotspare-health",
             )];
         }
     };
+
     let mut found = Vec::new();
     for group in node::as_generated(groups.iter().copied()) {
         for (mount, device) in with_devices(&group) {
             if let Some(text) = table.find_foreign(&mount.mount_point, &device) {
-                let next = "save any data on the other file system, unmount it, and remove its fstab entry or unit";
+                let next = "save any data on the other file system, unmount it, and remove its \
+                    fstab entry or unit";
                 found.push(Finding {
                     group: Some(group.name.clone()),
-                    ..bad(&mount.mount_point, text, next)
+                    ..Finding::bad(&mount.mount_point, text, next)
                 });
             }
         }

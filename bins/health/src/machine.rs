@@ -1,20 +1,24 @@
 //! Detects CPU, memory and I/O pressure, and problems with the wall clock.
 
-use super::{bad, warn};
+use super::graded;
 use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
+use hotspare_host::files;
 use hotspare_local::health::Finding;
 use std::time::Duration;
 
 /// The warning threshold for CPU pressure ("some"), in percent.
 const PROCESSORS: f64 = 80.0;
 /// The warning and critical thresholds for memory pressure ("full"), in percent.
-const MEMORY: (f64, f64) = (10.0, 40.0);
+const MEMORY: f64 = 10.0;
+const MEMORY_CRITICAL: f64 = 40.0;
 /// The warning threshold for I/O pressure ("full"), in percent. One large copy on an idle machine reaches it, so it is
 /// never critical.
 const DISKS: f64 = 80.0;
 /// The warning and critical thresholds for available memory, in percent.
-const AVAILABLE: (u64, u64) = (5, 2);
+const AVAILABLE: u64 = 5;
+const AVAILABLE_CRITICAL: u64 = 2;
+const FREE_MEMORY: &str = "find the largest processes with `top -o %MEM`, or add memory";
 /// How long after boot the clock should be synchronised.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 /// The smallest clock step that is reported, and for how long.
@@ -23,16 +27,17 @@ const REPORT_FOR: Duration = Duration::from_secs(600);
 
 /// Checks pressure and memory. Statistics that the kernel does not provide are skipped.
 pub fn sample() -> Vec<Finding> {
-    let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
-    let [cpu, memory, io] =
-        ["cpu", "memory", "io"].map(|what| read(&format!("/proc/pressure/{what}")));
-    pressure(&cpu, &memory, &io)
-        .into_iter()
-        .chain(available_memory(
-            &read("/proc/meminfo"),
-            &read("/proc/spl/kstat/zfs/arcstats"),
-        ))
-        .collect()
+    let read = |file| files::read_or_empty(format!("/proc/{file}"));
+    let mut found = pressure(
+        &read("pressure/cpu"),
+        &read("pressure/memory"),
+        &read("pressure/io"),
+    );
+    found.extend(available_memory(
+        &read("meminfo"),
+        &read("spl/kstat/zfs/arcstats"),
+    ));
+    found
 }
 
 /// The average of one line of /proc/pressure, in percent.
@@ -47,24 +52,24 @@ fn share(text: &str, line: &str, average: &str) -> Option<f64> {
 fn pressure(cpu: &str, memory: &str, io: &str) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(waits) = share(cpu, "some", "avg300").filter(|waits| *waits >= PROCESSORS) {
-        found.push(warn(
+        found.push(Finding::warn(
             "processors",
             format!("tasks waited for a CPU for {waits:.0} % of the last 5 minutes"),
             "find the busy processes with `top`",
         ));
     }
-    if let Some(waits) = share(memory, "full", "avg60").filter(|waits| *waits >= MEMORY.0) {
+    if let Some(waits) = share(memory, "full", "avg60").filter(|waits| *waits >= MEMORY) {
         let text = format!("all tasks stalled on memory for {waits:.0} % of the last minute");
-        let grade = if waits >= MEMORY.1 { bad } else { warn };
-        found.push(grade(
+        found.push(graded(
+            waits >= MEMORY_CRITICAL,
             "memory",
             text,
-            "find the largest processes with `top -o %MEM`, or add memory",
+            FREE_MEMORY,
         ));
     }
     if let Some(waits) = share(io, "full", "avg300").filter(|waits| *waits >= DISKS) {
         let text = format!("all tasks stalled on I/O for {waits:.0} % of the last 5 minutes");
-        found.push(warn(
+        found.push(Finding::warn(
             "disks",
             text,
             "find the busy processes with `pidstat -d 5` (package sysstat)",
@@ -84,14 +89,10 @@ fn available_memory(meminfo: &str, arcstats: &str) -> Option<Finding> {
     let all = kib("MemTotal")?.saturating_sub(kib("Hugetlb").unwrap_or_default());
     let left =
         kib("MemAvailable")?.saturating_add(reclaimable_arc(arcstats).unwrap_or_default() >> 10);
+
     let under = |percent| left.saturating_mul(100) < all.saturating_mul(percent);
-    let text = || format!("{} of {} MiB available", left >> 10, all >> 10);
-    let next = "find the largest processes with `top -o %MEM`, or add memory";
-    match () {
-        () if under(AVAILABLE.1) => Some(bad("memory", text(), next)),
-        () if under(AVAILABLE.0) => Some(warn("memory", text(), next)),
-        () => None,
-    }
+    let text = format!("{} of {} MiB available", left >> 10, all >> 10);
+    under(AVAILABLE).then(|| graded(under(AVAILABLE_CRITICAL), "memory", text, FREE_MEMORY))
 }
 
 /// Returns the bytes by which the ZFS cache can shrink. `MemAvailable` does not include them.
@@ -115,7 +116,8 @@ pub struct ClockMonitor {
 
 impl ClockMonitor {
     pub fn sample(&mut self) -> Option<Finding> {
-        let (now, set) = (clock::now(), clock::is_synchronized());
+        let now = clock::now();
+        let set = clock::is_synchronized();
         self.evaluate(now, clock::epoch(), set)
     }
 
@@ -133,18 +135,20 @@ impl ClockMonitor {
                 ),
             ));
         }
+
         self.last_step
             .take_if(|(at, _)| now.longest_since(*at) > REPORT_FOR);
         if let Some((_, text)) = &self.last_step {
-            return Some(warn(
+            return Some(Finding::warn(
                 "clock",
-                text.clone(),
+                text,
                 "check with `timedatectl` that only one program sets the clock",
             ));
         }
+
         let unset = set == Some(false) && Duration::from_nanos(now.boot) > SYNC_TIMEOUT;
         unset.then(|| {
-            warn(
+            Finding::warn(
                 "clock",
                 "not synchronised",
                 "run `timedatectl set-ntp true` or install chrony",

@@ -1,12 +1,14 @@
 //! Detects slow, hung or offline disks and degraded arrays.
 
-use super::{bad, warn};
+use super::{graded, name};
+use hotspare_host::files;
 use hotspare_local::health::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The warning and critical thresholds for mean latency, in milliseconds.
-const SLOW: (u64, u64) = (100, 1000);
+const SLOW: u64 = 100;
+const VERY_SLOW: u64 = 1000;
 /// The minimum number of requests for a meaningful mean.
 const REQUESTS: u64 = 10;
 
@@ -49,16 +51,13 @@ impl DiskMonitor {
         for (major, minor) in devices {
             let mut below = DeviceStack::default();
             below.add(&self.sys.join(format!("dev/block/{major}:{minor}")));
-            alone.extend(
-                below
-                    .disks
-                    .first()
-                    .filter(|_| below.disks.len() == 1)
-                    .cloned(),
-            );
+            if below.disks.len() == 1 {
+                alone.extend(below.disks.clone());
+            }
             all.disks.extend(below.disks);
             all.arrays.extend(below.arrays);
         }
+
         let mut found: Vec<Finding> = all
             .arrays
             .iter()
@@ -66,19 +65,18 @@ impl DiskMonitor {
             .collect();
         let mut counts = BTreeMap::new();
         for disk in all.disks {
-            let state = read(&disk.join("device/state"));
+            let read = |file| files::value::<String>(disk.join(file)).unwrap_or_default();
+            let state = read("device/state");
             if !["", "running", "live"].contains(&state.as_str()) {
-                let grade = if alone.contains(&disk) { bad } else { warn };
-                found.push(grade(
+                found.push(graded(
+                    alone.contains(&disk),
                     &name(&disk),
                     format!("the device state is {state}"),
                     "check `journalctl -k`, then replace the disk or its cable",
                 ));
             }
-            if let Some(now) = IoCounters::parse(
-                &read(&disk.join("stat")),
-                &read(&disk.join("device/ioerr_cnt")),
-            ) {
+
+            if let Some(now) = IoCounters::parse(&read("stat"), &read("device/ioerr_cnt")) {
                 found.extend(
                     self.before
                         .get(&disk)
@@ -87,6 +85,7 @@ impl DiskMonitor {
                 counts.insert(disk, now);
             }
         }
+
         self.before = counts;
         found
     }
@@ -104,11 +103,8 @@ impl DeviceStack {
         if !device.join("stat").exists() || self.arrays.contains(&device) {
             return;
         }
-        let slaves = std::fs::read_dir(device.join("slaves"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let slaves: Vec<PathBuf> = slaves.map(|entry| entry.path()).collect();
+
+        let slaves = Vec::from_iter(files::list(device.join("slaves")));
         if slaves.is_empty() {
             self.disks.insert(device);
         } else {
@@ -118,28 +114,11 @@ impl DeviceStack {
     }
 }
 
-fn read(file: &Path) -> String {
-    std::fs::read_to_string(file)
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
-}
-
-fn name(disk: &Path) -> String {
-    disk.file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned()
-}
-
 fn degraded(array: &Path) -> Option<Finding> {
-    let missing = read(&array.join("md/degraded"))
-        .parse::<u32>()
-        .ok()
-        .filter(|missing| *missing > 0)?;
+    let missing = files::value::<u32>(array.join("md/degraded")).filter(|missing| *missing > 0)?;
     let name = name(array);
     let next = format!("find the failed disk with `mdadm --detail /dev/{name}` and replace it");
-    Some(warn(
+    Some(Finding::warn(
         &name,
         format!("the array is degraded (missing disks: {missing})"),
         &next,
@@ -160,10 +139,9 @@ impl IoCounters {
         let errors = errors
             .strip_prefix("0x")
             .and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        let (done, ms) = (reads.checked_add(*writes)?, read_ms.checked_add(*write_ms)?);
         Some(IoCounters {
-            done,
-            ms,
+            done: reads.checked_add(*writes)?,
+            ms: read_ms.checked_add(*write_ms)?,
             in_flight: *in_flight,
             errors: errors.unwrap_or_default(),
         })
@@ -172,26 +150,28 @@ impl IoCounters {
 
 /// Grades the interval between two samples. Returns `None` if a counter was reset.
 fn evaluate(disk: &str, before: IoCounters, now: IoCounters) -> Option<Finding> {
-    let (done, ms) = (
-        now.done.checked_sub(before.done)?,
-        now.ms.checked_sub(before.ms)?,
-    );
+    let done = now.done.checked_sub(before.done)?;
+    let ms = now.ms.checked_sub(before.ms)?;
     let next = "the disk may be failing; check `journalctl -k` and its SMART data";
     if done == 0 && before.in_flight > 0 && now.in_flight > 0 {
-        return Some(bad(disk, "I/O requests are not completing".into(), next));
+        return Some(Finding::bad(disk, "I/O requests are not completing", next));
     }
+
     let mean = ms
         .checked_div(done)
         .filter(|_| done >= REQUESTS)
         .unwrap_or_default();
-    let text = || format!("the mean I/O latency is {mean} ms");
-    match () {
-        () if mean >= SLOW.1 => Some(bad(disk, text(), next)),
-        () if mean >= SLOW.0 => Some(warn(disk, text(), next)),
-        // Hysteresis filters out the occasional error from an unsupported command (smartd).
-        () if now.errors > before.errors => Some(warn(disk, "repeated I/O errors", next)),
-        () => None,
+    if mean >= SLOW {
+        return Some(graded(
+            mean >= VERY_SLOW,
+            disk,
+            format!("the mean I/O latency is {mean} ms"),
+            next,
+        ));
     }
+
+    // Hysteresis filters out the occasional error from an unsupported command (smartd).
+    (now.errors > before.errors).then(|| Finding::warn(disk, "repeated I/O errors", next))
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Checks the carrier and error rate of the configured interfaces.
 
-use super::warn;
 use hotspare_address::Link;
+use hotspare_checks::health::NO_CARRIER;
 use hotspare_config::{Config, Node};
+use hotspare_host::files;
 use hotspare_local::health::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,12 +12,6 @@ use std::path::Path;
 const LOST: u64 = 100;
 /// The minimum number of packets for a meaningful rate.
 const PACKETS: u64 = 100;
-const NO_CARRIER: &str = "the interface is down or has no carrier";
-
-/// Returns whether `finding` is about an interface whose carrier is back. The monitor keeps it for another minute.
-pub fn has_recovered(finding: &Finding) -> bool {
-    finding.text == NO_CARRIER && Link::query(&finding.what).is_ok_and(|link| link.carrier)
-}
 
 /// The packet and error counters of each interface at the previous sample.
 #[derive(Default)]
@@ -24,9 +19,8 @@ pub struct NetworkMonitor(BTreeMap<String, (u64, u64)>);
 
 impl NetworkMonitor {
     pub fn sample(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
-        let here = crate::host::interfaces();
         let mut found = Vec::new();
-        let links = here
+        let links = hotspare_checks::host::interfaces()
             .into_iter()
             .filter(|(_, ip)| me.link_addresses().any(|link| link == *ip))
             .map(|(name, _)| name);
@@ -36,13 +30,14 @@ impl NetworkMonitor {
         let named: BTreeSet<String> = links
             .chain(addresses.map(|address| address.interface_on(&me.name).to_owned()))
             .collect();
+
         let mut counts = BTreeMap::new();
         for name in named {
             // This is only a warning. The lease client reacts immediately for groups with an address on the interface.
             if Link::query(&name).is_ok_and(|link| !link.carrier) {
                 let next =
                     format!("check the cable and the switch port, or run `ip link set {name} up`");
-                found.push(warn(&name, NO_CARRIER, &next));
+                found.push(Finding::warn(&name, NO_CARRIER, &next));
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
                 found.extend(
@@ -53,28 +48,26 @@ impl NetworkMonitor {
                 counts.insert(name, now);
             }
         }
+
         self.0 = counts;
         found
     }
 }
 
 fn traffic(directory: &Path, name: &str) -> Option<(u64, u64)> {
-    let of = |what: &str| {
-        let text =
-            std::fs::read_to_string(directory.join(name).join("statistics").join(what)).ok()?;
-        text.trim().parse::<u64>().ok()
-    };
+    let of = |what: &str| files::value::<u64>(directory.join(name).join("statistics").join(what));
     let both = |what: &str| of(&format!("rx_{what}"))?.checked_add(of(&format!("tx_{what}"))?);
     Some((both("packets")?, both("errors")?))
 }
 
 fn evaluate(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
-    let (packets, errors) = (now.0.checked_sub(before.0)?, now.1.checked_sub(before.1)?);
+    let packets = now.0.checked_sub(before.0)?;
+    let errors = now.1.checked_sub(before.1)?;
     let many = packets.saturating_add(errors) >= PACKETS && errors.saturating_mul(LOST) >= packets;
     let next = format!(
         "see `ethtool -S {name}`; check the cable, and that speed and duplex match at both ends"
     );
-    many.then(|| warn(name, format!("{errors} errors in {packets} packets"), &next))
+    many.then(|| Finding::warn(name, format!("{errors} errors in {packets} packets"), &next))
 }
 
 #[cfg(test)]

@@ -1,29 +1,21 @@
 //! Tells the file systems that the cluster depends on from those that are merely mounted on its nodes.
 
 use super::space::Mount;
-use crate::properties::{LoadedUnits, Properties};
+use hotspare_bus::Unit;
+use hotspare_checks::properties::{LoadedUnits, MANAGED, binds, directories, start_commands};
 use hotspare_config::Group;
+use hotspare_host::paths;
 use hotspare_local::health::{Finding, Grade};
-use hotspare_node::node::REGISTERS;
 use hotspare_units::membership;
 use std::path::{Path, PathBuf};
 
 /// The directories that systemd and hotspare write to.
 const SYSTEM: [&str; 5] = [
     "/",
-    "/run/hotspare",
-    "/var/lib/hotspare",
+    paths::RUNTIME,
+    paths::STATE,
     "/var/log",
-    REGISTERS,
-];
-/// Where services keep their files, with the setting that names their subdirectory.
-const BASES: [(&str, &str); 6] = [
-    ("/run", "RuntimeDirectory"),
-    ("/var/lib", "StateDirectory"),
-    ("/var/log", "LogsDirectory"),
-    ("/var/cache", "CacheDirectory"),
-    ("/var/spool", "User"),
-    ("/srv", "User"),
+    paths::ARBITER_STATE,
 ];
 
 /// Turns the critical findings of `mounts` that nothing is known to use into warnings.
@@ -45,6 +37,7 @@ pub fn demote_unused(mut found: Vec<Finding>, mounts: &[Mount], groups: &[&Group
         let is_below = |path: &Path| {
             path.components().count() > 3 && Path::new(&finding.what).starts_with(path)
         };
+
         if !SYSTEM.map(Path::new).into_iter().any(is_on_it)
             && !of_groups.iter().any(|it| is_on_it(it) || is_below(it))
         {
@@ -85,20 +78,21 @@ fn resolve(path: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the paths that a unit names, and the conventional directories for its name and its user.
-fn paths_of_unit(unit: &str, properties: &Properties) -> Vec<PathBuf> {
-    let mut words = properties.list(&[
-        "WorkingDirectory",
-        "ReadWritePaths",
-        "RequiresMountsFor",
-        "BindPaths",
-        "Environment",
-    ]);
+fn paths_of_unit(unit: &str, properties: &Unit) -> Vec<PathBuf> {
+    let mut words = properties.list(&["ReadWritePaths", "RequiresMountsFor", "Environment"]);
+    words.push(properties.value("WorkingDirectory"));
+    for bind in binds(properties).into_iter().filter(|it| it.is_writable) {
+        words.extend([bind.source, bind.destination]);
+    }
     words.extend(
-        properties
-            .commands()
-            .flat_map(str::split_whitespace)
+        start_commands(properties)
+            .join(" ")
+            .split_whitespace()
             .map(String::from),
     );
+    for (key, base) in MANAGED {
+        words.extend(directories(properties, key, base));
+    }
     let mut paths: Vec<PathBuf> = words
         .iter()
         .flat_map(|word| word.split(':'))
@@ -106,11 +100,12 @@ fn paths_of_unit(unit: &str, properties: &Properties) -> Vec<PathBuf> {
         .collect();
 
     let stem = unit.split(['.', '@']).next().unwrap_or(unit);
-    for (base, setting) in BASES {
-        let names = properties
-            .list(&[setting, "User"])
-            .into_iter()
-            .chain([stem.to_owned()]);
+    for base in MANAGED
+        .map(|(_, base)| base)
+        .into_iter()
+        .chain(["/var/spool", "/srv"])
+    {
+        let names = properties.get("User").split_whitespace().chain([stem]);
         paths.extend(names.map(|name| Path::new(base).join(name)));
     }
     paths

@@ -1,7 +1,7 @@
 //! File systems that are full, or that the kernel has made read-only.
 
-use super::{bad, finding};
 use hotspare_daemon::shell_quote;
+use hotspare_host::mounts::MountEntry;
 use hotspare_local::health::{Finding, Grade};
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeMap;
@@ -20,16 +20,13 @@ const LOCAL: [&str; 10] = [
     "bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs",
 ];
 
-/// A line of /proc/self/mountinfo.
+/// A monitored file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub place: String,
     /// The major and minor device number.
     pub device: (u32, u32),
     pub source: String,
-    kind: String,
-    /// The mount is read-write.
-    writable: bool,
     /// The file system itself is read-only or shut down.
     read_only: bool,
     /// The group that owns the mount, if any.
@@ -38,105 +35,76 @@ pub struct Mount {
 
 /// Returns the mounts to monitor. `groups` maps mount points to their groups.
 pub fn mounts(groups: &BTreeMap<String, String>) -> Vec<Mount> {
-    let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    parse_mountinfo(&String::from_utf8_lossy(&text), groups)
+    select(hotspare_host::mounts::read().unwrap_or_default(), groups)
 }
 
-fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
+fn select(table: Vec<MountEntry>, groups: &BTreeMap<String, String>) -> Vec<Mount> {
     // A later mount hides an earlier one at the same path.
-    let mut seen: BTreeMap<String, Mount> = BTreeMap::new();
-    for mut mount in text.lines().filter_map(line) {
-        mount.group = groups.get(&mount.place).cloned();
-        seen.insert(mount.place.clone(), mount);
-    }
-    let below = |place: &str, directory: &str| {
-        place
-            .strip_prefix(directory)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    let matters = |mount: &Mount| {
-        let written = MONITORED
-            .iter()
-            .any(|directory| below(&mount.place, directory))
-            && mount.kind != "overlay";
-        mount.writable
-            && !IGNORED
-                .iter()
-                .any(|directory| below(&mount.place, directory))
-            && LOCAL.contains(&mount.kind.as_str())
-            && (mount.place == "/" || written || mount.group.is_some())
-    };
-    seen.into_values().filter(matters).collect()
-}
+    let visible: BTreeMap<_, _> = table
+        .into_iter()
+        .map(|it| (it.target.display().to_string(), it))
+        .collect();
 
-/// `36 35 98:0 /in/it /where rw,noatime master:1 - ext4 /dev/sda1 rw,errors=remount-ro`
-fn line(line: &str) -> Option<Mount> {
-    let (mount, system) = line.split_once(" - ")?;
-    let (mount, system): (Vec<&str>, Vec<&str>) =
-        (mount.split(' ').collect(), system.split(' ').collect());
-    let (major, minor) = mount.get(2)?.split_once(':')?;
-    let options = |text: &str, word: &str| text.split(',').any(|option| option == word);
-    let state = system.get(2)?;
-    Some(Mount {
-        place: unescaped(mount.get(4)?),
-        device: (major.parse().ok()?, minor.parse().ok()?),
-        source: unescaped(system.get(1)?),
-        kind: (*system.first()?).to_owned(),
-        writable: options(mount.get(5)?, "rw"),
-        read_only: options(state, "ro")
-            || options(state, "emergency_ro")
-            || options(state, "shutdown"),
-        group: None,
-    })
-}
+    let mut mounts = Vec::new();
+    for (place, entry) in visible {
+        let is_below =
+            |directories: &[&str]| directories.iter().any(|it| entry.target.starts_with(it));
+        let is_overlay = entry.kind == "overlay";
+        let group = groups.get(&place).cloned();
+        let is_used = place == "/" || group.is_some() || (is_below(&MONITORED) && !is_overlay);
 
-/// Decodes the octal escapes of mountinfo, such as `\040` for a space.
-fn unescaped(text: &str) -> String {
-    let mut parts = text.split('\\');
-    let mut out = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part
-            .get(..3)
-            .and_then(|digits| u8::from_str_radix(digits, 8).ok())
+        if is_used && entry.writable && !is_below(&IGNORED) && LOCAL.contains(&entry.kind.as_str())
         {
-            Some(byte) => out.extend([&[byte], &part.as_bytes()[3..]].concat()),
-            None => out.extend([b"\\", part.as_bytes()].concat()),
+            mounts.push(Mount {
+                place,
+                device: super::numbers(entry.device),
+                source: entry.source,
+                read_only: !is_overlay
+                    && entry
+                        .options
+                        .iter()
+                        .any(|it| matches!(it.as_str(), "ro" | "emergency_ro" | "shutdown")),
+                group,
+            });
         }
     }
-    String::from_utf8_lossy(&out).into_owned()
+    mounts
 }
 
 pub fn sample(mounts: &[Mount]) -> Vec<Finding> {
-    let evaluate = |mount: &Mount| {
-        let place = &mount.place;
-        if mount.read_only && mount.kind != "overlay" {
-            let next = format!(
-                "check `journalctl -k -g 'error|remount'`, then unmount it and run `fsck {}`",
-                shell_quote(&mount.source)
-            );
-            let text = "remounted read-only by the kernel".into();
-            return Some(Finding {
+    mounts
+        .iter()
+        .filter_map(|mount| {
+            Some(Finding {
                 group: mount.group.clone(),
-                ..bad(place, text, &next)
-            });
-        }
-        let found = statvfs(place.as_str()).ok()?;
-        let used = found.blocks().saturating_sub(found.blocks_free());
-        let unit = found.fragment_size();
-        let space = (
-            found.blocks_available().saturating_mul(unit),
-            used.saturating_mul(unit),
-        );
-        let files = (
-            found.files_available(),
-            found.files().saturating_sub(found.files_free()),
-        );
-        Some(Finding {
-            group: mount.group.clone(),
-            ..fullness(place, space, files)?
+                ..evaluate(mount)?
+            })
         })
-    };
-    mounts.iter().filter_map(evaluate).collect()
+        .collect()
+}
+
+fn evaluate(mount: &Mount) -> Option<Finding> {
+    let place = mount.place.as_str();
+    if mount.read_only {
+        let next = format!(
+            "check `journalctl -k -g 'error|remount'`, then unmount it and run `fsck {}`",
+            shell_quote(&mount.source)
+        );
+        return Some(Finding::bad(
+            place,
+            "remounted read-only by the kernel",
+            next,
+        ));
+    }
+
+    let found = statvfs(place).ok()?;
+    let used = found.blocks().saturating_sub(found.blocks_free());
+    let space = [found.blocks_available(), used].map(|it| it.saturating_mul(found.fragment_size()));
+    let files = (
+        found.files_available(),
+        found.files().saturating_sub(found.files_free()),
+    );
+    fullness(place, space.into(), files)
 }
 
 /// Grades usage. `space` and `files` are the free and used bytes and inodes.
@@ -153,18 +121,21 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         percent if percent < PERCENT.0 && left < BYTES.0 => Some(Grade::Warn),
         _ => None,
     };
+
     let word = shell_quote(place);
     let next =
         format!("free some space or grow the file system; see `du -xh {word} | sort -h | tail`");
     let of_space = full(space).and_then(|full| {
         let text = format!("{full} % full, {} MiB free", space.0 >> 20);
-        Some(finding(grade(full, space.0)?, place, text, &next))
+        Some(Finding::new(grade(full, space.0)?, place, text, &next))
     });
+
     let next = format!("remove some files; see `du -x --inodes {word} | sort -n | tail`");
     let of_files = full(files).and_then(|full| {
         let text = format!("{full} % of inodes in use");
-        Some(finding(grade(full, 0)?, place, text, &next))
+        Some(Finding::new(grade(full, 0)?, place, text, &next))
     });
+
     of_space
         .into_iter()
         .chain(of_files)
@@ -188,6 +159,16 @@ mod tests {
 32 22 0:45 / /var/lib/docker/overlay2/1/merged rw - overlay overlay rw
 33 22 0:46 / /run/user/1000 rw - tmpfs tmpfs rw
 ";
+
+    fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
+        select(hotspare_host::mounts::parse(text.as_bytes()), groups)
+    }
+
+    fn unescaped(text: &str) -> String {
+        hotspare_host::mounts::unescape(text.as_bytes())
+            .display()
+            .to_string()
+    }
 
     #[test]
     fn selects_writable_local_mounts() {

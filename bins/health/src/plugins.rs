@@ -1,8 +1,9 @@
 //! Runs user-defined health checks, which follow the conventions of Nagios plugins.
 
-use super::{bad, warn};
-use hotspare_host::child::{is_still_blocked, wait_or_abandon};
+use super::name;
 use hotspare_daemon::{permissions, shell_quote};
+use hotspare_host::child::{is_still_blocked, wait_or_abandon};
+use hotspare_host::{files, paths, prelude::*, process};
 use hotspare_local::health::Finding;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{PipeReader, Read};
@@ -12,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-pub const DIRECTORY: &str = "/etc/hotspare/health.d";
 /// Longer than the 10 s after which most Nagios plugins report a timeout themselves.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a check that was killed may take to exit before its next run.
@@ -28,18 +28,17 @@ fn run_directory(
     insecure: &dyn Fn(&Path) -> Option<String>,
     timeout: Duration,
 ) -> Vec<Finding> {
-    let all = std::fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let mut all: Vec<PathBuf> = all.filter(|path| !is_ignored(&name(path))).collect();
+    let mut all: Vec<PathBuf> = files::list(directory)
+        .filter(|path| !is_ignored(&name(path)))
+        .collect();
     all.sort();
-    let (mut found, mut running) = (Vec::new(), Vec::new());
+
+    let mut found = Vec::new();
+    let mut running = Vec::new();
     for path in all {
         if is_still_blocked(&path, EXIT_TIMEOUT) {
-            let text = "an earlier run timed out and cannot be killed".to_owned();
-            found.push(bad(
+            let text = "an earlier run timed out and cannot be killed";
+            found.push(Finding::bad(
                 &name(&path),
                 text,
                 "check the disks and mounts that it uses",
@@ -48,9 +47,10 @@ fn run_directory(
         }
         match start_if_safe(&path, insecure) {
             Ok(child) => running.push((path, child)),
-            Err((why, next)) => found.push(warn(&name(&path), format!("skipped: {why}"), &next)),
+            Err(finding) => found.push(finding),
         }
     }
+
     let began = Instant::now();
     for (path, (child, message)) in running {
         found.extend(collect(
@@ -69,37 +69,33 @@ fn is_ignored(name: &str) -> bool {
         || BACKUP_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
-fn name(path: &Path) -> String {
-    path.file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned()
-}
-
 /// Starts a check, or returns why it is skipped and how to fix that.
 fn start_if_safe(
     path: &Path,
     insecure: &dyn Fn(&Path) -> Option<String>,
-) -> Result<(Child, PipeReader), (String, String)> {
+) -> Result<(Child, PipeReader), Finding> {
+    let skip =
+        |why: &str, next: String| Finding::warn(&name(path), format!("skipped: {why}"), next);
     let shown = shell_quote(path.display());
     if insecure(path).is_some() {
         let next = format!(
             "run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories"
         );
-        return Err(("writable by users other than root".into(), next));
+        return Err(skip("writable by users other than root", next));
     }
     if !path
         .metadata()
         .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o001 != 0)
     {
-        return Err((
-            "the user hotspare cannot run it".into(),
+        return Err(skip(
+            "the user hotspare cannot run it",
             format!("chmod a+rx {shown}"),
         ));
     }
+
     start(path).map_err(|error| {
-        (
-            error.to_string(),
+        skip(
+            &error.to_string(),
             format!("check that {shown} begins with a valid #! line"),
         )
     })
@@ -107,18 +103,20 @@ fn start_if_safe(
 
 fn collect(path: &Path, child: Child, message: PipeReader, timeout: Duration) -> Option<Finding> {
     let ended = wait_or_abandon(path, child, timeout);
-    let (what, text) = (name(path), first_line(message));
+    let what = name(path);
+    let text = first_line(message);
     let next = format!("runuser -u hotspare -- {}", shell_quote(path.display()));
-    let warning = |text: String| Some(warn(&what, text, &next));
+    let warning = |text: String| Some(Finding::warn(&what, text, &next));
+
     match ended {
         Ok(Some(status)) => match status.code() {
             Some(0) => None,
             Some(1) => warning(text),
-            Some(2) => Some(bad(&what, text, &next)),
+            Some(2) => Some(Finding::bad(&what, text, &next)),
             Some(code) => warning(format!("unknown result (exit status {code}): {text}")),
             None => warning(format!("terminated by {status}")),
         },
-        Ok(None) => Some(bad(
+        Ok(None) => Some(Finding::bad(
             &what,
             format!("timed out after {} s", TIMEOUT.as_secs()),
             &next,
@@ -129,18 +127,22 @@ fn collect(path: &Path, child: Child, message: PipeReader, timeout: Duration) ->
 
 /// Runs the installed checks.
 pub fn run_all() -> Vec<Finding> {
-    run_directory(Path::new(DIRECTORY), &permissions::writable, TIMEOUT)
+    run_directory(
+        Path::new(paths::HEALTH_PLUGINS),
+        &permissions::writable,
+        TIMEOUT,
+    )
 }
 
 fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {
     let (message, pipe) = std::io::pipe()?;
-    let mut command = Command::new(path);
-    command
+    let child = Command::new(path)
         .stdin(Stdio::null())
         .stderr(pipe.try_clone()?)
         .stdout(pipe)
-        .process_group(0);
-    Ok((command.spawn()?, message))
+        .process_group(0)
+        .spawn()?;
+    Ok((child, message))
 }
 
 /// Reads the first line without blocking, because a background process of the check may hold the pipe open.
@@ -152,22 +154,15 @@ fn first_line(mut message: PipeReader) -> String {
     } else {
         0
     };
-    let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
+
+    let text = process::text(&bytes[..length]);
     // Performance data follows a vertical bar.
     let text = text.split('|').next().unwrap_or_default();
-    let line: String = text
-        .lines()
-        .find(|line| !line.trim().is_empty())
-        .unwrap_or_default()
-        .trim()
+    let line = text.lines().map(str::trim).find(|line| !line.is_empty());
+    line.unwrap_or("no output")
         .chars()
         .take(OUTPUT_MAX)
-        .collect();
-    if line.is_empty() {
-        "no output".into()
-    } else {
-        line
-    }
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
 //! Observes file accesses with fanotify. The kernel only notifies, so no process ever waits for this one.
 
-use super::files::{self, Survey};
-use super::places;
+use hotspare_footprint::files::{self, Survey};
+use hotspare_footprint::{accesses::Accesses, places};
 use hotspare_storage::scope::LocalScope;
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The pause after each batch of events. It limits the processor time, and lets the kernel merge repeated events.
@@ -20,40 +20,8 @@ const WRITES_MAX: u32 = 16;
 /// How long a loss of events is reported.
 const LOSS_MEMORY: Duration = Duration::from_secs(3600);
 
-/// What the services of one group have accessed.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Accesses {
-    pub opened: BTreeSet<PathBuf>,
-    /// The last file in each directory. It may have been renamed since.
-    pub written: BTreeMap<PathBuf, PathBuf>,
-}
-
-impl Accesses {
-    /// Adds accesses that happened later.
-    pub fn merge(&mut self, later: &Accesses) {
-        self.opened.extend(later.opened.iter().cloned());
-        self.written.extend(later.written.clone());
-    }
-
-    /// Returns whether there was room for the access. Logs and caches take none, so that they cannot displace data.
-    fn record(&mut self, path: PathBuf, mask: MaskFlags) -> bool {
-        if self.written.len().max(self.opened.len()) >= files::FILES_MAX {
-            return false;
-        }
-        if mask.contains(MaskFlags::FAN_CLOSE_WRITE)
-            && !places::is_log(&path)
-            && let Some(parent) = path.parent()
-            && places::destinations(parent)
-                .iter()
-                .any(|it| places::data_directory(it, &[]).is_some())
-        {
-            self.written.insert(parent.into(), path.clone());
-        }
-        if mask.contains(MaskFlags::FAN_OPEN) {
-            self.opened.insert(path);
-        }
-        true
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder panics")
 }
 
 /// Checks whether the file system that is mounted on `point` is local and can hold lasting data.
@@ -128,6 +96,7 @@ impl Watcher {
         if poll(&mut polled, PollTimeout::NONE).is_err() {
             return;
         }
+
         let ready = queues
             .into_iter()
             .zip(&polled)
@@ -144,7 +113,7 @@ impl Watcher {
                     .fd()
                     .map(|fd| std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())))
             {
-                let mut seen = self.observations.lock().expect("no holder panics");
+                let mut seen = lock(&self.observations);
                 if event.mask().contains(MaskFlags::FAN_CLOSE_WRITE) {
                     self.count_write(&mut seen.write_counts, &path);
                 }
@@ -155,7 +124,7 @@ impl Watcher {
                     .record(path, event.mask());
             }
             if is_lost {
-                *self.overflowed.lock().expect("no holder panics") = Some(Instant::now());
+                *lock(&self.overflowed) = Some(Instant::now());
             }
         }
     }
@@ -168,14 +137,12 @@ impl Watcher {
         if counts.len() >= files::FILES_MAX && !counts.contains_key(directory) {
             return;
         }
+
         let count = counts.entry(directory.into()).or_default();
         *count = count.saturating_add(1);
         // A path from a sandbox can lead to a volume on the host.
         if *count == WRITES_MAX
-            && self
-                .scope
-                .lock()
-                .expect("no holder panics")
+            && lock(&self.scope)
                 .as_ref()
                 .is_some_and(|scope| scope.is_direct(directory))
         {
@@ -197,7 +164,7 @@ impl Watcher {
         mounts: &[PathBuf],
         scope: &LocalScope,
     ) -> nix::Result<()> {
-        *self.scope.lock().expect("no holder panics") = Some(LocalScope {
+        *lock(&self.scope) = Some(LocalScope {
             excluded: scope.excluded.clone(),
         });
         survey
@@ -232,23 +199,20 @@ impl Watcher {
 
     /// Checks whether events have been dropped recently.
     pub fn has_lost_events(&self) -> bool {
-        self.overflowed
-            .lock()
-            .expect("no holder panics")
-            .is_some_and(|at| at.elapsed() < LOSS_MEMORY)
+        lock(&self.overflowed).is_some_and(|at| at.elapsed() < LOSS_MEMORY)
     }
 
     /// Returns the accesses since the last call, by group, and unmutes all directories.
     pub fn take(&self) -> BTreeMap<String, Accesses> {
-        let mut seen = self.observations.lock().expect("no holder panics");
+        let mut seen = lock(&self.observations);
         self.unmute();
         std::mem::take(&mut *seen).accesses
     }
 
     /// Mutes nothing until the next call of `watch`. A muted write is found by its age, so a late round would miss it.
     pub fn suspend_muting(&self) {
-        let _seen = self.observations.lock().expect("no holder panics");
-        *self.scope.lock().expect("no holder panics") = None;
+        let _seen = lock(&self.observations);
+        *lock(&self.scope) = None;
         self.unmute();
     }
 
@@ -263,7 +227,7 @@ impl Watcher {
             )
             .is_err()
         {
-            *self.overflowed.lock().expect("no holder panics") = Some(Instant::now());
+            *lock(&self.overflowed) = Some(Instant::now());
         }
     }
 }
@@ -271,8 +235,8 @@ impl Watcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::learned::Learned;
-    use hotspare_node::process::run;
+    use hotspare_footprint::learned::Learned;
+    use hotspare_host::process::run;
     use nix::sched::{CloneFlags, unshare};
     use serde_json::json;
     use std::fs;

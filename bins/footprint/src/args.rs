@@ -1,0 +1,20 @@
+use clap::Parser;
+use std::time::Duration;
+
+/// Monitor configuration drift and unreplicated data.
+///
+/// Learns which files the services of each group use, compares them between the candidates, and reports to
+/// hotspare-leased. hotspare-footprint.service runs it, and `hotspare drift` shows and resolves the findings.
+#[derive(Debug, Parser)]
+#[command(name = "hotspare-footprint", version)]
+pub struct Args {
+    /// Time between two comparisons.
+    #[arg(long, value_name = "SPAN", value_parser = parse_interval)]
+    pub every: Duration,
+}
+
+fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    hotspare_config::parse_duration(text)
+        .filter(|span| !span.is_zero())
+        .ok_or("expected a number and a unit, for example 10s")
+}

@@ -1,0 +1,323 @@
+//! Monitors one group. A primary sends its manifest, and each standby compares its own files with it.
+
+use super::manifest::{Assembler, Manifest};
+use hotspare_config::Group;
+use hotspare_daemon::strip_controls;
+use hotspare_footprint::accesses::Accesses;
+use hotspare_footprint::files::{self, Survey};
+use hotspare_footprint::learned::Learned;
+use hotspare_footprint::{UNIT, can_rehearse_on, is_replicated, load, save, state_file};
+use hotspare_host::paths;
+use hotspare_local::health::runs_here;
+use hotspare_local::{ControlReply, ControlRequest, moves};
+use hotspare_node::control;
+use hotspare_protocol::footprint::Footprint;
+use hotspare_storage::scope::LocalScope;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A standby sends one page at a time, so that many standbys cannot fill the queue of a lease client.
+const PAGES_PER_EXCHANGE: usize = 4;
+/// A candidate's monitor counts as stopped after this time without a message.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// The observations that all groups share in one round.
+pub struct Round {
+    pub scope: LocalScope,
+    pub survey: Survey,
+    pub limitation: Option<String>,
+    pub accesses: BTreeMap<String, Accesses>,
+}
+
+struct Peer {
+    heard: Instant,
+    assembler: Assembler,
+    /// Unset while the peer cannot describe its files.
+    manifest: Option<Manifest>,
+}
+
+#[derive(Default)]
+pub struct GroupMonitor {
+    peers: BTreeMap<String, Peer>,
+    is_primary: bool,
+    /// The accesses that no round has saved yet. A service may not repeat them before its next start.
+    pub unsaved: Accesses,
+    /// The pages of the latest manifest. Without one, an empty page shows that the monitor runs.
+    pages: Vec<Vec<u8>>,
+    /// The rest of the current transmission.
+    unsent: Vec<Vec<u8>>,
+    /// The paths that the last round has found. Only those that the next one confirms are reported.
+    suspects: BTreeSet<String>,
+    findings: Findings,
+    /// The next round is due early, because it may confirm or clear a finding.
+    pub is_unsettled: bool,
+}
+
+#[derive(Default)]
+struct Findings {
+    /// These degrade a group with `footprint "enforce"`.
+    faults: Vec<String>,
+    notices: Vec<String>,
+}
+
+impl GroupMonitor {
+    pub fn check(&mut self, group: &Group, me: &str, round: &Round) {
+        self.peers.retain(|name, _| group.candidates.contains(name));
+        for name in group.candidates.iter().filter(|name| *name != me) {
+            let new = || Peer {
+                heard: Instant::now(),
+                assembler: Assembler::default(),
+                manifest: None,
+            };
+            self.peers.entry(name.clone()).or_insert_with(new);
+        }
+
+        let was_primary = std::mem::replace(&mut self.is_primary, runs_here(&group.name));
+        if was_primary != self.is_primary {
+            self.unsent.clear();
+        }
+        self.pages = vec![Vec::new()];
+
+        let earlier = self.suspects.clone();
+        let result = self.find(group, me, round);
+        self.is_unsettled = !self.suspects.is_subset(&earlier)
+            || (result.is_err() && self.findings.notices.is_empty());
+        let mut findings = result.unwrap_or_else(|error| Findings {
+            faults: self.findings.faults.clone(),
+            notices: vec![format!("files are not compared: {error}")],
+        });
+        if !group.enforces_footprint {
+            findings.notices.splice(
+                ..0,
+                findings
+                    .faults
+                    .drain(..)
+                    .map(|text| format!("{text} (hotspare drift)")),
+            );
+        }
+        self.is_unsettled |= !findings.faults.is_empty();
+
+        for text in findings.faults.iter_mut().chain(&mut findings.notices) {
+            *text = strip_controls(text);
+            if !self.findings.faults.contains(text) && !self.findings.notices.contains(text) {
+                eprintln!("{}: {text}", group.name);
+            }
+        }
+        self.findings = findings;
+    }
+
+    /// Passes the `new` accesses to `store`, together with those that it failed to store before.
+    fn learn<T>(
+        &mut self,
+        new: Option<&Accesses>,
+        store: impl FnOnce(&Accesses) -> io::Result<T>,
+    ) -> io::Result<T> {
+        if let Some(new) = new {
+            self.unsaved.merge(new);
+        }
+        let result = store(&self.unsaved)?;
+        self.unsaved = Accesses::default();
+        Ok(result)
+    }
+
+    fn find(&mut self, group: &Group, me: &str, round: &Round) -> io::Result<Findings> {
+        let footprint = self.learn(round.accesses.get(&group.name), |accesses| {
+            let before: Learned = load(group, "learned")?;
+            let mut learned = before.clone();
+            learned.limitation.clone_from(&round.limitation);
+            let footprint = learned.describe(group, accesses, &round.scope, &round.survey)?;
+            if learned != before {
+                save(group, "learned", &learned)?;
+            }
+            Ok(footprint)
+        })?;
+        let mut findings = self.compare(group, &footprint, &round.scope)?;
+
+        // A group that is monitored by default stays quiet while all is well. `hotspare drift` shows the limitation.
+        let gives_advice = !group.enforces_footprint;
+        let mut roots = footprint.roots;
+        if self.is_primary {
+            self.peers
+                .values()
+                .filter(|peer| peer.heard.elapsed() <= SILENCE_MAX)
+                .flat_map(|peer| &peer.manifest)
+                .for_each(|it| it.add_standby_roots(&mut roots));
+            let entries = files::scan(&roots, &round.scope)?;
+            let mut manifest = Manifest::new(roots, &entries);
+            manifest.accepted = footprint.accepted;
+            self.pages = manifest.pages();
+            findings
+                .notices
+                .extend(footprint.limitation.filter(|_| gives_advice));
+            return Ok(findings);
+        }
+
+        self.pages = Manifest::of_standby(roots).pages();
+        if gives_advice
+            && can_rehearse_on(group, me)
+            && !moves::read(Path::new(paths::MOVES))?
+                .iter()
+                .any(|record| record.group == group.name)
+        {
+            findings.notices.push(format!(
+                "has never run the group (hotspare rehearse {})",
+                group.name
+            ));
+        }
+        Ok(findings)
+    }
+
+    /// Reports this node's data and its differences from the primary, if the previous round has found them too.
+    fn compare(
+        &mut self,
+        group: &Group,
+        footprint: &Footprint,
+        scope: &LocalScope,
+    ) -> io::Result<Findings> {
+        let earlier = std::mem::take(&mut self.suspects);
+        let mut confirm = |paths: BTreeSet<String>| {
+            self.suspects.extend(paths.iter().cloned());
+            summarise(&(&paths & &earlier))
+        };
+
+        let mut faults = Vec::new();
+        let (named, local) = footprint
+            .data
+            .keys()
+            .cloned()
+            .partition(|path| is_replicated(group, path));
+        faults.extend(confirm(local).map(|paths| format!("the data in {paths} is not replicated")));
+        faults.extend(
+            confirm(named)
+                .map(|paths| format!("{paths} is named after one host, so others may not use it")),
+        );
+        if footprint.failed_rehearsal.is_some() {
+            faults.push("the last rehearsal failed".into());
+        }
+
+        let mut notices = Vec::new();
+        for (name, peer) in &self.peers {
+            if peer.heard.elapsed() > SILENCE_MAX {
+                // Status already reports a node that is down.
+                let is_down = group.enforces_footprint && unreachable(group).contains(name);
+                if !is_down && confirm([name.clone()].into()).is_some() {
+                    notices.push(format!(
+                        "files are not compared with {name}, whose {UNIT} does not answer"
+                    ));
+                }
+            } else if let Some(manifest) = peer
+                .manifest
+                .as_ref()
+                .filter(|it| it.is_primary && !self.is_primary)
+            {
+                if group.enforces_footprint && !state_file(group, "accepted").exists() {
+                    save(group, "accepted", &manifest.accepted)?;
+                }
+
+                let entries = files::scan(&manifest.roots(), scope)?;
+                let is_lacking = |path: &String| {
+                    group.enforces_footprint && !entries.contains_key(path) && manifest.needs(path)
+                };
+                let (lacking, other) = manifest
+                    .differences(&entries, &footprint.accepted)
+                    .into_iter()
+                    .partition(is_lacking);
+                faults.extend(
+                    confirm(lacking).map(|paths| format!("lacks {paths}, which {name} has")),
+                );
+                notices.extend(
+                    confirm(other)
+                        .map(|paths| format!("differs from {name} in {paths} (hotspare drift)")),
+                );
+            }
+        }
+        Ok(Findings { faults, notices })
+    }
+
+    /// Passes findings and pages to the lease client, and takes the peers' pages from it.
+    pub fn exchange(&mut self, group: &str) {
+        if self.unsent.is_empty() {
+            self.unsent.clone_from(&self.pages);
+        }
+        let count = if self.is_primary {
+            PAGES_PER_EXCHANGE
+        } else {
+            1
+        };
+        let send = self
+            .unsent
+            .split_off(self.unsent.len().saturating_sub(count));
+        let request = ControlRequest::Footprint {
+            group: group.into(),
+            notices: self.findings.notices.clone(),
+            faults: self.findings.faults.clone(),
+            send,
+        };
+
+        self.is_unsettled |= self.is_primary != runs_here(group);
+        // If this keeps failing, the peers report that this monitor does not answer.
+        let Ok(ControlReply::Footprint { received }) = control::call(&request) else {
+            return;
+        };
+
+        for (name, page) in received {
+            let Some(peer) = self.peers.get_mut(&name) else {
+                continue;
+            };
+            self.is_unsettled |= peer.heard.elapsed() > SILENCE_MAX;
+            peer.heard = Instant::now();
+            let manifest = peer.assembler.add(&page);
+            if manifest.is_some() || page.is_empty() {
+                self.is_unsettled |= peer.manifest != manifest;
+                peer.manifest = manifest;
+            }
+        }
+    }
+}
+
+/// Lists the candidates that the lease client does not reach.
+fn unreachable(group: &Group) -> Vec<String> {
+    let candidates = control::group_status(&group.name)
+        .into_iter()
+        .flat_map(|status| status.candidates);
+    candidates
+        .filter(|it| it.reasons.is_none())
+        .map(|it| it.name)
+        .collect()
+}
+
+/// Names the first path and counts the others, because all findings of a node share one datagram.
+fn summarise(paths: &BTreeSet<String>) -> Option<String> {
+    let first = paths.first()?;
+    Some(if paths.len() == 1 {
+        first.clone()
+    } else {
+        format!("{first} and {} more", paths.len() - 1)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accesses_outlast_a_failed_round() {
+        let opened = |path: &str| Accesses {
+            opened: [std::path::PathBuf::from(path)].into(),
+            ..Accesses::default()
+        };
+        let count = |accesses: &Accesses| Ok::<_, io::Error>(accesses.opened.len());
+        let mut monitor = GroupMonitor::default();
+        assert!(
+            monitor
+                .learn::<()>(Some(&opened("/etc/a")), |_| Err(io::Error::other(
+                    "the disk is full"
+                )))
+                .is_err()
+        );
+        assert_eq!(monitor.learn(Some(&opened("/etc/b")), count).unwrap(), 2);
+        assert_eq!(monitor.learn(None, count).unwrap(), 0);
+    }
+}

@@ -1,0 +1,111 @@
+//! hotspare-footprint: learns which files the services of each group use, and compares them between the candidates.
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+mod args;
+mod group;
+mod manifest;
+mod watch;
+
+use group::{GroupMonitor, Round};
+use hotspare_footprint::files::Survey;
+use hotspare_footprint::{UNITS_ONLY, monitor::REQUEST};
+use hotspare_host::{paths, prelude::*};
+use hotspare_storage::scope::{LocalScope, mount_points};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use watch::Watcher;
+
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while a finding or a change is unsettled.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs `hotspare-footprint`.
+pub fn main() -> std::process::ExitCode {
+    hotspare_daemon::run(monitor)
+}
+
+fn monitor(args: args::Args) -> Result<Exit> {
+    let watcher = Watcher::start();
+    let mut monitors: BTreeMap<String, GroupMonitor> = BTreeMap::new();
+    let request = Path::new(paths::FOOTPRINT_STATE).join(REQUEST);
+    loop {
+        // A request that arrives during this round needs another one.
+        let is_requested = request.exists();
+        let here = hotspare_node::node::config_and_name();
+        let me = here.as_ref().map_or("", |(_, me)| me);
+        let groups: Vec<_> = here
+            .iter()
+            .flat_map(|(config, _)| config.groups_of(me))
+            .filter(|group| !group.is_lock() && group.candidates.len() > 1)
+            .collect();
+
+        let round = observe(watcher.as_deref().map_err(|errno| *errno), here.is_some())?;
+        monitors.retain(|name, _| groups.iter().any(|group| group.name == *name));
+        for group in groups {
+            monitors
+                .entry(group.name.clone())
+                .or_default()
+                .check(group, me, &round);
+        }
+
+        let is_saved = monitors
+            .values()
+            .all(|monitor| monitor.unsaved == Default::default());
+        if is_requested && is_saved {
+            for (name, monitor) in &mut monitors {
+                monitor.exchange(name);
+            }
+            std::fs::remove_file(&request)
+                .context(Exit::IoErr, "cannot confirm the requested round")?;
+        }
+
+        let started = Instant::now();
+        while started.elapsed() < args.every && !(is_saved && request.exists()) {
+            for (name, monitor) in &mut monitors {
+                monitor.exchange(name);
+            }
+            std::thread::sleep(EXCHANGE_INTERVAL.min(args.every));
+            if started.elapsed() > RECHECK_INTERVAL
+                && monitors.values().any(|monitor| monitor.is_unsettled)
+            {
+                break;
+            }
+        }
+    }
+}
+
+fn observe(watcher: nix::Result<&Watcher>, is_configured: bool) -> Result<Round> {
+    // The scope is read last, so that it excludes a volume that has just been mounted.
+    let mounts = mount_points()?;
+    let scope = LocalScope::read()?;
+    let survey = Survey::take(&scope);
+
+    let limitation = match watcher.and_then(|it| it.watch(&survey, &mounts, &scope)) {
+        Err(errno) => Some(format!(
+            "fanotify is unavailable ({}), {UNITS_ONLY}",
+            errno.desc()
+        )),
+        Ok(()) => watcher.is_ok_and(Watcher::has_lost_events).then(|| {
+            "too many files were accessed at once in the last hour, so some may \
+             have been missed"
+                .into()
+        }),
+    };
+
+    // While the configuration is invalid, the watcher keeps the accesses.
+    let mut accesses = BTreeMap::new();
+    match watcher {
+        Ok(watcher) if is_configured => accesses = watcher.take(),
+        Ok(watcher) => watcher.suspend_muting(),
+        Err(_) => {}
+    }
+    Ok(Round {
+        scope,
+        survey,
+        limitation,
+        accesses,
+    })
+}
