@@ -1,12 +1,15 @@
 //! Executes drill requests on a node. The primary injects the fault, and another node runs the test client.
 
 use super::{client, inject};
+use hotspare_bus::Unit;
 use hotspare_cluster::switchover;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, cgroup};
+use hotspare_daemon::cgroup;
+use hotspare_host::prelude::*;
+use hotspare_host::process::output;
+use hotspare_host::{files, systemctl};
 use hotspare_node::node;
-use hotspare_node::process::output;
-use hotspare_remote::{DrillAction, NodeReply};
+use hotspare_protocol::{DrillAction, NodeReply};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -32,85 +35,64 @@ pub struct PrimaryInfo {
     pub link_fault_error: Option<String>,
 }
 
-pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
+pub fn execute(act: DrillAction) -> Result<NodeReply> {
     let unknown = || {
-        Failure::new(
-            Exit::Config,
-            "this node or group is not in the active configuration",
+        failure!(
+            Config,
+            "this node or group is not in the active configuration"
         )
     };
     let (config, me) = node::config_and_name().ok_or_else(unknown)?;
-    let text = |value: String| NodeReply::Text { text: value };
+
     match act {
         DrillAction::Inspect { group } => {
-            let host = inspect(&config, &me, config.group(&group).ok_or_else(unknown)?);
-            Ok(text(serde_json::to_string(&host).expect("plain data")))
+            let group = config.group(&group).ok_or_else(unknown)?;
+            return Ok(NodeReply::json(&inspect(&config, &me, group)));
         }
-        DrillAction::Probe { client } => {
-            client::check_once(&client::parse(&client)?)
-                .map_err(|why| Failure::new(Exit::No, why))?;
-            Ok(NodeReply::Done)
-        }
+        DrillAction::Probe { client } => client::check_once(&client::parse(&client)?)
+            .map_err(|why| Failure::new(Exit::No, why))?,
         DrillAction::Sample { client } => {
             let client = client::parse(&client)?;
             say!("{}", client::READY_TOKEN);
-            Ok(text(
-                serde_json::to_string(&client::sample(&client, stop_requested()))
-                    .expect("plain data"),
-            ))
+            return Ok(NodeReply::json(&client::sample(&client, stop_requested())));
         }
         DrillAction::Switchover { group } => {
-            switchover::switchover(group, None).map(|_| NodeReply::Done)
+            switchover::switchover(group, None)?;
         }
-        DrillAction::Power => inject::start(&["power"], 60).map(|()| NodeReply::Done),
+        DrillAction::Power => inject::start(&["power"], 60)?,
         DrillAction::Link { seconds } => {
-            let link_fault_arguments =
+            let links =
                 inject::link_fault_arguments(&config, config.node(&me).ok_or_else(unknown)?)?;
             let time = seconds.to_string();
-            let arguments: Vec<&str> = ["link", &time]
-                .into_iter()
-                .chain(link_fault_arguments.iter().map(String::as_str))
-                .collect();
-            inject::start(&arguments, seconds).map(|()| NodeReply::Done)
+            let mut arguments = vec!["link", &time];
+            arguments.extend(links.iter().map(String::as_str));
+            inject::start(&arguments, seconds)?;
         }
         DrillAction::Disk { group, seconds } => {
             for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
-                let why = || {
-                    Failure::new(
-                        Exit::No,
-                        format!(
-                            "cannot stall the disk of {0}\nCheck: systemctl status hotspare-replicate@{0}",
-                            volume.name
-                        ),
-                    )
-                };
-                output(
-                    "hotspare-replicate",
-                    &["stall", &volume.name, &seconds.to_string()],
-                )
-                .ok_or_else(why)?;
+                let name = &volume.name;
+                ensure!(
+                    output("hotspare-replicate", &["stall", name, &seconds.to_string()]).is_some(),
+                    No,
+                    "cannot stall the disk of {name}",
+                    help = "Check: systemctl status hotspare-replicate@{name}"
+                );
             }
-            Ok(NodeReply::Done)
         }
-        DrillAction::Daemon => {
-            output(
-                "systemctl",
-                &["kill", "--signal=KILL", "hotspare-leased.service"],
-            )
-            .ok_or_else(|| {
-                Failure::new(
-                    Exit::No,
-                    "cannot kill hotspare-leased.service\nCheck: systemctl status hotspare-leased",
-                )
-            })?;
-            Ok(NodeReply::Done)
-        }
+        DrillAction::Daemon => ensure!(
+            systemctl::run("kill --signal=KILL", "hotspare-leased.service").is_ok(),
+            No,
+            "cannot kill hotspare-leased.service",
+            help = "Check: systemctl status hotspare-leased"
+        ),
     }
+    Ok(NodeReply::Done)
 }
 
 /// Returns a predicate that becomes true when standard input closes or the time limit expires.
 fn stop_requested() -> impl Fn() -> bool {
-    let (gone, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+    let gone = Arc::new(AtomicBool::new(false));
+    let began = Instant::now();
     let seen = gone.clone();
     std::thread::spawn(move || {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
@@ -125,7 +107,7 @@ fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
         .into_iter()
         .chain(group.units.iter().cloned())
         .collect();
-    let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
+    let crypttab = files::read_or_empty("/etc/crypttab");
     PrimaryInfo {
         start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
         port: port(&group.units),
@@ -133,30 +115,14 @@ fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
         link_fault_error: config
             .node(me)
             .and_then(|me| inject::link_fault_arguments(config, me).err())
-            .map(|failure| failure.message),
+            .map(String::from),
     }
 }
 
 /// Returns the duration of the unit's last start.
 fn start_ms(unit: &str) -> Option<u64> {
-    let times = [
-        "--property=InactiveExitTimestampMonotonic",
-        "--property=ActiveEnterTimestampMonotonic",
-    ];
-    let printed = output("systemctl", &["show", times[0], times[1], "--", unit])?;
-    let of = |name: &str| {
-        printed.lines().find_map(|line| {
-            line.strip_prefix(name)?
-                .strip_prefix('=')?
-                .parse::<u64>()
-                .ok()
-        })
-    };
-    let (began, up) = (
-        of("InactiveExitTimestampMonotonic")?,
-        of("ActiveEnterTimestampMonotonic")?,
-    );
-    Some(up.saturating_sub(began) / 1000)
+    let last = Unit::read(unit).ok()?.last_invocation();
+    Some(last.entered.saturating_sub(last.began) / 1000)
 }
 
 /// Returns whether a crypttab(5) entry prompts for a passphrase at boot.
@@ -178,13 +144,10 @@ fn needs_passphrase(crypttab: &str) -> bool {
 
 /// Returns the lowest non-loopback TCP port that a process of `units` listens on.
 fn port(units: &[String]) -> Option<u16> {
-    let groups = units.iter().filter_map(|unit| {
-        output(
-            "systemctl",
-            &["show", "--property=ControlGroup", "--value", "--", unit],
-        )
-    });
-    let directories = groups.filter_map(|group| cgroup::unit_directory(group.trim()));
+    let units = Unit::read_all(units).ok()?;
+    let directories = units
+        .iter()
+        .filter_map(|unit| cgroup::unit_directory(unit.get("ControlGroup")));
     let processes: BTreeSet<String> = directories
         .flat_map(|directory| processes(&directory))
         .collect();
@@ -193,13 +156,8 @@ fn port(units: &[String]) -> Option<u16> {
 
 /// Returns the PIDs in a control group and its descendants.
 fn processes(directory: &Path) -> Vec<String> {
-    let own = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
-    let below = std::fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(|path| path.is_dir());
+    let own = files::read_or_empty(directory.join("cgroup.procs"));
+    let below = files::list(directory).filter(|path| path.is_dir());
     own.lines()
         .map(str::to_owned)
         .chain(below.flat_map(|path| processes(&path)))

@@ -1,7 +1,7 @@
 //! The test client of a drill, which polls the service from another node and measures the longest outage.
 
 use hotspare_config::{Group, ProbeKind};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_prober::check::Kind;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
@@ -58,7 +58,7 @@ impl Tally {
 }
 
 /// Parses a target: a URL, an address and port to connect to, or an address to ping.
-pub fn parse(text: &str) -> Result<Kind, Failure> {
+pub fn parse(text: &str) -> Result<Kind> {
     if text.starts_with("http://") || text.starts_with("https://") {
         return Ok(Kind::Http { url: text.into() });
     }
@@ -68,10 +68,11 @@ pub fn parse(text: &str) -> Result<Kind, Failure> {
     };
     let ping = |_| text.parse::<IpAddr>().map(|address| Kind::Ping { address });
     address().or_else(ping).map_err(|_| {
-        let why = format!(
-            "invalid --client {text}: expected a URL, or an address and port such as 192.0.2.10:443"
-        );
-        Failure::new(Exit::Usage, why)
+        failure!(
+            Usage,
+            "invalid --client {text}: expected a URL, or an address and port such as \
+             192.0.2.10:443"
+        )
     })
 }
 
@@ -94,6 +95,7 @@ pub fn default_target(group: &Group, port: Option<u16>) -> Option<String> {
         ProbeKind::Tcp(place) => Some(SocketAddr::new(address, place.port()).to_string()),
         ProbeKind::Ping(_) | ProbeKind::Exec(_) => None,
     });
+
     let listens = || port.map(|port| SocketAddr::new(address, port).to_string());
     probed
         .or_else(listens)
@@ -111,9 +113,11 @@ pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> ClientOutage {
         measurement: ClientOutage::default(),
         last_success: Instant::now(),
     }));
+
     let mut next = Instant::now();
     while !over() {
-        let (client, shared) = (client.clone(), tally.clone());
+        let client = client.clone();
+        let shared = tally.clone();
         let ask = move || {
             let answer = check_once(&client);
             shared
@@ -126,6 +130,7 @@ pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> ClientOutage {
         next = (next + INTERVAL).max(Instant::now());
         std::thread::sleep(next.saturating_duration_since(Instant::now()));
     }
+
     let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
     tally.close_gap(Instant::now());
     tally.measurement.clone()

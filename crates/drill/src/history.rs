@@ -1,12 +1,14 @@
 //! Drill results, stored in a file and in the journal of the node that ran the command.
+//!
+//! The file has one JSON result per line, oldest first.
 
-use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, print};
-use hotspare_host::atomic_file;
+use hotspare_daemon::{Priority, journal, message_id, print};
+use hotspare_host::paths::DRILLS;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, process};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// One JSON result per line, oldest first.
-const FILE: &str = "/var/lib/hotspare/drills";
 /// Number of results to retain.
 const HISTORY_MAX: usize = 100;
 
@@ -35,7 +37,7 @@ pub struct DrillResult {
     pub why: Option<String>,
     /// The phases of the outage, according to the journals.
     #[serde(rename = "story")]
-    pub timeline_view: Option<String>,
+    pub timeline: Option<String>,
 }
 
 impl DrillResult {
@@ -55,8 +57,8 @@ impl DrillResult {
     }
 
     /// Appends the result to the history file and the journal.
-    pub fn save(&self) -> Result<(), Failure> {
-        let (group, what) = (&self.group, &self.what);
+    pub fn save(&self) -> Result {
+        let Self { group, what, .. } = self;
         let priority = if self.passed {
             Priority::Notice
         } else {
@@ -74,14 +76,15 @@ impl DrillResult {
         {
             eprintln!("hotspare: cannot log the result to the journal: {error}");
         }
-        let path = Path::new(FILE);
+
+        let path = Path::new(DRILLS);
         let text = append(&read(path)?, self);
         let put = || {
             path.parent()
                 .map_or(Ok(()), atomic_file::create_directory)?;
             atomic_file::write(path, text.as_bytes(), 0o644)
         };
-        put().map_err(Exit::CantCreate.context(format!("cannot save the result to {FILE}")))
+        put().cannot(Exit::CantCreate, "save the result to", DRILLS)
     }
 }
 
@@ -92,14 +95,15 @@ pub fn seconds(ms: u64) -> String {
 }
 
 /// Reads the history. Invalid UTF-8 affects only its own line, and an unreadable file is an error.
-fn read(file: &Path) -> Result<String, Failure> {
-    match std::fs::read(file) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Exit::IoErr
-            .context(format!("cannot read {}", file.display()))(
-            error
-        )),
-        read => Ok(String::from_utf8_lossy(&read.unwrap_or_default()).into_owned()),
-    }
+fn read(file: &Path) -> Result<String> {
+    let bytes = files::if_exists(std::fs::read(file)).reading(file)?;
+    Ok(process::text(&bytes.unwrap_or_default()))
+}
+
+pub fn print_json(value: &impl Serialize) -> Result {
+    let text = serde_json::to_string_pretty(value).context(Exit::Software, "cannot encode JSON")?;
+    print(text + "\n");
+    Ok(())
 }
 
 fn append(before: &str, result: &DrillResult) -> String {
@@ -116,18 +120,14 @@ fn append(before: &str, result: &DrillResult) -> String {
 }
 
 /// `hotspare drill --list`
-pub fn list(json: bool) -> Result<Exit, Failure> {
-    let text = read(Path::new(FILE))?;
+pub fn list(json: bool) -> Result<Exit> {
+    let text = read(Path::new(DRILLS))?;
     let all: Vec<DrillResult> = text
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok())
         .collect();
     if json {
-        print(format!(
-            "{}\n",
-            serde_json::to_string_pretty(&all)
-                .map_err(Exit::Software.context("cannot encode JSON"))?
-        ));
+        print_json(&all)?;
     } else if all.is_empty() {
         print("no drill has been run from this node\n");
     } else {

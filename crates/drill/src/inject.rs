@@ -3,10 +3,11 @@
 
 use hotspare_checks::host;
 use hotspare_config::{Config, Node};
-use hotspare_daemon::{Exit, Failure, reset};
-use hotspare_node::process::output;
-use std::io::Write;
-use std::process::{Command, Stdio};
+use hotspare_daemon::reset;
+use hotspare_host::prelude::*;
+use hotspare_host::process;
+use hotspare_host::process::output;
+use std::process::Command;
 use std::time::Duration;
 
 pub const UNIT: &str = "hotspare-drill-fault";
@@ -16,16 +17,15 @@ const START_DELAY: Duration = Duration::from_millis(500);
 const TABLE: &str = "hotspare_drill";
 
 /// Starts `hotspare node ARGUMENTS` as a transient unit that reverts the fault after `seconds` at the latest.
-pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
-    let own = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
-    let own = own.display().to_string();
-    let mut command = Command::new("systemd-run");
-    command.args([
+pub fn start(arguments: &[&str], seconds: u64) -> Result {
+    let own = process::current_exe()?.display().to_string();
+    let mut command = cmd!(
+        "systemd-run",
         "--quiet",
         "--collect",
-        &format!("--unit={UNIT}"),
-        "--description=hotspare drill fault",
-    ]);
+        format!("--unit={UNIT}"),
+        "--description=hotspare drill fault"
+    );
     command.arg(format!("--property=RuntimeMaxSec={}", seconds + 5));
     // On NixOS, systemd's own PATH has neither nft nor tc.
     command.arg("--setenv=PATH");
@@ -37,34 +37,32 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
         "--property=ExecStopPost={}",
         heal.collect::<Vec<_>>().join(" ")
     ));
-    let done = command.args(["--", &own, "node"]).args(arguments).output();
-    let done = done.map_err(Exit::Unavailable.context("cannot run systemd-run"))?;
-    let printed = String::from_utf8_lossy(&done.stderr);
-    if !done.status.success() && output("systemctl", &["is-active", UNIT]).is_some() {
-        return Err(Failure::new(
-            Exit::No,
-            format!("another drill is running on this node ({UNIT}.service)"),
-        ));
+
+    let done = command
+        .args(["--", &own, "node"])
+        .args(arguments)
+        .capture()?;
+    if !done.status.success() {
+        ensure!(
+            !hotspare_bus::unit::is_active(UNIT),
+            No,
+            "another drill is running on this node ({UNIT}.service)"
+        );
+        fail!(OsErr, "{}", process::text(&done.stderr).trim());
     }
-    if done.status.success() {
-        Ok(())
-    } else {
-        Err(Failure::new(Exit::OsErr, printed.trim()))
-    }
+    Ok(())
 }
 
 /// Implements `hotspare node ARGUMENTS`, which injects or reverts a fault.
-pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
+pub fn run(arguments: &[String]) -> Result<Exit> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let wrong = || {
-        Failure::new(
-            Exit::Usage,
-            format!("unknown fault \"{}\"", arguments.join(" ")),
-        )
-    };
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "this command requires root"));
-    }
+    let wrong = || failure!(Usage, "unknown fault \"{}\"", arguments.join(" "));
+    ensure!(
+        hotspare_host::is_root(),
+        NoPerm,
+        "this command requires root"
+    );
+
     match arguments.as_slice() {
         ["heal", "power", ..] => {}
         ["heal", "link", _, tool, interfaces @ ..] => unblock(tool, interfaces),
@@ -75,7 +73,7 @@ pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
         ["link", seconds, tool, interfaces @ ..] => {
             let time = Duration::from_secs(seconds.parse().map_err(|_| wrong())?);
             std::thread::sleep(START_DELAY);
-            block(tool, interfaces, false).map_err(|why| Failure::new(Exit::OsErr, why))?;
+            block(tool, interfaces, false).with_exit(Exit::OsErr)?;
             std::thread::sleep(time);
         }
         _ => return Err(wrong()),
@@ -84,63 +82,62 @@ pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
 }
 
 /// Returns the tool that can drop packets, followed by the interfaces of this node's cluster links.
-pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>, Failure> {
+pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>> {
     let mut interfaces: Vec<String> = me.links.iter().filter_map(host::interface_of).collect();
     interfaces.sort();
     interfaces.dedup();
     if interfaces.is_empty() {
-        return Err(Failure::new(
-            Exit::No,
-            format!(
-                "no link address of {} is configured on this machine\nRun: hotspare doctor",
-                me.name
-            ),
-        ));
+        fail!(
+            No,
+            "no link address of {} is configured on this machine",
+            me.name,
+            help = "Run: hotspare doctor"
+        );
     }
+
     let names: Vec<&str> = interfaces.iter().map(String::as_str).collect();
     let tool = if block("nft", &names, true).is_ok() {
         "nft"
     } else if block("tc", &names, true).is_ok() {
         "tc"
     } else {
-        let why = format!(
-            "{}: cannot drop packets with nft or tc\nInstall the nftables package.",
-            config.cluster
+        fail!(
+            No,
+            "{}: cannot drop packets with nft or tc",
+            config.cluster,
+            help = "Install the nftables package."
         );
-        return Err(Failure::new(Exit::No, why));
     };
     Ok([vec![tool.to_owned()], interfaces].concat())
 }
 
 /// Drops all traffic in both directions, including ARP. A dry run only checks that this is possible.
-fn block(tool: &str, interfaces: &[&str], dry_run: bool) -> Result<(), String> {
+fn block(tool: &str, interfaces: &[&str], dry_run: bool) -> Result {
     if tool == "nft" {
-        return run_with_input(
-            "nft",
-            if dry_run {
-                &["--check", "-f", "-"]
-            } else {
-                &["-f", "-"]
-            },
-            &rules(interfaces),
-        );
+        return Command::new("nft")
+            .args(dry_run.then_some("--check"))
+            .args(["-f", "-"])
+            .feed(&rules(interfaces))
+            .map(drop);
     }
+
     for interface in interfaces {
-        let there = output("tc", &["qdisc", "show", "dev", interface]).ok_or("tc does not work")?;
+        let qdiscs = output("tc", &["qdisc", "show", "dev", interface])
+            .context(Exit::No, "tc does not work")?;
         // Reverting the fault would remove existing filters.
-        if there.contains("clsact") || there.contains("ingress") {
-            return Err(format!("{interface} already has tc filters"));
+        if qdiscs.contains("clsact") || qdiscs.contains("ingress") {
+            fail!(No, "{interface} already has tc filters");
         }
     }
+
     for interface in interfaces.iter().filter(|_| !dry_run) {
-        run_with_input("tc", &["qdisc", "add", "dev", interface, "clsact"], "")?;
+        process::run("tc", &["qdisc", "add", "dev", interface, "clsact"])?;
         for direction in ["ingress", "egress"] {
-            run_with_input(
+            process::run(
                 "tc",
                 &[
                     "filter", "add", "dev", interface, direction, "matchall", "action", "drop",
                 ],
-                "",
             )?;
         }
     }
@@ -151,7 +148,10 @@ fn rules(interfaces: &[&str]) -> String {
     let chain = |(n, interface): (usize, &&str)| {
         ["ingress", "egress"]
             .map(|direction| {
-                format!("chain {direction}{n} {{ type filter hook {direction} device \"{interface}\" priority -500; policy drop; }}\n")
+                format!(
+                    "chain {direction}{n} {{ type filter hook {direction} device \
+                     \"{interface}\" priority -500; policy drop; }}\n"
+                )
             })
             .concat()
     };
@@ -164,36 +164,11 @@ fn rules(interfaces: &[&str]) -> String {
 /// Removes the packet filters. Errors are ignored, because they may never have been installed.
 fn unblock(tool: &str, interfaces: &[&str]) {
     if tool == "nft" {
-        let _ = run_with_input("nft", &["delete", "table", "netdev", TABLE], "");
+        let _ = process::run("nft", &["delete", "table", "netdev", TABLE]);
         return;
     }
     for interface in interfaces {
-        let _ = run_with_input("tc", &["qdisc", "del", "dev", interface, "clsact"], "");
-    }
-}
-
-fn run_with_input(program: &str, arguments: &[&str], text: &str) -> Result<(), String> {
-    let started = Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut child = started.map_err(|error| format!("cannot run {program}: {error}"))?;
-    let _ = child
-        .stdin
-        .take()
-        .map(|mut stdin| stdin.write_all(text.as_bytes()));
-    let done = child
-        .wait_with_output()
-        .map_err(|error| error.to_string())?;
-    if done.status.success() {
-        Ok(())
-    } else {
-        Err(format!(
-            "{program}: {}",
-            String::from_utf8_lossy(&done.stderr).trim()
-        ))
+        let _ = process::run("tc", &["qdisc", "del", "dev", interface, "clsact"]);
     }
 }
 

@@ -8,15 +8,16 @@
 extern crate hotspare_daemon;
 
 pub mod agent;
-pub mod client;
+mod client;
 mod history;
 pub mod inject;
 mod plan;
 
 use history::{DrillResult, seconds};
-use hotspare_daemon::{Exit, Failure, print};
+use hotspare_daemon::print;
+use hotspare_host::prelude::*;
 use hotspare_node::{hook, node};
-use hotspare_remote::{DrillAction, NodeReply, NodeRequest};
+use hotspare_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_status::timeline::{self, Timeline};
@@ -25,7 +26,7 @@ use hotspare_ui::args::{Drill, Fault};
 use hotspare_ui::prompt::{confirm, is_interactive, reveal};
 use hotspare_wire::CandidateCondition;
 use plan::Plan;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// How long the client samples before the fault and after recovery.
 const SAMPLE_MARGIN: Duration = Duration::from_secs(1);
@@ -37,17 +38,16 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a drill, or lists past drills.
 ///
-/// # Errors
 /// Fails if the drill cannot start, in which case no fault was injected.
-pub fn drill(args: &Drill) -> Result<Exit, Failure> {
+pub fn drill(args: &Drill) -> Result<Exit> {
     let Some(what) = args.what else {
         return history::list(args.json);
     };
     let ended = run(what, args);
     let failed = match &ended {
         Ok((Exit::Done, _)) => None,
-        Ok((_, summary)) => Some(summary),
-        Err(failure) => Some(&failure.message),
+        Ok((_, summary)) => Some(summary.clone()),
+        Err(failure) => Some(failure.to_string()),
     };
     if let (Some(why), Some(config), true) = (failed, node::config(), args.notify) {
         hook::notify_failed_drill(
@@ -60,10 +60,13 @@ pub fn drill(args: &Drill) -> Result<Exit, Failure> {
 }
 
 /// Runs one drill and returns its exit status and summary.
-fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "this command requires root"));
-    }
+fn run(what: Fault, args: &Drill) -> Result<(Exit, String)> {
+    ensure!(
+        hotspare_host::is_root(),
+        NoPerm,
+        "this command requires root"
+    );
+
     let snapshot = Snapshot::collect()?;
     let plan = Plan::new(&snapshot, what, args)?;
     if args.json {
@@ -74,29 +77,27 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     if args.dry_run {
         return Ok((Exit::Done, String::new()));
     }
+
     if !args.yes {
-        if !is_interactive() {
-            return Err(Failure::new(
-                Exit::Usage,
-                "drill not started: cannot ask for confirmation without a terminal\nPass --yes to confirm.",
-            ));
-        }
+        ensure!(
+            is_interactive(),
+            Usage,
+            "drill not started: cannot ask for confirmation without a terminal",
+            help = "Pass --yes to confirm."
+        );
         reveal(&plan.text);
         confirm("Start the drill?")?;
     }
+
     let result = plan.execute()?;
     let written = result.save();
     if args.json {
-        print(format!(
-            "{}\n",
-            serde_json::to_string_pretty(&result)
-                .map_err(Exit::Software.context("cannot encode JSON"))?
-        ));
+        history::print_json(&result)?;
     } else {
         result
-            .timeline_view
+            .timeline
             .iter()
-            .for_each(|timeline_view| print(format!("{timeline_view} (hotspare timeline)\n")));
+            .for_each(|timeline| print(format!("{timeline} (hotspare timeline)\n")));
         print(format!("{}\n", result.summary()));
     }
     written?;
@@ -107,27 +108,22 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
 }
 
 impl Plan<'_> {
-    fn execute(&self) -> Result<DrillResult, Failure> {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let asks = NodeRequest::Drill {
+    fn execute(&self) -> Result<DrillResult> {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let request = NodeRequest::Drill {
             act: DrillAction::Sample {
                 client: self.client.clone(),
             },
         };
-        let mut client = hotspare_remote::spawn(&self.asked_by, &asks)
-            .map_err(|error| error.into_failure(&self.asked_by))?;
+        let mut client = hotspare_remote::spawn(&self.asked_by, &request)?;
         if client.line() != client::READY_TOKEN {
             let why = client.finish().err().map_or_else(
                 || "the test client did not start".into(),
                 |error| error.reason,
             );
-            return Err(Failure::new(
-                Exit::Unavailable,
-                format!("drill not started: {}: {why}", self.asked_by),
-            ));
+            fail!(Unavailable, "drill not started: {}: {why}", self.asked_by);
         }
+
         std::thread::sleep(SAMPLE_MARGIN);
         let mut result = DrillResult {
             began_ms: u64::try_from(now.as_millis()).unwrap_or_default(),
@@ -140,50 +136,51 @@ impl Plan<'_> {
             allowed_ms: self.allowed_ms,
             ..DrillResult::default()
         };
-        let timeline_view = self.inject_and_recover(&mut result).unwrap_or_else(|why| {
-            result.why = Some(why);
+        let timeline = self.inject_and_recover(&mut result).unwrap_or_else(|why| {
+            result.why = Some(why.into());
             None
         });
-        result.protected = result.why.is_none()
-            || self
-                .recovery_state()
-                .is_some_and(|candidate| candidate.protected);
+        result.protected =
+            result.why.is_none() || self.recovery_state().is_some_and(|state| state.protected);
+
         std::thread::sleep(SAMPLE_MARGIN);
         self.evaluate(&mut result, client);
-        result.timeline_view = timeline_view
-            .map(|timeline_view| self.describe_phases(&timeline_view, result.outage_ms));
+        result.timeline =
+            timeline.map(|timeline| self.describe_phases(&timeline, result.outage_ms));
         Ok(result)
     }
 
     /// Injects the fault and waits for recovery. Returns the timeline of the takeover, or of the longer of two.
-    fn inject_and_recover(&self, result: &mut DrillResult) -> Result<Option<Timeline>, String> {
+    fn inject_and_recover(&self, result: &mut DrillResult) -> Result<Option<Timeline>> {
         eprintln!("hotspare: {}", self.event);
-        self.call_primary(self.act.clone())?;
+        self.inject()?;
         let moves = self.what != Fault::Daemon;
-        result.to =
-            self.wait_for_recovery(&self.primary, moves, self.min_duration, self.timeout)?;
+        result.to = self.wait_for_recovery(&self.primary, moves, self.min_duration)?;
         if !moves {
-            let stayed = result.to == self.primary;
-            return if stayed {
-                Ok(None)
-            } else {
-                Err(format!("{} has moved to {}", result.group, result.to))
-            };
+            ensure!(
+                result.to == self.primary,
+                No,
+                "{} has moved to {}",
+                result.group,
+                result.to
+            );
+            return Ok(None);
         }
+
         let mut timelines = vec![self.last_timeline()];
         if self.switch_back {
             eprintln!(
                 "hotspare: switching {} back to {}",
                 result.group, self.primary
             );
-            self.call_primary(self.act.clone())?;
-            self.wait_for_recovery(&result.to, true, Duration::ZERO, self.timeout)?;
+            self.inject()?;
+            self.wait_for_recovery(&result.to, true, Duration::ZERO)?;
             timelines.push(self.last_timeline());
         }
         Ok(timelines
             .into_iter()
             .flatten()
-            .max_by_key(|timeline_view| timeline_view.out_ms))
+            .max_by_key(|timeline| timeline.out_ms))
     }
 
     /// Returns the timeline of the last takeover.
@@ -192,38 +189,35 @@ impl Plan<'_> {
     }
 
     /// Splits the outage that the client measured into its phases.
-    fn describe_phases(&self, timeline_view: &Timeline, outage_ms: u64) -> String {
-        match timeline_view.start_ms() {
+    fn describe_phases(&self, timeline: &Timeline, outage_ms: u64) -> String {
+        match timeline.start_ms() {
             Some(start) if self.what != Fault::Switchover => {
-                let (lead, start) = (seconds(outage_ms.saturating_sub(start)), seconds(start));
+                let lead = seconds(outage_ms.saturating_sub(start));
+                let start = seconds(start);
                 format!(
                     "{lead} until {} acquired the lease, {start} to start the group",
-                    timeline_view.to
+                    timeline.to
                 )
             }
-            _ => timeline_view.summary(),
+            _ => timeline.summary(),
         }
     }
 
-    fn call_primary(&self, act: DrillAction) -> Result<NodeReply, String> {
-        let done = hotspare_remote::call(&self.primary, &NodeRequest::Drill { act });
-        done.map_err(|error| format!("{}: {}", self.primary, error.reason))
+    fn inject(&self) -> Result {
+        let act = self.act.clone();
+        hotspare_remote::call(&self.primary, &NodeRequest::Drill { act })?;
+        Ok(())
     }
 
     /// Waits until the group is OK and `from` is eligible again, and returns the primary.
-    fn wait_for_recovery(
-        &self,
-        from: &str,
-        moves: bool,
-        min_duration: Duration,
-        timeout: Duration,
-    ) -> Result<String, String> {
-        let (began, mut moved) = (Instant::now(), !moves);
+    fn wait_for_recovery(&self, from: &str, moves: bool, min_duration: Duration) -> Result<String> {
+        let began = Instant::now();
+        let mut moved = !moves;
         loop {
-            let candidate = self.recovery_state();
-            moved |= candidate
+            let state = self.recovery_state();
+            moved |= state
                 .as_ref()
-                .and_then(|candidate| candidate.primary.as_ref())
+                .and_then(|state| state.primary.as_ref())
                 .is_some_and(|primary| primary != from);
             // A node that reboots within its own lease remains primary.
             moved |= self.what == Fault::Power && began.elapsed() > TAKEOVER_TIMEOUT;
@@ -232,26 +226,27 @@ impl Plan<'_> {
                 protected: true,
                 eligible,
                 ..
-            }) = &candidate
+            }) = &state
                 && moved
                 && eligible.iter().any(|name| name == from)
                 && began.elapsed() >= min_duration
             {
                 return Ok(primary.clone());
             }
-            if began.elapsed() > timeout {
-                let summary = candidate
-                    .map_or_else(|| "hotspare status".into(), |candidate| candidate.summary);
+
+            if began.elapsed() > self.timeout {
+                let summary = state.map_or_else(|| "hotspare status".into(), |state| state.summary);
                 let what = if moved {
                     "has not returned to OK"
                 } else {
                     "has not failed over"
                 };
-                return Err(format!(
+                fail!(
+                    No,
                     "{} {what} after {}: {summary}",
                     self.group.name,
-                    hotspare_ui::format::span(timeout.as_millis() as u64)
-                ));
+                    hotspare_ui::format::span(self.timeout.as_millis() as u64)
+                );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -279,20 +274,14 @@ impl Plan<'_> {
 
     /// Collects the client's measurement and compares it with the allowed outage.
     fn evaluate(&self, result: &mut DrillResult, client: hotspare_remote::PendingCall) {
-        let text = client
-            .finish()
-            .map_err(|error| error.reason)
-            .and_then(|reply| match reply {
-                NodeReply::Text { text } => serde_json::from_str::<client::ClientOutage>(&text)
-                    .map_err(|error| error.to_string()),
-                other => Err(format!("unexpected reply {other:?}")),
-            });
-        match text {
+        match client.finish_json::<client::ClientOutage>() {
             Ok(measured) => {
-                (result.asked, result.failed, result.outage_ms) =
-                    (measured.asked, measured.failed, measured.outage_ms)
+                result.asked = measured.asked;
+                result.failed = measured.failed;
+                result.outage_ms = measured.outage_ms;
             }
-            Err(why) => {
+            Err(error) => {
+                let why = error.reason;
                 result.why.get_or_insert(format!(
                     "cannot collect the measurement from {}: {why}",
                     self.asked_by

@@ -3,9 +3,10 @@
 use super::history::seconds;
 use crate::{agent, client};
 use clap::ValueEnum;
+use hotspare_backing::DISK_TIMEOUT;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_remote::{DrillAction, NodeReply, NodeRequest};
+use hotspare_host::prelude::*;
+use hotspare_protocol::{DrillAction, NodeRequest};
 use hotspare_status::assessment::assess;
 use hotspare_status::forecast;
 use hotspare_status::group::GroupState;
@@ -16,8 +17,6 @@ use std::time::Duration;
 
 /// Time allowed for a reboot.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time after which hotspare-replicate treats an unresponsive disk as failed.
-const DISK_TIMEOUT: Duration = hotspare_backing::DISK_TIMEOUT;
 const STALL_DURATION: Duration = Duration::from_secs(20);
 /// Time allowed for recovery from any fault other than a power cut.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
@@ -51,86 +50,68 @@ pub fn fault_name(what: Fault) -> String {
         .unwrap_or_default()
 }
 
-fn refusal(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::No, format!("drill not started: {why}"))
+fn not_started(why: impl std::fmt::Display) -> Failure {
+    failure!(No, "drill not started: {why}")
 }
 
 impl<'a> Plan<'a> {
     /// Checks the preconditions and builds the plan.
-    ///
-    /// # Errors
-    /// Fails if the drill cannot be run safely.
-    pub fn new(snapshot: &'a Snapshot, what: Fault, args: &Drill) -> Result<Plan<'a>, Failure> {
-        let (config, facts) = (&snapshot.config, snapshot.groups());
+    pub fn new(snapshot: &'a Snapshot, what: Fault, args: &Drill) -> Result<Plan<'a>> {
+        let config = &snapshot.config;
+        let facts = snapshot.groups();
         let Some(state) = facts.iter().find(|facts| facts.group.name == args.group) else {
             let names: Vec<&str> = facts
                 .iter()
                 .map(|facts| facts.group.name.as_str())
                 .collect();
-            let why = format!(
+            fail!(
+                Usage,
                 "there is no group \"{}\" with a service (available: {})",
                 args.group,
                 names.join(", ")
             );
-            return Err(Failure::new(Exit::Usage, why));
         };
+
         require_automatic_recovery(config, what)?;
         require_ok(snapshot, state)?;
         let primary = state
             .primary()
             .map(|primary| primary.name.clone())
             .unwrap_or_default();
-        let has_this_primary = |facts: &&GroupState| {
-            facts
-                .primary()
-                .is_some_and(|candidate| candidate.name == primary)
-        };
+
         let also: Vec<&GroupState> = match what {
-            Fault::Switchover => Vec::new(),
-            Fault::Disk => Vec::new(),
+            Fault::Switchover | Fault::Disk => Vec::new(),
             _ => facts
                 .iter()
-                .filter(has_this_primary)
+                .filter(|facts| facts.primary().is_some_and(|it| it.name == primary))
                 .filter(|facts| facts.group.name != args.group)
                 .collect(),
         };
         also.iter()
             .try_for_each(|facts| require_ok(snapshot, facts))?;
-        let goes = matches!(what, Fault::Power | Fault::Link) && primary == snapshot.me;
-        if goes {
-            let others: Vec<&str> = config
-                .active_nodes()
-                .map(|node| node.name.as_str())
-                .filter(|name| *name != primary)
-                .collect();
-            let command = format!("hotspare drill {} {}", fault_name(what), args.group);
-            return Err(refusal(format!(
-                "{primary} is the primary of {}, so the fault would interrupt this command\nOn {}, run: {command}",
-                args.group,
-                others.join(" or ")
-            )));
-        }
+
+        require_other_node(snapshot, what, &primary, &args.group)?;
         if what == Fault::Disk && state.group.volumes.is_empty() {
-            return Err(refusal(format!(
+            return Err(not_started(format!(
                 "{} has no volume whose disk could be stalled",
                 args.group
             )));
         }
+
         let host = inspect_primary(&primary, &args.group)?;
         if let (Fault::Link, Some(why)) = (what, &host.link_fault_error) {
-            return Err(refusal(format!("{primary}: {why}")));
+            return Err(not_started(format!("{primary}: {why}")));
         }
         let client = args
             .client
             .clone()
             .or_else(|| client::default_target(state.group, host.port));
         let client = client.ok_or_else(|| {
-            refusal(format!(
-                "{} has no address\nSpecify the target to test with --client.",
-                args.group
-            ))
+            not_started(format!("{} has no address", args.group))
+                .help("Specify the target to test with --client.")
         })?;
         client::parse(&client)?;
+
         let budget_ms = u64::try_from(state.group.outage_budget.as_millis()).unwrap_or(u64::MAX);
         let cut = state.group.outage_budget * 2 + Duration::from_secs(6);
         let mut plan = Plan {
@@ -146,20 +127,7 @@ impl<'a> Plan<'a> {
                 } else {
                     0
                 },
-            act: match what {
-                Fault::Switchover => DrillAction::Switchover {
-                    group: args.group.clone(),
-                },
-                Fault::Power => DrillAction::Power,
-                Fault::Link => DrillAction::Link {
-                    seconds: cut.as_secs(),
-                },
-                Fault::Daemon => DrillAction::Daemon,
-                Fault::Disk => DrillAction::Disk {
-                    group: args.group.clone(),
-                    seconds: STALL_DURATION.as_secs(),
-                },
-            },
+            act: fault_action(what, &args.group, cut),
             event: describe_fault(what, &primary, &args.group, cut),
             min_duration: match what {
                 Fault::Switchover => Duration::ZERO,
@@ -193,7 +161,7 @@ impl<'a> Plan<'a> {
             primary,
             ..
         } = self;
-        let mut lines = vec![("", self.event.clone())];
+        let mut lines = Vec::new();
         let addresses = group
             .addresses
             .iter()
@@ -206,6 +174,7 @@ impl<'a> Plan<'a> {
                 format!("{}, which also runs on {primary}", facts.group.name),
             )
         }));
+
         let nodes = vec![primary.clone()];
         let then = match self.what {
             Fault::Switchover => Some(WhatIf::Switchover {
@@ -223,6 +192,7 @@ impl<'a> Plan<'a> {
             |event| forecast::predict(config, all, state, &event),
         );
         lines.push(("expected", then));
+
         let budget = state.group.outage_budget.as_millis() as u64;
         lines.push((
             "outage",
@@ -246,6 +216,7 @@ impl<'a> Plan<'a> {
             "",
             format!("{} polls {} throughout{near}", self.asked_by, self.client),
         ));
+
         lines.extend(
             self.risks(host)
                 .into_iter()
@@ -253,30 +224,32 @@ impl<'a> Plan<'a> {
                 .map(|(n, risk)| (if n == 0 { "risk" } else { "" }, risk)),
         );
         lines.push(("recovery", self.describe_recovery()));
-        let line = |(n, (head, text)): (usize, (&str, String))| {
-            if n == 0 {
-                format!("{text}\n")
-            } else {
-                format!("  {head:<9}{text}\n")
-            }
-        };
-        lines.into_iter().enumerate().map(line).collect()
+
+        let mut plan = format!("{}\n", self.event);
+        for (head, text) in lines {
+            plan += &format!("  {head:<9}{text}\n");
+        }
+        plan
     }
 
     fn risks(&self, host: &agent::PrimaryInfo) -> Vec<String> {
-        let (primary, name) = (&self.primary, &self.group.name);
+        let primary = &self.primary;
+        let name = &self.group.name;
         let mut risks = vec![match self.what {
             Fault::Daemon => {
                 format!(
-                    "if the daemon does not restart immediately, {primary} stops {name} and another node takes over"
+                    "if the daemon does not restart immediately, {primary} stops {name} and \
+                     another node takes over"
                 )
             }
             _ => {
                 format!(
-                    "if {name} fails to start on the other node, it stays down until you intervene (hotspare status)"
+                    "if {name} fails to start on the other node, it stays down until you \
+                     intervene (hotspare status)"
                 )
             }
         }];
+
         if self.what == Fault::Power {
             risks.push(format!(
                 "data that programs on {primary} have not synced to disk is lost"
@@ -297,6 +270,7 @@ impl<'a> Plan<'a> {
                 "{primary} is unreachable on these networks during the drill, including over SSH"
             ));
         }
+
         let fenced = self
             .config
             .node(primary)
@@ -310,7 +284,8 @@ impl<'a> Plan<'a> {
     }
 
     fn describe_recovery(&self) -> String {
-        let (primary, name) = (&self.primary, &self.group.name);
+        let primary = &self.primary;
+        let name = &self.group.name;
         match self.what {
             Fault::Switchover if self.switch_back => {
                 format!("{name} is switched back to {primary} once that node is eligible")
@@ -321,7 +296,8 @@ impl<'a> Plan<'a> {
             ),
             Fault::Link => {
                 format!(
-                    "{primary} restores its links and becomes a standby, even if this command is interrupted"
+                    "{primary} restores its links and becomes a standby, even if this command \
+                     is interrupted"
                 )
             }
             Fault::Daemon => "systemd restarts the daemon".into(),
@@ -333,17 +309,39 @@ impl<'a> Plan<'a> {
 }
 
 /// Refuses a fault after which only an operator could move the group.
-fn require_automatic_recovery(config: &Config, what: Fault) -> Result<(), Failure> {
+fn require_automatic_recovery(config: &Config, what: Fault) -> Result {
     if config.is_manual_pair() && matches!(what, Fault::Power | Fault::Link) {
-        return Err(refusal(
-            "failover is manual, so no node would take over\nRun: hotspare drill switchover",
-        ));
+        return Err(
+            not_started("failover is manual, so no node would take over")
+                .help("Run: hotspare drill switchover"),
+        );
+    }
+    Ok(())
+}
+
+/// Refuses a fault that would interrupt this command.
+fn require_other_node(snapshot: &Snapshot, what: Fault, primary: &str, group: &str) -> Result {
+    if matches!(what, Fault::Power | Fault::Link) && primary == snapshot.me {
+        let others: Vec<&str> = snapshot
+            .config
+            .active_nodes()
+            .map(|node| node.name.as_str())
+            .filter(|name| *name != primary)
+            .collect();
+        let cause = format!(
+            "{primary} is the primary of {group}, so the fault would interrupt this command"
+        );
+        return Err(not_started(cause).help(format!(
+            "On {}, run: hotspare drill {} {group}",
+            others.join(" or "),
+            fault_name(what)
+        )));
     }
     Ok(())
 }
 
 /// Refuses to drill a group that is not OK.
-fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result<(), Failure> {
+fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result {
     let verdict = assess(snapshot);
     let Some(assessment) = verdict
         .group(&facts.group.name)
@@ -351,28 +349,36 @@ fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result<(), Failure> {
     else {
         return Ok(());
     };
-    Err(refusal(format!(
+    Err(not_started(format!(
         "the status of {} is not OK\n{}",
         facts.group.name,
         assessment.text()
     )))
 }
 
-fn inspect_primary(primary: &str, group: &str) -> Result<agent::PrimaryInfo, Failure> {
+fn inspect_primary(primary: &str, group: &str) -> Result<agent::PrimaryInfo> {
     let inspect_request = NodeRequest::Drill {
         act: DrillAction::Inspect {
             group: group.into(),
         },
     };
-    match hotspare_remote::call(primary, &inspect_request)
-        .map_err(|error| error.into_failure(primary))?
-    {
-        NodeReply::Text { text } => serde_json::from_str(&text)
-            .map_err(Exit::Protocol.context(format!("{primary}: unexpected reply"))),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("{primary}: unexpected reply {other:?}"),
-        )),
+    Ok(hotspare_remote::Node::ssh(primary).json(&inspect_request)?)
+}
+
+fn fault_action(what: Fault, group: &str, cut: Duration) -> DrillAction {
+    match what {
+        Fault::Switchover => DrillAction::Switchover {
+            group: group.into(),
+        },
+        Fault::Power => DrillAction::Power,
+        Fault::Link => DrillAction::Link {
+            seconds: cut.as_secs(),
+        },
+        Fault::Daemon => DrillAction::Daemon,
+        Fault::Disk => DrillAction::Disk {
+            group: group.into(),
+            seconds: STALL_DURATION.as_secs(),
+        },
     }
 }
 
@@ -400,16 +406,17 @@ fn choose_client_node(
     group: &Group,
     primary: &str,
     client: &str,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let eligible = |name: &&String| group.candidates.contains(name);
     let others: Vec<&String> = config
         .active_nodes()
         .map(|node| &node.name)
         .filter(|name| *name != primary)
         .collect();
-    let apart = others.iter().copied().filter(|name| !eligible(name));
-    let mut wrong = Vec::new();
-    for name in apart.chain(
+    let non_candidates = others.iter().copied().filter(|name| !eligible(name));
+
+    let mut errors = Vec::new();
+    for name in non_candidates.chain(
         group
             .candidates
             .iter()
@@ -425,14 +432,14 @@ fn choose_client_node(
             },
         ) {
             Ok(_) => return Ok(name.clone()),
-            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
+            Err(error) => errors.push(format!("{name}: {}", error.reason)),
         }
     }
-    let help = "If clients use a different target, specify it with --client.";
-    Err(refusal(format!(
-        "no other node gets a response from {client}\n{}\n{help}",
-        wrong.join("\n")
-    )))
+    Err(not_started(format!(
+        "no other node gets a response from {client}\n{}",
+        errors.join("\n")
+    ))
+    .help("If clients use a different target, specify it with --client."))
 }
 
 #[cfg(test)]

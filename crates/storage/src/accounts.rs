@@ -5,16 +5,18 @@
 
 use super::ownership::{self, IdChange, IdKind};
 use super::scope::LocalScope;
-use super::{service, writers};
+use super::{service, tree, writers};
+use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::Group;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::known_services::CONTAINER_STORES;
+use hotspare_host::prelude::*;
+use hotspare_host::process;
 use hotspare_local::health::runs_here;
 use hotspare_local::{Client, ControlError, ControlRequest, Role};
-use hotspare_node::edit::refusal;
-use hotspare_node::{control, process, slice, units};
-use hotspare_remote::volume::Account;
+use hotspare_node::{control, slice, units};
+use hotspare_protocol::volume::Account;
 use hotspare_units::membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -23,16 +25,6 @@ use std::time::Duration;
 
 /// The ids for an account that has to make room. Distributions allocate from both ends of the system range.
 const SPARE_IDS: std::ops::Range<u32> = 500..900;
-/// Below /var/lib, these hold the files of containers, whose ids have another meaning.
-const CONTAINER_STORES: [&str; 7] = [
-    "docker",
-    "containerd",
-    "containers",
-    "machines",
-    "lxc",
-    "lxd",
-    "incus",
-];
 /// Login accounts and root are never changed.
 const SYSTEM_IDS: std::ops::Range<u32> = 1..1000;
 /// Where an id can only mean a local account. Elsewhere, a file may belong to a container or to another host's backup.
@@ -82,7 +74,7 @@ const DATABASES: [Database; 2] = [
 /// Returns the local users that the group's processes run as. Many daemons drop their privileges themselves, and the
 /// lease client makes a standby a last resort if such a user has another uid there. A daemon that starts
 /// processes on demand, as Dovecot does, prepares files for their accounts in its runtime directory.
-pub fn running_users(group: &Group) -> Result<Vec<Account>, Failure> {
+pub fn running_users(group: &Group) -> Result<Vec<Account>> {
     let members = membership::expected(&LoadedUnits::default(), &group.units);
     let uids: BTreeSet<u32> = group
         .units
@@ -90,17 +82,24 @@ pub fn running_users(group: &Group) -> Result<Vec<Account>, Failure> {
         .chain(&members)
         .flat_map(|unit| slice::unit_uids(unit))
         .collect();
+
     let mut users = DATABASES[0].read()?;
     let mut owners = BTreeSet::new();
     for unit in group.units.iter().chain(&members) {
         let named = unit.split(['.', '@']).next().unwrap_or_default();
-        for name in units::property(unit, "RuntimeDirectory")
-            .split_whitespace()
-            .chain([named])
-        {
-            owners.extend(owner_names(&format!("/run/{name}"))?);
+        let declared = Unit::read(unit)
+            .unwrap_or_default()
+            .list(&["RuntimeDirectory"]);
+        for name in declared.iter().map(String::as_str).chain([named]) {
+            let directory = format!("/run/{name}");
+            if Path::new(&directory).is_dir() {
+                // Deeper levels can belong to containers.
+                let names = tree::find(&directory, "-maxdepth 1 -printf %u\\n%g\\n")?;
+                owners.extend(names.lines().map(String::from));
+            }
         }
     }
+
     users.retain(|name, uid| {
         let is_used = uids.contains(uid) || (SYSTEM_IDS.contains(&*uid) && owners.contains(name));
         *uid != 0 && name != "hotspare" && is_used
@@ -108,27 +107,8 @@ pub fn running_users(group: &Group) -> Result<Vec<Account>, Failure> {
     Ok(users.into_keys().map(Account::User).collect())
 }
 
-/// Names the users and groups that own `directory` and its entries. Deeper levels can belong to containers.
-fn owner_names(directory: &str) -> Result<Vec<String>, Failure> {
-    if !Path::new(directory).is_dir() {
-        return Ok(Vec::new());
-    }
-    let arguments = [
-        directory,
-        "-ignore_readdir_race",
-        "-maxdepth",
-        "1",
-        "-printf",
-        "%u\\n%g\\n",
-    ];
-    Ok(process::run("find", &arguments)?
-        .lines()
-        .map(str::to_owned)
-        .collect())
-}
-
 /// Changes the accounts and their files, and describes each change. It stops this node's own instance of the service.
-pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec<String>, Failure> {
+pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec<String>> {
     let running = units::running_with_dependents(&group.units);
     let mut steps = Vec::new();
     for database in &DATABASES {
@@ -148,26 +128,58 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
             steps.push((database, name, change));
         }
     }
-    let root = Path::new("/");
-    let data: Vec<&Path> = group
-        .mounts()
-        .map(|mount| Path::new(&mount.mount_point))
-        .collect();
+
     let mut scope = LocalScope::read()?;
     let stores = CONTAINER_STORES
         .map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new()));
     scope.excluded.extend(stores.into_iter().flatten());
+    let lines = check_files(group, &steps, &scope)?;
+    if dry_run {
+        return Ok(lines);
+    }
+
+    let _ineligible = prevent_takeovers()?;
+    if runs_here(&group.name) {
+        fail!(
+            No,
+            "cannot change ids, because this node has become primary of group {}",
+            group.name
+        );
+    }
+    service::stop_units(group)?;
+    steps
+        .iter()
+        .try_for_each(|(database, name, change)| database.ensure_unused(name, change.from, &[]))?;
+    for (database, name, change) in &steps {
+        database.change_id(name, *change, &scope)?;
+    }
+    Ok(lines)
+}
+
+/// Fails if a step could affect files of something other than its account. Returns a description of each step.
+fn check_files(
+    group: &Group,
+    steps: &[(&Database, String, IdChange)],
+    scope: &LocalScope,
+) -> Result<Vec<String>> {
+    let data: Vec<&Path> = group
+        .mounts()
+        .map(|mount| Path::new(&mount.mount_point))
+        .collect();
     let involved = steps
         .iter()
         .flat_map(|(_, _, change)| [change.from, change.to].map(|id| (change.kind, id)));
-    let found = ownership::find(root, &scope, &involved.collect())?;
+    let found = ownership::find(Path::new("/"), scope, &involved.collect())?;
+
     let mut lines = Vec::new();
     for (index, (Database { noun, label, .. }, name, change)) in steps.iter().enumerate() {
         let refuse = |path: &Path, cause| {
-            refusal(format!(
-                "the {label} of {noun} {name} has to change, but {} {cause}; change the id manually",
+            failure!(
+                No,
+                "the {label} of {noun} {name} has to change, but {} {cause}; change the id \
+                 manually",
                 path.display()
-            ))
+            )
         };
         let user = nix::unistd::User::from_name(name).ok().flatten();
         // usermod changes the files in the home directory, wherever that is.
@@ -185,6 +197,7 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
         {
             return Err(refuse(&user.dir, "is its home and is not entirely local"));
         }
+
         let paths = &found[&(change.kind, change.from)];
         // The account would also gain the files that have the new id already, unless an earlier step moves them.
         let is_vacated = steps[..index]
@@ -208,6 +221,7 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
                 "has that id or the new one, and may belong to a container or a backup",
             ));
         }
+
         let places: BTreeSet<String> = paths
             .iter()
             .map(|path| format!(" {}", path.iter().take(4).collect::<PathBuf>().display()))
@@ -222,59 +236,24 @@ pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec
             change.from, change.to
         ));
     }
-    if dry_run {
-        return Ok(lines);
-    }
-    let _ineligible = prevent_takeovers()?;
-    if runs_here(&group.name) {
-        return Err(refusal(format!(
-            "cannot change ids, because this node has become primary of group {}",
-            group.name
-        )));
-    }
-    service::stop_units(group)?;
-    steps
-        .iter()
-        .try_for_each(|(database, name, change)| database.ensure_unused(name, change.from, &[]))?;
-    for (database @ Database { noun, label, .. }, name, change) in &steps {
-        say!(
-            "changing the {label} of {name} and its files to {}",
-            change.to
-        );
-        let result = change.apply(root, &scope).and_then(|()| {
-            nix::unistd::sync();
-            process::run(
-                &format!("{noun}mod"),
-                &[&format!("--{label}"), &change.to.to_string(), "--", name],
-            )
-        });
-        // usermod also fails after it has changed the account, if the home is a write-protected mount point.
-        if result.is_err() && database.read()?.get(name) != Some(&change.to) {
-            IdChange {
-                from: change.to,
-                to: change.from,
-                ..*change
-            }
-            .apply(root, &scope)?;
-            result?;
-        }
-    }
     Ok(lines)
 }
 
 /// Makes this node ineligible until the connection is dropped. Any group may use the accounts, and its service would
 /// find only some of its files. The groups that run here are left alone, because they would be handed over.
-fn prevent_takeovers() -> Result<Option<Client>, Failure> {
+fn prevent_takeovers() -> Result<Option<Client>> {
     let failed =
-        |error: ControlError| refusal(format!("cannot suspend takeovers on this node: {error}"));
+        |error: ControlError| failure!(No, "cannot suspend takeovers on this node: {error}");
     let mut client = match Client::leased() {
         Err(ControlError::Absent { .. }) => return Ok(None),
         result => result.map_err(failed)?,
     };
     client.set_timeout(Some(REPLY_TIMEOUT)).map_err(failed)?;
-    let status = control::status(control::call).ok_or_else(|| {
-        refusal("cannot suspend takeovers on this node: hotspare-leased does not answer")
-    })?;
+
+    let status = control::status(control::call).context(
+        Exit::No,
+        "cannot suspend takeovers on this node: hotspare-leased does not answer",
+    )?;
     for group in status
         .groups
         .iter()
@@ -315,10 +294,9 @@ fn is_empty_child(path: &Path, parent: &Path) -> bool {
 }
 
 impl Database {
-    fn read(&self) -> Result<Ids, Failure> {
+    fn read(&self) -> Result<Ids> {
         let path = format!("/etc/{}", self.name);
-        let bytes =
-            std::fs::read(&path).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+        let bytes = std::fs::read(&path).reading(&path)?;
         let entry = |line: &str| {
             let mut fields = line.split(':');
             Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
@@ -335,7 +313,7 @@ impl Database {
         local: Ids,
         wanted: &Ids,
         is_known: impl Fn(u32) -> bool,
-    ) -> Result<Vec<(String, IdChange)>, Failure> {
+    ) -> Result<Vec<(String, IdChange)>> {
         let Database {
             kind, noun, label, ..
         } = *self;
@@ -344,9 +322,10 @@ impl Database {
         let mut steps = Vec::new();
         for (name, &to) in wanted {
             let refuse = |cause: &str| {
-                refusal(format!(
+                failure!(
+                    No,
                     "cannot change the {label} of {noun} {name} to {to}: {cause}"
-                ))
+                )
             };
             let &from = current
                 .get(name)
@@ -366,6 +345,7 @@ impl Database {
             if has(&local, to) == 0 && is_known(to) {
                 return Err(refuse("an account that is not local has that id"));
             }
+
             if let Some(holder) = current
                 .iter()
                 .find(|(_, id)| **id == to)
@@ -392,8 +372,37 @@ impl Database {
         Ok(steps)
     }
 
+    /// Changes the files of an account and then the account. A failure changes the files back.
+    fn change_id(&self, name: &str, change: IdChange, scope: &LocalScope) -> Result {
+        let Database { noun, label, .. } = self;
+        let root = Path::new("/");
+        say!(
+            "changing the {label} of {name} and its files to {}",
+            change.to
+        );
+        let result = change.apply(root, scope).and_then(|()| {
+            nix::unistd::sync();
+            process::run(
+                &format!("{noun}mod"),
+                &[&format!("--{label}"), &change.to.to_string(), "--", name],
+            )
+        });
+
+        // usermod also fails after it has changed the account, if the home is a write-protected mount point.
+        if result.is_err() && self.read()?.get(name) != Some(&change.to) {
+            IdChange {
+                from: change.to,
+                to: change.from,
+                ..change
+            }
+            .apply(root, scope)?;
+            result?;
+        }
+        Ok(())
+    }
+
     /// Fails if a process outside the units `stopping` has this id.
-    fn ensure_unused(&self, name: &str, id: u32, stopping: &[String]) -> Result<(), Failure> {
+    fn ensure_unused(&self, name: &str, id: u32, stopping: &[String]) -> Result {
         for (process, description) in writers::processes() {
             let status = writers::read(process.join("status"));
             let lines = status
@@ -408,10 +417,13 @@ impl Database {
                     .any(|part| stopping.iter().any(|unit| unit == part))
             {
                 let unit = cgroup.rsplit('/').next().unwrap_or_default();
-                return Err(refusal(format!(
-                    "the {} of {} {name} has to change, but {description} uses {id}; stop {unit} until this command has finished",
-                    self.label, self.noun
-                )));
+                fail!(
+                    No,
+                    "the {} of {} {name} has to change, but {description} uses {id}; stop \
+                     {unit} until this command has finished",
+                    self.label,
+                    self.noun
+                );
             }
         }
         Ok(())

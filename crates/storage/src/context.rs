@@ -4,23 +4,22 @@ use crate::directories::data_directories;
 use hotspare_checks::locations::resolve;
 use hotspare_config::{BackingConfig, Config, Group, Mount, Volume};
 use hotspare_core::NodeId;
-use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_host::atomic_file;
-use hotspare_node::edit::{parse, refusal};
-use hotspare_node::{node, process};
-use hotspare_remote::volume::{DiskIdentity, MigrationRole};
+use hotspare_daemon::identity;
+use hotspare_host::paths::{VOLUMES, VOLUMES_RUNTIME};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files};
+use hotspare_node::edit::parse;
+use hotspare_node::node;
+use hotspare_protocol::volume::{DiskIdentity, MigrationRole};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-const RUNTIME_DIR: &str = "/run/hotspare-volumes";
-const MARKER_DIR: &str = "/var/lib/hotspare-volumes";
-
 /// Checks whether this node still has the marker of a migration to `volume`.
 pub fn is_migrating(volume: &str) -> bool {
-    let path = format!("{MARKER_DIR}/{volume}.migration");
+    let path = format!("{VOLUMES}/{volume}.migration");
     let is_abandoned = || {
         let config = node::config()?;
         let (_, configured) = config.volume(volume)?;
@@ -87,16 +86,12 @@ pub struct MigrationMarker {
 }
 
 impl LocalVolume {
-    pub fn new(
-        text: &str,
-        name: &str,
-        planned: Option<DiskIdentity>,
-    ) -> Result<LocalVolume, Failure> {
+    pub fn new(text: &str, name: &str, planned: Option<DiskIdentity>) -> Result<LocalVolume> {
         let config = parse(text)?;
         let node = identity::this_node(&config, None)?.name.clone();
         let (group, volume) = config
             .volume(name)
-            .ok_or_else(|| refusal(format!("there is no volume \"{name}\"")))?;
+            .ok_or_else(|| failure!(No, "there is no volume \"{name}\""))?;
         Ok(LocalVolume {
             group: group.clone(),
             volume: volume.clone(),
@@ -111,12 +106,12 @@ impl LocalVolume {
         NodeId::from_name(&self.node)
     }
 
-    pub fn place(&self) -> Result<&BackingConfig, Failure> {
+    pub fn place(&self) -> Result<&BackingConfig> {
         let place = self.volume.backings.get(&self.node);
-        place.ok_or_else(|| refusal(format!("this node has no replica of {}", self.volume.name)))
+        place.ok_or_else(|| failure!(No, "this node has no replica of {}", self.volume.name))
     }
 
-    pub fn backing(&self) -> Result<&str, Failure> {
+    pub fn backing(&self) -> Result<&str> {
         Ok(self
             .place()?
             .path
@@ -148,20 +143,15 @@ impl LocalVolume {
     }
 
     /// Returns the file system that is directly on the volume.
-    pub fn mount(&self) -> Result<&Mount, Failure> {
+    pub fn mount(&self) -> Result<&Mount> {
         self.volume
             .mount
             .as_ref()
             .filter(|_| !self.volume.stack.has_devices())
-            .ok_or_else(|| {
-                refusal(format!(
-                    "volume {} is not a plain file system",
-                    self.volume.name
-                ))
-            })
+            .ok_or_else(|| failure!(No, "volume {} is not a plain file system", self.volume.name))
     }
 
-    pub fn directories(&self) -> Result<Vec<DataDirectory<'_>>, Failure> {
+    pub fn directories(&self) -> Result<Vec<DataDirectory<'_>>> {
         let root = &self.mount()?.mount_point;
         let paths = data_directories(&self.volume).into_iter().enumerate();
         Ok(paths
@@ -180,88 +170,84 @@ impl LocalVolume {
 
     /// Returns the backing in this node's own configuration.
     pub fn active_backing(&self) -> Option<String> {
-        Some(
-            node::config()?
-                .volume(&self.volume.name)?
-                .1
-                .backings
-                .get(&self.node)?
-                .path
-                .display()
-                .to_string(),
-        )
+        let config = node::config()?;
+        let (_, volume) = config.volume(&self.volume.name)?;
+        Some(volume.backings.get(&self.node)?.path.display().to_string())
     }
 
     pub fn runtime_path(&self, extension: &str) -> String {
-        format!("{RUNTIME_DIR}/{}.{extension}", self.volume.name)
+        format!("{VOLUMES_RUNTIME}/{}.{extension}", self.volume.name)
     }
 
     /// Stores a fact for a later step, until the next boot.
-    pub fn remember(&self, name: &str, value: &impl Serialize) -> Result<(), Failure> {
+    pub fn remember(&self, name: &str, value: &impl Serialize) -> Result {
         let path = self.runtime_path(name);
         let bytes = serde_json::to_vec(value).expect("serialization cannot fail");
-        fs::write(&path, bytes).map_err(Exit::CantCreate.context(format!("cannot write {path}")))
+        fs::write(&path, bytes).writing(&path)
     }
 
     pub fn recall<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        serde_json::from_slice(&fs::read(self.runtime_path(name)).ok()?).ok()
+        files::read_json(self.runtime_path(name)).ok()
     }
 
     /// Excludes other steps on this volume, such as one left over from an interrupted command.
-    pub fn lock(&self) -> Result<File, Failure> {
+    pub fn lock(&self) -> Result<File> {
         let path = self.runtime_path("lock");
         let file = fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(RUNTIME_DIR)
-            .and_then(|()| File::create(&path));
-        let file = file.map_err(Exit::CantCreate.context(format!("cannot create {path}")))?;
+            .create(VOLUMES_RUNTIME)
+            .and_then(|()| File::create(&path))
+            .cannot(Exit::CantCreate, "create", &path)?;
         file.try_lock().map_err(|_| {
-            refusal(format!(
+            failure!(
+                No,
                 "another command is working on volume {}",
                 self.volume.name
-            ))
+            )
         })?;
         Ok(file)
     }
 
     /// Runs `hotspare-replicate create` with the request's configuration.
-    pub fn create_replica(&self, flags: &[&str]) -> Result<(), Failure> {
+    pub fn create_replica(&self, flags: &[&str]) -> Result {
         let draft = self.runtime_path("kdl");
-        fs::write(&draft, &self.text)
-            .map_err(Exit::CantCreate.context(format!("cannot write {draft}")))?;
-        let arguments = [
+        fs::write(&draft, &self.text).writing(&draft)?;
+        cmd!(
+            "hotspare-replicate",
             "--config",
-            &draft,
+            draft,
             "--node",
             &self.node,
             "create",
-            &self.volume.name,
-        ];
-        process::run("hotspare-replicate", &[&arguments, flags].concat()).map(drop)
+            &self.volume.name
+        )
+        .args(flags)
+        .run()
+        .map(drop)
     }
 
     fn marker_path(&self, kind: &str) -> String {
-        format!("{MARKER_DIR}/{}.{kind}", self.volume.name)
+        format!("{VOLUMES}/{}.{kind}", self.volume.name)
     }
 
     /// Writes or removes a marker durably.
-    fn store(&self, kind: &str, content: Option<&str>) -> Result<(), Failure> {
+    fn store(&self, kind: &str, content: Option<&str>) -> Result {
         let path = self.marker_path(kind);
-        let result = fs::create_dir_all(MARKER_DIR).and_then(|()| match content {
-            Some(content) => atomic_file::write(Path::new(&path), content.as_bytes(), 0o600),
-            None if Path::new(&path).exists() => {
-                fs::remove_file(&path).and_then(|()| File::open(MARKER_DIR)?.sync_all())
-            }
-            None => Ok(()),
-        });
-        result.map_err(Exit::CantCreate.context(format!("cannot update {path}")))
+        fs::create_dir_all(VOLUMES)
+            .and_then(|()| match content {
+                Some(content) => atomic_file::write(Path::new(&path), content.as_bytes(), 0o600),
+                None if Path::new(&path).exists() => {
+                    fs::remove_file(&path).and_then(|()| File::open(VOLUMES)?.sync_all())
+                }
+                None => Ok(()),
+            })
+            .cannot(Exit::CantCreate, "update", &path)
     }
 
     /// Returns the marker of an unfinished migration of the same directory.
     pub fn marker(&self) -> Option<MigrationMarker> {
-        let marker: MigrationMarker =
-            serde_json::from_slice(&fs::read(self.marker_path("migration")).ok()?).ok()?;
+        let marker: MigrationMarker = files::read_json(self.marker_path("migration")).ok()?;
         (self.mount().is_ok() && marker.directory.lines().eq(data_directories(&self.volume)))
             .then_some(marker)
     }
@@ -272,7 +258,7 @@ impl LocalVolume {
         uuids: Vec<String>,
         head: u64,
         digests: &[u64],
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let directory = data_directories(&self.volume).join("\n");
         let marker = MigrationMarker {
             role,
@@ -289,7 +275,7 @@ impl LocalVolume {
         )
     }
 
-    pub fn clear_migration(&self) -> Result<(), Failure> {
+    pub fn clear_migration(&self) -> Result {
         self.store("migration", None)
     }
 
@@ -298,7 +284,7 @@ impl LocalVolume {
         fs::read_to_string(self.marker_path("restore")).ok()
     }
 
-    pub fn set_restoring(&self, image: Option<&str>) -> Result<(), Failure> {
+    pub fn set_restoring(&self, image: Option<&str>) -> Result {
         self.store("restore", image)
     }
 }

@@ -3,11 +3,10 @@
 use super::context::{DataDirectory, LocalVolume};
 use super::ownership::{IdKind, ids_in_acls};
 use super::rsync::DirectoryCopy;
-use super::{accounts, disk, probe, service, tree, writers};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
-use hotspare_remote::volume::{Account, CopyPass, DataFacts, MigrationRole};
+use super::{accounts, disk, probe, scope, service, tree, writers};
+use hotspare_host::prelude::*;
+use hotspare_host::{process, systemctl};
+use hotspare_protocol::volume::{Account, CopyPass, DataFacts, MigrationRole};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -17,13 +16,13 @@ use std::path::Path;
 /// The number of links to other data that are reported.
 const LINKS_SHOWN: usize = 10;
 
-pub fn ensure_rsync() -> Result<(), Failure> {
+pub fn ensure_rsync() -> Result {
     let result = process::run("rsync", &["--version"]).map(drop);
-    result.map_err(|_| refusal("rsync is not installed; it is needed to copy the data"))
+    result.map_err(|_| failure!(No, "rsync is not installed; it is needed to copy the data"))
 }
 
 /// Checks that the directories can be replaced by mounts, and describes their data and their service.
-pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> {
+pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts> {
     let paths: Vec<&str> = local.directories()?.iter().map(|dir| dir.path).collect();
     let mut facts = DataFacts {
         directories: paths.len(),
@@ -36,14 +35,17 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
             .accounts
             .extend(accounts::running_users(&local.group)?);
     }
+
     let root = &local.mount()?.mount_point;
     if paths.len() > 1
         && (ensure_plain(root).is_err()
             || fs::read_dir(root).is_ok_and(|mut it| it.next().is_some()))
     {
-        return Err(refusal(format!(
-            "cannot mount the volume on {root}: it is not an empty directory\nMove it away."
-        )));
+        fail!(
+            No,
+            "cannot mount the volume on {root}: it is not an empty directory",
+            help = "Move it away."
+        );
     }
     paths
         .iter()
@@ -56,8 +58,8 @@ fn inspect_directory(
     dir: &str,
     source: bool,
     facts: &mut DataFacts,
-) -> Result<(), Failure> {
-    let reject = |reason: String| Err(refusal(format!("cannot replicate {dir}: {reason}")));
+) -> Result {
+    let reject = |reason: String| Err(failure!(No, "cannot replicate {dir}: {reason}"));
     match fs::canonicalize(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && !source => return Ok(()),
         Err(error) => {
@@ -76,21 +78,15 @@ fn inspect_directory(
             "{mount} is a mount point\nChoose a subdirectory, or unmount it."
         ));
     }
-    let search = [
-        dir,
-        "-ignore_readdir_race",
-        "-maxdepth",
-        "4",
-        "-path",
-        "*/.ssh/authorized_keys",
-        "-uid",
-        "+999",
-    ];
-    if let Some(keys) = process::run("find", &search)?.lines().next() {
+
+    let search = "-maxdepth 4 -path */.ssh/authorized_keys -uid +999";
+    if let Some(keys) = tree::find(dir, search)?.lines().next() {
         return reject(format!(
-            "a standby would lose {keys}\nChoose a subdirectory, or move the keys and set AuthorizedKeysFile in sshd_config."
+            "a standby would lose {keys}\nChoose a subdirectory, or move the keys and set \
+             AuthorizedKeysFile in sshd_config."
         ));
     }
+
     if source {
         facts
             .outside_links
@@ -106,15 +102,18 @@ fn inspect_directory(
 }
 
 /// Returns the accounts that the group runs as on its primary, and the owners of its data.
-pub fn accounts_in_use(local: &LocalVolume) -> Result<BTreeSet<Account>, Failure> {
+pub fn accounts_in_use(local: &LocalVolume) -> Result<BTreeSet<Account>> {
     let points = local.mount_points();
     for point in &points {
         if !mounts_under(point)?.iter().any(|mounted| mounted == point) {
-            return Err(refusal(format!(
-                "cannot compare ids: {point} is not mounted\nStart the group first."
-            )));
+            fail!(
+                No,
+                "cannot compare ids: {point} is not mounted",
+                help = "Start the group first."
+            );
         }
     }
+
     let mut facts = service::inspect(&local.group, &points);
     facts
         .accounts
@@ -126,7 +125,7 @@ pub fn accounts_in_use(local: &LocalVolume) -> Result<BTreeSet<Account>, Failure
 }
 
 /// Adds the size and the owners of the files in `dir`, and on the source also the accounts in their ACLs.
-fn survey_files(dir: &str, source: bool, facts: &mut DataFacts) -> Result<(), Failure> {
+fn survey_files(dir: &str, source: bool, facts: &mut DataFacts) -> Result {
     if source {
         facts.accounts.extend(
             ids_in_acls(dir)?
@@ -134,12 +133,7 @@ fn survey_files(dir: &str, source: bool, facts: &mut DataFacts) -> Result<(), Fa
                 .map(|(kind, id)| account_with(kind, id)),
         );
     }
-    for line in process::run(
-        "find",
-        &[dir, "-ignore_readdir_race", "-printf", "%k:%u:%g\\n"],
-    )?
-    .lines()
-    {
+    for line in tree::find(dir, "-printf %k:%u:%g\\n")?.lines() {
         let [kib, user, group] = line.split(':').collect::<Vec<_>>()[..] else {
             continue;
         };
@@ -167,10 +161,8 @@ fn account_with(kind: IdKind, id: u32) -> Account {
 }
 
 /// Lists the mount points at or below `dir`.
-pub fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
-    let targets = writers::mounts(Path::new("/proc/self"))?
-        .into_iter()
-        .map(|mount| mount.target);
+pub fn mounts_under(dir: &str) -> Result<Vec<String>> {
+    let targets = scope::mount_points()?.into_iter();
     Ok(targets
         .filter(|target| target.starts_with(dir))
         .map(|target| target.display().to_string())
@@ -178,24 +170,21 @@ pub fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
 }
 
 /// Fails unless `dir` is missing or is a plain directory, so that a write to it cannot reach another disk.
-pub fn ensure_plain(dir: &str) -> Result<(), Failure> {
+pub fn ensure_plain(dir: &str) -> Result {
     if fs::symlink_metadata(dir).is_ok_and(|file| !file.is_dir()) || !mounts_under(dir)?.is_empty()
     {
-        return Err(refusal(format!(
-            "{dir} is not a plain directory, or contains a mount point\nMove or unmount it."
-        )));
+        fail!(
+            No,
+            "{dir} is not a plain directory, or contains a mount point",
+            help = "Move or unmount it."
+        );
     }
     Ok(())
 }
 
 /// Records the identity of `dir` if `is_first`, and otherwise fails if it has changed. Stopping a service can unmount a
 /// parent directory.
-pub fn pin(
-    local: &LocalVolume,
-    data: &DataDirectory,
-    dir: &str,
-    is_first: bool,
-) -> Result<(), Failure> {
+pub fn pin(local: &LocalVolume, data: &DataDirectory, dir: &str, is_first: bool) -> Result {
     let id = probe::device_id(dir)?;
     if is_first {
         return local.remember(&data.key("directory"), &id);
@@ -208,11 +197,12 @@ pub fn pin(
 }
 
 /// Copies the directory to a replica that has not been activated yet.
-pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
+pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
     let disk = probe::survey(local)?;
     if !disk.is_staged || (local.is_configured() && disk.replica.is_some()) {
         return Err(probe::changed(local.backing()?));
     }
+
     let directories = local.directories()?;
     let mut digests = Vec::new();
     for dir in &directories {
@@ -223,12 +213,16 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
             digests.push(tree::digest(dir.path)?);
         }
     }
+
     let copy = |root: &str| {
         copy_each(&directories, |dir| {
             let to = &format!("{root}{}", dir.on_volume);
             // The parents are private, because those of the original may be what protects it.
-            let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(to);
-            created.map_err(Exit::CantCreate.context(format!("cannot create {to}")))?;
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(to)
+                .cannot(Exit::CantCreate, "create", to)?;
             DirectoryCopy {
                 from: dir.path,
                 to,
@@ -246,6 +240,7 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
             .try_for_each(|(dir, digest)| ensure_unchanged(dir.path, *digest))?;
         disk::reserve(local.backing()?).map(|()| started)
     });
+
     let head = probe::head_digest(local.backing()?)?;
     local.mark_migration(
         MigrationRole::Source,
@@ -259,27 +254,28 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
 /// Runs one pass for each directory, and returns the time at which the first one started.
 pub fn copy_each(
     directories: &[DataDirectory],
-    mut copy: impl FnMut(&DataDirectory) -> Result<u64, Failure>,
-) -> Result<u64, Failure> {
+    mut copy: impl FnMut(&DataDirectory) -> Result<u64>,
+) -> Result<u64> {
     directories
         .iter()
         .try_fold(u64::MAX, |started, dir| Ok(started.min(copy(dir)?)))
 }
 
-fn ensure_unchanged(dir: &str, digest: u64) -> Result<(), Failure> {
+fn ensure_unchanged(dir: &str, digest: u64) -> Result {
     writers::ensure_none(dir)?;
     if tree::digest(dir)? != digest {
-        let help = "Stop the job that writes to it, or add its unit to the group.";
-        return Err(refusal(format!(
-            "{dir} was written to while the service was stopped\n{help}"
-        )));
+        fail!(
+            No,
+            "{dir} was written to while the service was stopped",
+            help = "Stop the job that writes to it, or add its unit to the group."
+        );
     }
     Ok(())
 }
 
 /// Declares the finished copy to be the volume's data as of the current epoch (R12). Until the commit it has no metadata,
 /// so that it cannot be promoted after the service has resumed on its directory.
-fn activate_copy(local: &LocalVolume) -> Result<(), Failure> {
+fn activate_copy(local: &LocalVolume) -> Result {
     let disk = probe::survey(local)?;
     if disk.replica.is_some() {
         return Ok(());
@@ -287,12 +283,12 @@ fn activate_copy(local: &LocalVolume) -> Result<(), Failure> {
     if !disk.is_staged {
         return Err(probe::changed(local.backing()?));
     }
-    service::control_replicas("stop", std::slice::from_ref(&local.volume.name))?;
+    service::control_replicas("stop", [&local.volume.name])?;
     local.create_replica(&["--first", "--again", "--destroy", "last-copy"])
 }
 
 /// Empties the mount point and removes the migration marker. Returns where the original data is kept.
-pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
+pub fn end_migration(local: &LocalVolume) -> Result<Option<String>> {
     let Some(marker) = local.marker() else {
         return Ok(None);
     };
@@ -300,6 +296,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     if marker.digest.is_some() {
         activate_copy(local)?;
     }
+
     let directories = local.directories()?;
     // After a reboot in the middle of the command, the volume may be mounted already.
     if !mounts_under(&local.mount()?.mount_point)?.is_empty() {
@@ -311,6 +308,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
         });
         return local.clear_migration().map(|()| None);
     }
+
     service::stop_units(&local.group)?; // A standby may still run its own instance.
     let mut digests = marker.digest.into_iter().chain(marker.further_digests);
     let mut outcome = Ok(None);
@@ -326,41 +324,38 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
         )?;
         outcome = outcome.and(result).map(|()| kept);
     }
+
     // Have the new, empty mount points write-protected. The nightly run repeats this if it fails.
-    let _ = process::run(
-        "systemctl",
-        &["start", "--no-block", "hotspare-reconcile.service"],
-    );
+    let _ = systemctl::run("start --no-block", "hotspare-reconcile.service");
     local.clear_migration().and(outcome)
 }
 
 /// Checks that nothing has written to the original since the last pass. Otherwise its name says so, because the
 /// command may no longer be there to report it.
-fn check_original(dir: &str, path: &str, digest: Option<u64>) -> Result<(), Failure> {
+fn check_original(dir: &str, path: &str, digest: Option<u64>) -> Result {
     match digest.map(|digest| ensure_unchanged(path, digest)) {
         Some(Err(failure)) => {
             let name = disk::unused_path(&format!("{dir}.unmerged"));
             rename(path, &name)?;
-            return Err(refusal(format!(
-                "{}\nThose writes are not on the volume. They are in {name}.",
-                failure.message
+            return Err(failure.with_exit(Exit::No).help(format!(
+                "Those writes are not on the volume. They are in {name}."
             )));
         }
         Some(Ok(())) => {}
-        None => writers::ensure_none(path)
-            .unwrap_or_else(|failure| say!("warning: {}", failure.message)),
+        None => writers::ensure_none(path).unwrap_or_else(|failure| say!("warning: {failure}")),
     }
     say!("the original directory is kept in {path}");
     Ok(())
 }
 
-pub fn rename(from: &str, to: &str) -> Result<(), Failure> {
-    let result = fs::rename(from, to).and_then(|()| File::open(format!("{to}/.."))?.sync_all());
-    result.map_err(Exit::IoErr.context(format!("cannot rename {from} to {to}")))
+pub fn rename(from: &str, to: &str) -> Result {
+    fs::rename(from, to)
+        .and_then(|()| File::open(format!("{to}/.."))?.sync_all())
+        .context(Exit::IoErr, format!("cannot rename {from} to {to}"))
 }
 
 /// Replaces a directory that has content with an empty one, and returns its new name.
-pub fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
+pub fn set_aside(dir: &str) -> Result<Option<String>> {
     hotspare_local::mount_point::release(Path::new(dir))?;
     if !fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Ok(None);
@@ -369,7 +364,7 @@ pub fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
     replace_with_empty(dir, &kept).map(|()| Some(kept))
 }
 
-pub fn replace_with_empty(dir: &str, new_name: &str) -> Result<(), Failure> {
+pub fn replace_with_empty(dir: &str, new_name: &str) -> Result {
     rename(dir, new_name)?;
     let create = || {
         let original = fs::metadata(new_name)?;
@@ -377,7 +372,7 @@ pub fn replace_with_empty(dir: &str, new_name: &str) -> Result<(), Failure> {
         chown(dir, Some(original.uid()), Some(original.gid()))?;
         fs::set_permissions(dir, original.permissions())
     };
-    create().map_err(Exit::IoErr.context(format!("cannot create {dir}")))?;
+    create().cannot(Exit::IoErr, "create", dir)?;
     hotspare_daemon::selinux::restore_labels(Path::new(dir));
     Ok(())
 }

@@ -5,24 +5,23 @@ use super::probe::{self, capacity};
 use super::{sandbox, service};
 use hotspare_backing::offline;
 use hotspare_checks::locations::resolve;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
+use hotspare_host::{process, wait};
 use hotspare_local::status::volume::VolumeStatus;
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
-use hotspare_remote::volume::{DiskFacts, MigrationRole};
+use hotspare_protocol::volume::{DiskFacts, MigrationRole};
 use hotspare_ui::format::bytes;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The space that is left free for the services and the system.
 const HEADROOM: u64 = 16 << 20;
 
-pub fn ensure_free_space(path: &str, needed: u64) -> Result<(), Failure> {
+pub fn ensure_free_space(path: &str, needed: u64) -> Result {
     let stats = Path::new(path)
         .ancestors()
         .find_map(|dir| nix::sys::statvfs::statvfs(dir).ok());
@@ -30,31 +29,33 @@ pub fn ensure_free_space(path: &str, needed: u64) -> Result<(), Failure> {
         .map_or(0, |stats| stats.blocks_available() * stats.fragment_size())
         .saturating_sub(HEADROOM);
     if free < needed {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{path} needs {}, but only {} is free",
             bytes(needed),
             bytes(free)
-        )));
+        );
     }
     Ok(())
 }
 
 /// Fails if a file at `path` would be kept in memory, or where the system deletes old files.
-pub fn ensure_persistent(path: &str) -> Result<(), Failure> {
+pub fn ensure_persistent(path: &str) -> Result {
     let stats = Path::new(path).ancestors().find_map(|dir| statfs(dir).ok());
     let is_volatile =
         resolve(Path::new(path)).is_some_and(|real| hotspare_config::is_volatile(&real));
     if is_volatile || stats.is_some_and(|stats| stats.filesystem_type() == TMPFS_MAGIC) {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{path} is in a temporary directory or on tmpfs; choose a permanent path"
-        )));
+        );
     }
     Ok(())
 }
 
 /// Returns the space that a copy of a file or device can take.
-pub fn allocated(path: &str) -> Result<u64, Failure> {
-    let file = fs::metadata(path).map_err(probe::unreadable(path))?;
+pub fn allocated(path: &str) -> Result<u64> {
+    let file = fs::metadata(path).reading(path)?;
     if file.is_file() {
         Ok(file.blocks() * 512)
     } else {
@@ -72,11 +73,12 @@ pub fn unused_path(path: &str) -> String {
         .expect("a directory has fewer entries")
 }
 
-fn ensure_expendable(path: &str, disk: &DiskFacts, overwrite: bool) -> Result<(), Failure> {
+fn ensure_expendable(path: &str, disk: &DiskFacts, overwrite: bool) -> Result {
     match &disk.content {
-        Some(content) if !overwrite && !disk.is_staged => Err(refusal(format!(
+        Some(content) if !overwrite && !disk.is_staged => Err(failure!(
+            No,
             "{path} is not empty ({content}); use --overwrite to erase it"
-        ))),
+        )),
         _ => Ok(()),
     }
 }
@@ -94,10 +96,11 @@ fn new_capacity(path: &str, disk: &DiskFacts, size: u64) -> u64 {
 }
 
 /// Checks that a replica can be created without destroying data, and that its daemon can use it. Returns its capacity.
-pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Failure> {
+pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64> {
     let path = local.backing()?;
     let disk = probe::verify(local)?;
     ensure_expendable(path, &disk, overwrite)?;
+
     let total = new_capacity(path, &disk, size);
     if disk.capacity.is_none() || Path::new(path).is_file() {
         ensure_persistent(path)?;
@@ -106,6 +109,7 @@ pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Fai
             total.saturating_sub(allocated(path).unwrap_or_default()),
         )?;
     }
+
     // The daemon of this replica is stopped before the disk is erased.
     let active = local
         .active_backing()
@@ -119,7 +123,7 @@ pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Fai
 }
 
 /// Creates or enlarges a backing file. Its space is reserved, so that a full file system cannot fail writes.
-fn allocate(path: &str, size: u64) -> Result<(), Failure> {
+fn allocate(path: &str, size: u64) -> Result {
     let attempt = || {
         Path::new(path)
             .parent()
@@ -133,12 +137,14 @@ fn allocate(path: &str, size: u64) -> Result<(), Failure> {
         nix::fcntl::posix_fallocate(&file, 0, size.try_into().map_err(io::Error::other)?)?;
         file.sync_all()
     };
-    attempt()
-        .map_err(Exit::CantCreate.context(format!("cannot allocate {} for {path}", bytes(size))))
+    attempt().context(
+        Exit::CantCreate,
+        format!("cannot allocate {} for {path}", bytes(size)),
+    )
 }
 
 /// Replaces whatever is on the backing with a new replica. The caller has verified the disk's identity.
-pub fn erase(local: &LocalVolume, flags: &[&str]) -> Result<(), Failure> {
+pub fn erase(local: &LocalVolume, flags: &[&str]) -> Result {
     probe::ensure_unused(local.backing()?)?;
     let signatures = offline::scan(&local.place()?.path)?;
     let destroy: Vec<&str> = signatures
@@ -153,11 +159,12 @@ pub fn create(
     size: u64,
     overwrite: bool,
     migration: Option<MigrationRole>,
-) -> Result<(), Failure> {
+) -> Result {
     let path = local.backing()?;
     let disk = probe::verify(local)?;
     ensure_expendable(path, &disk, overwrite)?;
     let size = new_capacity(path, &disk, size);
+
     let is_source = migration == Some(MigrationRole::Source);
     // A new volume has no last good replica to protect, but a removed one may have had the same name.
     let mut flags = if migration.is_some() {
@@ -175,6 +182,7 @@ pub fn create(
         }
         flags.extend(["--first", "--format", kind]);
     }
+
     if disk.capacity != Some(size) {
         allocate(path, size)?;
     }
@@ -182,12 +190,13 @@ pub fn create(
     if !is_source {
         // The empty replica counts as blank if the command is repeated.
         let zeros = vec![0; probe::BLANK_PREFIX.min(offline::data_bytes(size)) as usize];
-        let result = File::options()
+        File::options()
             .write(true)
             .open(path)
-            .and_then(|file| file.write_all_at(&zeros, 0).and_then(|()| file.sync_all()));
-        result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))?;
+            .and_then(|file| file.write_all_at(&zeros, 0).and_then(|()| file.sync_all()))
+            .cannot(Exit::IoErr, "write to", path)?;
     }
+
     if let Some(role) = migration {
         local.mark_migration(
             role,
@@ -203,7 +212,7 @@ pub fn create(
 }
 
 /// Reserves the space of a backing file again, after a file system on it may have discarded some.
-pub fn reserve(path: &str) -> Result<(), Failure> {
+pub fn reserve(path: &str) -> Result {
     if Path::new(path).is_file() {
         allocate(path, capacity(path)?)
     } else {
@@ -212,33 +221,51 @@ pub fn reserve(path: &str) -> Result<(), Failure> {
 }
 
 /// Removes the replica's metadata from a migration's copy, so that no configuration can activate it.
-fn invalidate_copy(local: &LocalVolume) -> Result<(), Failure> {
+fn invalidate_copy(local: &LocalVolume) -> Result {
     let path = local.backing()?;
-    let result = offline::erase_metadata(Path::new(path), &local.volume.name);
-    result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))
+    offline::erase_metadata(Path::new(path), &local.volume.name).cannot(
+        Exit::IoErr,
+        "write to",
+        path,
+    )
 }
 
 /// Runs `work` with the backing mounted directly. The caller has verified the disk's identity.
 pub fn with_mounted<T>(
     local: &LocalVolume,
     options: &str,
-    work: impl FnOnce(&str) -> Result<T, Failure>,
-) -> Result<T, Failure> {
+    work: impl FnOnce(&str) -> Result<T>,
+) -> Result<T> {
     probe::ensure_unused(local.backing()?)?;
     // In a private mount namespace, the kernel unmounts the backing even if this process is killed.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)
-        .map_err(Exit::OsErr.context("cannot create a mount namespace"))?;
+        .context(Exit::OsErr, "cannot create a mount namespace")?;
     process::run("mount", &["--make-rslave", "/"])?;
+
     let staging = local.runtime_path("mount");
-    fs::create_dir_all(&staging)
-        .map_err(Exit::CantCreate.context(format!("cannot create {staging}")))?;
-    process::run("mount", &["-t", &local.mount()?.kind, "-o", options, local.backing()?, &staging]).map_err(|mut failure| {
+    fs::create_dir_all(&staging).cannot(Exit::CantCreate, "create", &staging)?;
+    process::run(
+        "mount",
+        &[
+            "-t",
+            &local.mount()?.kind,
+            "-o",
+            options,
+            local.backing()?,
+            &staging,
+        ],
+    )
+    .map_err(|failure| {
         if local.is_configured() {
-            failure.message += "\nThe file system may not have been unmounted cleanly. Stop whatever else uses it, or \
-                                check it with `hotspare volume repair`.";
+            failure.help(
+                "The file system may not have been unmounted cleanly. Stop whatever else uses \
+                 it, or check it with `hotspare volume repair`.",
+            )
+        } else {
+            failure
         }
-        failure
     })?;
+
     let result = work(&staging);
     let closed =
         process::run("umount", &[&staging]).and_then(|_| process::run("sync", &[local.backing()?]));
@@ -246,14 +273,16 @@ pub fn with_mounted<T>(
 }
 
 /// Enlarges a file or logical volume to `size`, and makes the replica daemon pick up the backing's size.
-pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result<(), Failure> {
+pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result {
     let path = local.backing()?;
     if probe::verify(local)?.replica.is_none() {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{path} does not hold the replica of {}; check its path",
             local.volume.name
-        )));
+        );
     }
+
     let current = capacity(path)?;
     match size.filter(|size| *size > current) {
         None => {}
@@ -275,35 +304,39 @@ pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result<(
         }
         Some(_) => {
             let size = bytes(current);
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "{path} has {size} and is neither a file nor a logical volume; enlarge it first"
-            )));
+            );
         }
     }
+
     if dry_run {
         Ok(())
     } else {
-        service::control_replicas("restart", std::slice::from_ref(&local.volume.name))
+        service::control_replicas("restart", [&local.volume.name])
     }
 }
 
 /// Grows the volume to the size of its smallest backing, then its file system.
-pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
+pub fn resize(local: &LocalVolume) -> Result<u64> {
     let name = &local.volume.name;
-    let status = || -> Result<VolumeStatus, Failure> {
+    let status = || -> Result<VolumeStatus> {
         let text = process::run("hotspare-replicate", &["status", name, "--json"])?;
-        serde_json::from_str(&text)
-            .map_err(Exit::Protocol.context("cannot parse the output of hotspare-replicate"))
+        serde_json::from_str(&text).context(
+            Exit::Protocol,
+            "cannot parse the output of hotspare-replicate",
+        )
     };
+
     let before = status()?;
     // An interrupted run may have grown the volume to the size of another node's disk, but not its file system.
     if before.room > before.bytes {
-        if let Err(mut failure) = process::run("hotspare-replicate", &["resize", name]) {
+        if let Err(failure) = process::run("hotspare-replicate", &["resize", name]) {
             let size = bytes(grow_file_system(local, status()?.bytes)?);
-            failure.message += &format!(
-                "\nVolume {name} has {size}, and a plain file system on it fills that size."
-            );
-            return Err(failure);
+            return Err(failure.help(format!(
+                "Volume {name} has {size}, and a plain file system on it fills that size."
+            )));
         }
         say!("volume {name} now has {}", bytes(status()?.bytes));
     } else {
@@ -315,21 +348,20 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
     grow_file_system(local, status()?.bytes)
 }
 
-fn grow_file_system(local: &LocalVolume, size: u64) -> Result<u64, Failure> {
+fn grow_file_system(local: &LocalVolume, size: u64) -> Result<u64> {
     let device = format!("/dev/hotspare/{}", local.volume.name);
-    let started = Instant::now();
+
     let Ok(mount) = local.mount() else {
         return Ok(size);
     };
-    while capacity(&device)? < size {
-        if started.elapsed() > RESIZE_TIMEOUT {
-            return Err(refusal(format!(
-                "{device} has not grown to {}",
-                bytes(size)
-            )));
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let has_grown = wait::poll(
+        RESIZE_TIMEOUT,
+        100,
+        || capacity(&device).map(|current| current >= size),
+        |result| *result != Ok(false),
+    )?;
+    ensure!(has_grown, No, "{device} has not grown to {}", bytes(size));
+
     process::run("mountpoint", &["--quiet", &mount.mount_point])?;
     match mount.kind.as_str() {
         "xfs" => process::run("xfs_growfs", &[&mount.mount_point]),
@@ -343,7 +375,7 @@ fn grow_file_system(local: &LocalVolume, size: u64) -> Result<u64, Failure> {
 }
 
 /// Discards the free space of the mounted volume. A resync skips the unwritten ranges of a backing file anyway.
-pub fn trim(local: &LocalVolume) -> Result<(), Failure> {
+pub fn trim(local: &LocalVolume) -> Result {
     if !Path::new(local.backing()?).is_file() {
         let mount_point = &local.mount()?.mount_point;
         process::run("mountpoint", &["--quiet", mount_point])?;

@@ -6,10 +6,9 @@ use super::directory::{
 };
 use super::rsync::DirectoryCopy;
 use super::{disk, probe, service, tree};
-use hotspare_daemon::Failure;
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
-use hotspare_remote::volume::CopyPass;
+use hotspare_host::prelude::*;
+use hotspare_host::process;
+use hotspare_protocol::volume::CopyPass;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -24,19 +23,19 @@ struct ExportedDirectory {
     digest: u64,
 }
 
-fn staging_path(dir: &DataDirectory) -> Result<String, Failure> {
+fn staging_path(dir: &DataDirectory) -> Result<String> {
     let path = format!("{}.hotspare-export", dir.path);
     ensure_plain(&path).map(|()| path)
 }
 
-pub fn check(local: &LocalVolume) -> Result<(), Failure> {
+pub fn check(local: &LocalVolume) -> Result {
     local
         .directories()?
         .iter()
         .try_for_each(|dir| check_directory(local, dir))
 }
 
-fn check_directory(local: &LocalVolume, dir: &DataDirectory) -> Result<(), Failure> {
+fn check_directory(local: &LocalVolume, dir: &DataDirectory) -> Result {
     ensure_rsync()?;
     disk::ensure_persistent(&staging_path(dir)?)?;
     let path = dir.path;
@@ -44,13 +43,15 @@ fn check_directory(local: &LocalVolume, dir: &DataDirectory) -> Result<(), Failu
     match &mounts_under(path)?[..] {
         [] => Ok(()), // The group is down. The last pass checks the space.
         [only] if only == path => ensure_room(path, &staging_path(dir)?),
-        [.., inner] => Err(refusal(format!(
-            "cannot copy {path}: {inner} is a mount point\nUnmount it first."
-        ))),
+        [.., inner] => Err(failure!(
+            No,
+            "cannot copy {path}: {inner} is a mount point",
+            help = "Unmount it first."
+        )),
     }
 }
 
-fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
+fn ensure_room(from: &str, to: &str) -> Result {
     let usage = |dir| {
         let mut bytes = 0;
         tree::walk(dir, |_, file| {
@@ -65,48 +66,45 @@ fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
 }
 
 /// Copies each directory to a sibling of its mount point. The last pass moves that copy into the mount point's place.
-pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
+pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64> {
+    let copy = |dir: &DataDirectory, from: &str, to: &str| {
+        let scratch = &local.runtime_path(&dir.key("export"));
+        DirectoryCopy {
+            from,
+            to,
+            scratch,
+            backup: None,
+        }
+        .run(pass)
+    };
+
     if pass.last {
         return copy_backing(local, |dir, from| {
             pin(local, dir, &format!("{}/..", dir.path), false)?;
             let to = staging_path(dir)?;
             ensure_room(from, &to)?;
-            let scratch = &local.runtime_path(&dir.key("export"));
-            Ok((
-                DirectoryCopy {
-                    from,
-                    to: &to,
-                    scratch,
-                    backup: None,
-                }
-                .run(pass)?,
-                to,
-            ))
+            Ok((copy(dir, from, &to)?, to))
         });
     }
+
     copy_each(&local.directories()?, |dir| {
         let from = dir.path;
         process::run("mountpoint", &["--quiet", from])
-            .map_err(|_| refusal(format!("{from} is no longer mounted")))?;
+            .map_err(|_| failure!(No, "{from} is no longer mounted"))?;
         check_directory(local, dir)?;
-        DirectoryCopy {
-            from,
-            to: &staging_path(dir)?,
-            scratch: &local.runtime_path(&dir.key("export")),
-            backup: None,
-        }
-        .run(pass)
+        copy(dir, from, &staging_path(dir)?)
     })
 }
 
 /// Moves the original directories back, with any changes from the volume. The files that these replace are kept.
-pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
+pub fn reclaim(local: &LocalVolume) -> Result {
     let copy = |dir: &DataDirectory, from: &str| {
         let to = local
             .recall::<String>(&dir.key("original"))
             .map_or_else(|| staging_path(dir), Ok)?;
         ensure_plain(&to)?;
         ensure_room(from, &to)?;
+
         let backup = disk::unused_path(&format!("{to}.replaced"));
         let scratch = &local.runtime_path(&dir.key("export"));
         let result = DirectoryCopy {
@@ -121,7 +119,8 @@ pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
         });
         if Path::new(&backup).exists() {
             say!(
-                "the original versions of the files that changed on the volume are kept in {backup}"
+                "the original versions of the files that changed on the volume are kept in \
+                 {backup}"
             );
         }
         Ok((result?, to))
@@ -133,18 +132,20 @@ pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
 /// and returns its start time and its destination.
 fn copy_backing(
     local: &LocalVolume,
-    copy: impl Fn(&DataDirectory, &str) -> Result<(u64, String), Failure>,
-) -> Result<u64, Failure> {
+    copy: impl Fn(&DataDirectory, &str) -> Result<(u64, String)>,
+) -> Result<u64> {
     if !probe::verify(local)?
         .replica
         .is_some_and(|replica| replica.consistent)
     {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{} holds no consistent replica of {}",
             local.backing()?,
             local.volume.name
-        )));
+        );
     }
+
     let directories = local.directories()?;
     let mut copies = Vec::new();
     // Without a loop device, even a read-only mount can write.
@@ -159,6 +160,7 @@ fn copy_backing(
             Ok(started)
         })
     })?;
+
     clear_mount_points(local)?;
     for (dir, to) in directories.iter().zip(&copies) {
         let exported = ExportedDirectory {
@@ -172,7 +174,7 @@ fn copy_backing(
     Ok(started)
 }
 
-pub fn clear_mount_points(local: &LocalVolume) -> Result<(), Failure> {
+pub fn clear_mount_points(local: &LocalVolume) -> Result {
     service::settle_mount_points();
     for dir in local.volume.mounts().map(|mount| &mount.mount_point) {
         if let Some(path) = set_aside(dir)? {
@@ -182,23 +184,24 @@ pub fn clear_mount_points(local: &LocalVolume) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn ensure_unchanged(local: &LocalVolume) -> Result<(), Failure> {
+pub fn ensure_unchanged(local: &LocalVolume) -> Result {
     for dir in local.directories()? {
         if local
             .recall::<ExportedDirectory>(&dir.key(EXPORTED))
             .map(|it| it.digest)
             != Some(tree::digest(dir.path)?)
         {
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "the service has written to {}, so the volume no longer has all data",
                 dir.path
-            )));
+            );
         }
     }
     Ok(())
 }
 
-pub fn cancel(local: &LocalVolume) -> Result<(), Failure> {
+pub fn cancel(local: &LocalVolume) -> Result {
     for dir in local.directories()? {
         let exported = local.recall::<ExportedDirectory>(&dir.key(EXPORTED));
         // Without the volume in the configuration, the service uses the directory.

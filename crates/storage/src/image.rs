@@ -3,10 +3,9 @@
 use super::context::LocalVolume;
 use super::{disk, probe, service};
 use hotspare_backing::offline;
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
-use hotspare_remote::volume::{ImageFacts, report_progress};
+use hotspare_host::prelude::*;
+use hotspare_host::process;
+use hotspare_protocol::volume::{ImageFacts, report_progress};
 use hotspare_ui::format::bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::{self, File};
@@ -21,7 +20,7 @@ const OVERWRITING: &str = "overwriting";
 const INCOMPLETE: &str = "incomplete";
 
 /// Returns how many bytes of the backing can hold data.
-fn usable(local: &LocalVolume) -> Result<u64, Failure> {
+fn usable(local: &LocalVolume) -> Result<u64> {
     let total = probe::capacity(local.backing()?)?;
     Ok(if local.place()?.metadata.is_some() {
         total
@@ -31,24 +30,25 @@ fn usable(local: &LocalVolume) -> Result<u64, Failure> {
 }
 
 /// Checks that `image` is a complete copy of a volume like this one.
-pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
-    let reject = |reason: String| Err(refusal(format!("cannot restore from {image}: {reason}")));
+pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts> {
+    let reject = |reason: &str| Err(failure!(No, "cannot restore from {image}: {reason}"));
     let backing = local.backing()?;
     let size = probe::capacity(image)?;
     let total = probe::capacity(backing)?;
     let usable = usable(local)?;
     let device = probe::device_id(image)?;
     if device == probe::device_id(backing)? {
-        return reject("it is the volume's own backing".into());
+        return reject("it is the volume's own backing");
     }
     if let Some(mount) = local.mount_containing(image) {
-        return reject(format!(
+        return reject(&format!(
             "{mount} is unmounted during the restore; copy the image elsewhere"
         ));
     }
     if size == 0 {
-        return reject("it is empty".into());
+        return reject("it is empty");
     }
+
     let signatures = offline::scan(Path::new(image))?;
     let stack = &local.volume.stack;
     let expected = match local.mount() {
@@ -59,23 +59,21 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
     if let Some(kind) =
         expected.filter(|kind| *kind != "auto" && !signatures.iter().any(|it| it.is(kind)))
     {
-        return reject(format!("it contains no {kind} signature"));
+        return reject(&format!("it contains no {kind} signature"));
     }
-    let superblock = offline::image_superblock(image).map_err(probe::unreadable(image))?;
+
+    let superblock = offline::image_superblock(image).reading(image)?;
     if let Some(superblock) = &superblock {
         if !superblock.consistent && !superblock.history.restored {
-            return reject(
-                "it was copied from a replica that was resyncing; use another backup".into(),
-            );
+            return reject("it was copied from a replica that was resyncing; use another backup");
         }
         if let Some(name) = local.other_volume(superblock.volume) {
-            return reject(format!("it is an image of volume {name}"));
+            return reject(&format!("it is an image of volume {name}"));
         }
     } else if size == total && usable < total {
-        return reject(
-            "the replica's metadata at its end is missing, so the copy is incomplete".into(),
-        );
+        return reject("the replica's metadata at its end is missing, so the copy is incomplete");
     }
+
     let head = probe::head(image, offline::PROBE_LEN)?;
     let recorded = signatures
         .iter()
@@ -91,19 +89,20 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
                 format!("If you know that it is complete, extend it with: truncate --size {length}")
             }
         };
-        return reject(format!(
+        return reject(&format!(
             "it is truncated to {} of {}\n{advice}",
             bytes(size),
             bytes(length)
         ));
     }
     if length > usable {
-        return reject(format!(
+        return reject(&format!(
             "it needs {}, and {backing} has room for {}",
             bytes(length),
             bytes(usable)
         ));
     }
+
     probe::ensure_unused(image)?;
     let modified = fs::metadata(image)
         .ok()
@@ -129,22 +128,24 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
 }
 
 /// Returns an unused path in `directory` for an image of the replica, after checking that it fits there.
-pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String, Failure> {
+pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String> {
     let path = disk::unused_path(&format!("{directory}/{}.before-restore", local.volume.name));
     if let Some(mount) = local.mount_containing(&path) {
-        return Err(refusal(format!("{mount} is unmounted during the restore")));
+        fail!(No, "{mount} is unmounted during the restore");
     }
     let backing = local.backing()?;
     if local.place()?.metadata.is_none()
         && offline::image_superblock(backing)
-            .map_err(probe::unreadable(backing))?
+            .reading(backing)?
             .is_none()
     {
         let unit = format!("hotspare-replicate@{}", local.volume.name);
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{backing} has been enlarged; first run: systemctl restart {unit}"
-        )));
+        );
     }
+
     disk::ensure_persistent(&path)?;
     let leftover = disk::allocated(&format!("{path}.part")).unwrap_or_default();
     // A sparse backing on the same file system can also grow to its full size.
@@ -164,12 +165,13 @@ pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String, Failu
 }
 
 /// Saves the replica, with its metadata, in the new file `image`. That name appears only when the copy is verified.
-pub fn save(local: &LocalVolume, image: &str) -> Result<(), Failure> {
+pub fn save(local: &LocalVolume, image: &str) -> Result {
     let backing = local.backing()?;
     let size = probe::verify(local)?.capacity.unwrap_or_default();
     probe::ensure_unused(backing)?;
     let metadata = &local.place()?.metadata;
     let partial = format!("{image}.part");
+
     let attempt = || {
         let directory = Path::new(image).with_file_name("");
         fs::create_dir_all(&directory)?;
@@ -187,17 +189,19 @@ pub fn save(local: &LocalVolume, image: &str) -> Result<(), Failure> {
         fs::rename(&partial, image)?;
         File::open(directory)?.sync_all()
     };
-    let result = attempt().inspect_err(|_: &io::Error| drop(fs::remove_file(&partial)));
-    result.map_err(Exit::IoErr.context(format!("cannot copy {backing} to {image}")))
+    attempt()
+        .inspect_err(|_: &io::Error| drop(fs::remove_file(&partial)))
+        .context(Exit::IoErr, format!("cannot copy {backing} to {image}"))
 }
 
 /// Overwrites the replica with `image`, which must still have the identity `id`, and declares it to be the volume's data.
-pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), Failure> {
+pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result {
     local.remember(OVERWRITING, &false)?;
     let facts = check(local, image)?;
     if id.is_some_and(|id| id != facts.id) {
         return Err(probe::changed(image));
     }
+
     let backing = local.backing()?;
     probe::verify(local)?;
     let superblocks = [
@@ -210,6 +214,7 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
         .flatten()
         .next()
         .and_then(|superblock| superblock.sectors);
+
     probe::ensure_unused(backing)?;
     local.remember(OVERWRITING, &true)?;
     local.set_restoring(Some(INCOMPLETE))?;
@@ -221,9 +226,10 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
         probe::capacity(image)?.min(usable(local)?),
         report_progress,
     )
-    .map_err(Exit::IoErr.context(format!("cannot copy {image} to {backing}")))?;
+    .context(Exit::IoErr, format!("cannot copy {image} to {backing}"))?;
     offline::adopt_data(local.place()?, sectors)?;
     local.create_replica(&["--first", "--again"])?;
+
     // This ends a `volume repair`, which would keep the service from starting on the backup.
     let _ = fs::remove_file(hotspare_local::gate_files::file(
         &local.group.name,
@@ -233,18 +239,18 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
 }
 
 /// Undoes [`write()`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
-pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
+pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result {
     if local.recall(OVERWRITING) != Some(true) {
         return Ok(());
     }
     let _ = local.set_restoring(Some(INCOMPLETE)); // The disk may be full.
     // Applying a configuration, as a failed commit does, starts the daemon.
-    service::control_replicas("stop", std::slice::from_ref(&local.volume.name))?;
+    service::control_replicas("stop", [&local.volume.name])?;
     write_back(local, saved)?;
     local.set_restoring(None)
 }
 
-fn write_back(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
+fn write_back(local: &LocalVolume, saved: Option<&str>) -> Result {
     let backing = local.backing()?;
     let disk = probe::survey(local)?;
     let Some(planned) = local
@@ -268,6 +274,7 @@ fn write_back(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
             Err(probe::changed(backing))
         };
     }
+
     disk::erase(local, &["--destroy", "last-copy"])?;
     let Some(saved) = saved else {
         say!("the replica on {backing} was partly overwritten and is now empty");
@@ -297,6 +304,7 @@ fn copy(from: &str, to: &str, length: u64, report: impl Fn(u64) -> bool) -> io::
         .open(to)?;
     let mut wanted = vec![0; CHUNK];
     let mut found = vec![0; CHUNK];
+
     for is_verifying in [false, true] {
         for offset in (0..length).step_by(CHUNK) {
             let count = usize::try_from(length - offset).map_or(CHUNK, |rest| rest.min(CHUNK));

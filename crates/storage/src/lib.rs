@@ -17,14 +17,14 @@ mod sandbox;
 pub mod scope;
 pub mod service;
 mod tree;
-pub mod writers;
+mod writers;
 
 pub use context::is_migrating;
 
 use context::LocalVolume;
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use hotspare_node::{active, control};
-use hotspare_remote::volume::{DiskIdentity, VolumeAction, VolumeState};
+use hotspare_protocol::volume::{DiskIdentity, VolumeAction, VolumeState};
 use serde_json::{Value, json};
 
 /// Runs one step for the volume `name` of the configuration `text`, and returns its result as JSON.
@@ -33,75 +33,75 @@ pub fn handle(
     name: &str,
     action: VolumeAction,
     disk: Option<DiskIdentity>,
-) -> Result<String, Failure> {
+) -> Result<String> {
     run(&LocalVolume::new(text, name, disk)?, action).map(|value| value.to_string())
 }
 
-fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
-    let _lock = (!matches!(action, VolumeAction::State | VolumeAction::Survey))
+fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
+    use VolumeAction::*;
+
+    let _lock = (!matches!(action, State | Survey))
         .then(|| local.lock())
         .transpose()?;
+
     match action {
-        VolumeAction::State => return Ok(json!(state(local))),
-        VolumeAction::Survey => return Ok(json!(probe::survey(local)?)),
-        VolumeAction::CheckImage { image } => return Ok(json!(image::check(local, &image)?)),
-        VolumeAction::ChooseImagePath { directory } => {
+        State => return Ok(json!(state(local))),
+        Survey => return Ok(json!(probe::survey(local)?)),
+        CheckImage { image } => return Ok(json!(image::check(local, &image)?)),
+        ChooseImagePath { directory } => {
             return Ok(json!(image::choose_path(local, &directory)?));
         }
-        VolumeAction::InspectData { source } => {
+        InspectData { source } => {
             return Ok(json!(directory::inspect(local, source)?));
         }
-        VolumeAction::ListAccounts => return Ok(json!(directory::accounts_in_use(local)?)),
-        VolumeAction::ResolveIds { accounts } => {
+        ListAccounts => return Ok(json!(directory::accounts_in_use(local)?)),
+        ResolveIds { accounts } => {
             return Ok(accounts.iter().map(service::resolve_id).collect());
         }
-        VolumeAction::AlignIds { ids, dry_run } => {
+        AlignIds { ids, dry_run } => {
             return Ok(json!(accounts::align(&local.group, &ids, dry_run)?));
         }
-        VolumeAction::CheckDisk { size, overwrite } => {
+        CheckDisk { size, overwrite } => {
             return Ok(json!(disk::check(local, size, overwrite)?));
         }
-        VolumeAction::Import(pass) => return Ok(json!(directory::import(local, pass)?)),
-        VolumeAction::Export(pass) => return Ok(json!(export::copy(local, pass)?)),
-        VolumeAction::SetAside => return Ok(json!(directory::end_migration(local)?)),
-        VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
-        VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
-        VolumeAction::Create {
+        Import(pass) => return Ok(json!(directory::import(local, pass)?)),
+        Export(pass) => return Ok(json!(export::copy(local, pass)?)),
+        SetAside => return Ok(json!(directory::end_migration(local)?)),
+        StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
+        Resize => return Ok(json!(disk::resize(local)?)),
+        Create {
             size,
             overwrite,
             migration,
         } => disk::create(local, size, overwrite, migration)?,
-        VolumeAction::CheckExport => export::check(local)?,
-        VolumeAction::Readopt => {
+        CheckExport => export::check(local)?,
+        Readopt => {
             probe::verify(local).and_then(|_| local.create_replica(&["--first", "--again"]))?
         }
-        VolumeAction::ClearMountPoints => export::clear_mount_points(local)?,
-        VolumeAction::Reclaim => export::reclaim(local)?,
-        VolumeAction::CheckExportUnchanged => export::ensure_unchanged(local)?,
-        VolumeAction::CancelExport => export::cancel(local)?,
-        VolumeAction::StopGroup => service::stop_group(&local.group.name)?,
-        VolumeAction::StartGroup => service::start_group(&local.group.name)?,
-        VolumeAction::StartUnits { units } => {
+        ClearMountPoints => export::clear_mount_points(local)?,
+        Reclaim => export::reclaim(local)?,
+        CheckExportUnchanged => export::ensure_unchanged(local)?,
+        CancelExport => export::cancel(local)?,
+        StopGroup => service::stop_group(&local.group.name)?,
+        StartGroup => service::start_group(&local.group.name)?,
+        StartUnits { units } => {
             service::start_units(&units).and_then(|()| service::check_units(&units))?
         }
-        VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
-        VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
-        VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
-        VolumeAction::Trim => disk::trim(local).unwrap_or_else(|failure| {
-            say!(
-                "the initial sync includes the free space: {}",
-                failure.message
-            );
+        StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
+        StartReplicas => service::start_replicas(&local.group)?,
+        Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
+        Trim => disk::trim(local).unwrap_or_else(|failure| {
+            say!("the initial sync includes the free space: {failure}");
         }),
-        VolumeAction::SaveImage { image } => image::save(local, &image)?,
-        VolumeAction::WriteImage {
+        SaveImage { image } => image::save(local, &image)?,
+        WriteImage {
             image,
             dry_run: true,
             ..
         } => drop(image::check(local, &image)?),
-        VolumeAction::WriteImage { image, id, .. } => image::write(local, &image, id.as_deref())?,
-        VolumeAction::RevertImage { saved } => image::revert(local, saved.as_deref())?,
-        VolumeAction::EndRestore => local.set_restoring(None)?,
+        WriteImage { image, id, .. } => image::write(local, &image, id.as_deref())?,
+        RevertImage { saved } => image::revert(local, saved.as_deref())?,
+        EndRestore => local.set_restoring(None)?,
     }
     Ok(Value::Null)
 }

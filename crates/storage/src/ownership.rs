@@ -2,7 +2,8 @@
 
 use super::scope::LocalScope;
 use super::tree;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::files;
+use hotspare_host::prelude::*;
 use rustix::fs::{Access, Mode, OFlags, XattrFlags, access, getxattr, setxattr};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +38,7 @@ pub fn find(
     root: &Path,
     scope: &LocalScope,
     wanted: &BTreeSet<Id>,
-) -> Result<BTreeMap<Id, Vec<PathBuf>>, Failure> {
+) -> Result<BTreeMap<Id, Vec<PathBuf>>> {
     let mut found: BTreeMap<Id, Vec<PathBuf>> = wanted.iter().map(|id| (*id, Vec::new())).collect();
     if !wanted.is_empty() {
         visit(root, root, scope, wanted, &mut |id, _, path, _| {
@@ -59,14 +60,16 @@ fn visit(
     scope: &LocalScope,
     wanted: &BTreeSet<Id>,
     action: &mut impl FnMut(Id, &Path, &Path, &Metadata) -> io::Result<()>,
-) -> Result<(), Failure> {
+) -> Result {
     if !scope.contains(path) {
         return Ok(());
     }
+
     let failed = |error: io::Error| {
-        Failure::new(
-            Exit::IoErr,
-            format!("cannot change the owner of {}: {error}", path.display()),
+        failure!(
+            IoErr,
+            "cannot change the owner of {}: {error}",
+            path.display()
         )
     };
     let file = match rustix::fs::open(
@@ -79,6 +82,7 @@ fn visit(
     };
     let handle = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     let metadata = file.metadata().map_err(failed)?;
+
     // A directory with its own accounts is a container, a chroot or a snapshot.
     let is_other_system =
         || handle.join("etc/passwd").exists() && handle.join("usr/lib/os-release").exists();
@@ -89,10 +93,8 @@ fn visit(
     if writable == Err(Errno::ROFS) && path != Path::new("/") {
         return Ok(());
     }
-    let mut ids = BTreeSet::from([
-        (IdKind::User, metadata.uid()),
-        (IdKind::Group, metadata.gid()),
-    ]);
+
+    let mut ids = BTreeSet::from(owners(&metadata));
     ids.extend(named_ids(&handle).map_err(failed)?);
     for id in ids.intersection(wanted) {
         writable
@@ -100,6 +102,7 @@ fn visit(
             .and_then(|()| action(*id, &handle, path, &metadata))
             .map_err(failed)?;
     }
+
     if metadata.is_dir() {
         for entry in fs::read_dir(&handle).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -117,24 +120,15 @@ fn visit(
 
 impl IdChange {
     /// Changes `root` and everything below it. Repeating this finishes an interrupted run.
-    pub fn apply(self, root: &Path, scope: &LocalScope) -> Result<(), Failure> {
+    pub fn apply(self, root: &Path, scope: &LocalScope) -> Result {
         let wanted = BTreeSet::from([(self.kind, self.from)]);
         visit(root, root, scope, &wanted, &mut |_, handle, _, metadata| {
             self.change(handle, metadata)
         })
     }
 
-    fn is_owner(self, metadata: &Metadata) -> bool {
-        self.from
-            == if self.kind == IdKind::User {
-                metadata.uid()
-            } else {
-                metadata.gid()
-            }
-    }
-
     fn change(self, file: &Path, metadata: &Metadata) -> io::Result<()> {
-        if self.is_owner(metadata) {
+        if owners(metadata).contains(&(self.kind, self.from)) {
             let [uid, gid] =
                 [IdKind::User, IdKind::Group].map(|kind| (kind == self.kind).then_some(self.to));
             // chown clears capabilities and the set-user-ID and set-group-ID bits.
@@ -147,10 +141,10 @@ impl IdChange {
                 .iter()
                 .try_for_each(|value| setxattr(file, CAPABILITIES, value, XattrFlags::empty()))?;
         }
-        Ok(self
-            .changed_acls(file)?
-            .iter()
-            .try_for_each(|(name, acl)| setxattr(file, *name, acl, XattrFlags::empty()))?)
+        for (name, acl) in self.changed_acls(file)? {
+            setxattr(file, name, &acl, XattrFlags::empty())?;
+        }
+        Ok(())
     }
 
     /// Returns the new value of each ACL that has the id.
@@ -177,25 +171,19 @@ impl IdChange {
 }
 
 /// Returns the users and groups that the ACLs of `root` and of everything below it name.
-pub fn ids_in_acls(root: &str) -> Result<BTreeSet<Id>, Failure> {
+pub fn ids_in_acls(root: &str) -> Result<BTreeSet<Id>> {
     let mut ids = BTreeSet::new();
-    let mut failure = None;
+    let mut result = Ok(());
     tree::walk(root, |relative, metadata| {
         let path = Path::new(root).join(relative);
         if !metadata.is_symlink() {
-            match named_ids(&path) {
-                Ok(named) => ids.extend(named),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    failure = Some(format!(
-                        "cannot read the ACL of {}: {error}",
-                        path.display()
-                    ))
-                }
+            match files::if_exists(named_ids(&path)).cannot(Exit::IoErr, "read the ACL of", &path) {
+                Ok(named) => ids.extend(named.unwrap_or_default()),
+                Err(failure) => result = Err(failure),
             }
         }
     })?;
-    failure.map_or(Ok(ids), |message| Err(Failure::new(Exit::IoErr, message)))
+    result.map(|()| ids)
 }
 
 /// Returns the users and groups that the ACLs of `file` name.
@@ -210,6 +198,13 @@ fn named_ids(file: &Path) -> io::Result<Vec<Id>> {
         );
     }
     Ok(ids)
+}
+
+fn owners(metadata: &Metadata) -> [Id; 2] {
+    [
+        (IdKind::User, metadata.uid()),
+        (IdKind::Group, metadata.gid()),
+    ]
 }
 
 /// Decodes an ACL entry that names a user or a group.

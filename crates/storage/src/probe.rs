@@ -3,9 +3,9 @@
 use super::context::LocalVolume;
 use super::writers;
 use hotspare_backing::offline;
-use hotspare_daemon::{Exit, Failure, block};
-use hotspare_node::edit::refusal;
-use hotspare_remote::volume::{DiskFacts, DiskIdentity, ReplicaFacts};
+use hotspare_daemon::block;
+use hotspare_host::prelude::*;
+use hotspare_protocol::volume::{DiskFacts, DiskIdentity, ReplicaFacts};
 use nix::sys::stat::{major, minor};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -18,39 +18,33 @@ pub const BLANK_PREFIX: u64 = 1 << 20;
 /// The fact that a pass has mounted the copy, and has not recorded its new digest yet.
 pub const COPYING: &str = "copying";
 
-pub fn unreadable(path: &str) -> impl FnOnce(io::Error) -> Failure {
-    Exit::IoErr.context(format!("cannot read {path}"))
-}
-
 /// Returns the size of a block device or file.
-pub fn capacity(path: &str) -> Result<u64, Failure> {
-    let kind = fs::metadata(path).map_err(unreadable(path))?.file_type();
+pub fn capacity(path: &str) -> Result<u64> {
+    let kind = fs::metadata(path).reading(path)?.file_type();
     if !kind.is_file() && !kind.is_block_device() {
-        return Err(refusal(format!(
-            "{path} is neither a block device nor a file"
-        )));
+        fail!(No, "{path} is neither a block device nor a file");
     }
     File::open(path)
         .and_then(|mut file| file.seek(SeekFrom::End(0)))
-        .map_err(unreadable(path))
+        .reading(path)
 }
 
-pub fn head(path: &str, length: u64) -> Result<Vec<u8>, Failure> {
+pub fn head(path: &str, length: u64) -> Result<Vec<u8>> {
     let mut head = Vec::new();
     File::open(path)
         .and_then(|file| file.take(length).read_to_end(&mut head))
-        .map_err(unreadable(path))?;
+        .reading(path)?;
     Ok(head)
 }
 
-pub fn head_digest(path: &str) -> Result<u64, Failure> {
+pub fn head_digest(path: &str) -> Result<u64> {
     head(path, offline::PROBE_LEN).map(|bytes| hotspare_core::id::fnv1a(&bytes))
 }
 
 /// Identifies the file or device at `path` until the next boot. The kernel reuses inode and device numbers, but not a
 /// birth time or a disk's sequence number.
-pub fn device_id(path: &str) -> Result<String, Failure> {
-    let file = fs::metadata(path).map_err(unreadable(path))?;
+pub fn device_id(path: &str) -> Result<String> {
+    let file = fs::metadata(path).reading(path)?;
     if !file.file_type().is_block_device() {
         return Ok(format!(
             "{} {} {:?}",
@@ -71,19 +65,20 @@ pub fn device_id(path: &str) -> Result<String, Failure> {
 }
 
 /// Describes this node's backing, which may be a file that does not exist yet.
-pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
+pub fn survey(local: &LocalVolume) -> Result<DiskFacts> {
     let path = local.backing()?;
     if !Path::new(path).exists() && !path.starts_with("/dev/") {
         return Ok(DiskFacts::default());
     }
+
     let capacity = Some(capacity(path)?);
     let signatures = offline::scan(Path::new(path))?;
     let uuids: Vec<String> = signatures
         .iter()
         .map(|it| it.uuid.as_ref().unwrap_or(&it.kind).clone())
         .collect();
-    let superblock =
-        offline::superblock(local.place()?, &local.volume.name).map_err(unreadable(path))?;
+
+    let superblock = offline::superblock(local.place()?, &local.volume.name).reading(path)?;
     // Internal metadata can survive an mkfs over the whole disk.
     let start = head(path, offline::PROBE_LEN)?;
     let is_overwritten = local.place()?.metadata.is_none()
@@ -98,6 +93,7 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
         generation: it.generation,
         consistent: it.consistent,
     });
+
     let was_used = superblock.as_ref().is_some_and(|it| it.generation != 0);
     let marker = local
         .marker()
@@ -105,6 +101,7 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
     let digest = Some(head_digest(path)?);
     let is_staged =
         marker.is_some_and(|marker| marker.head == digest || local.recall(COPYING) == Some(true));
+
     let data = if !signatures.is_empty() {
         Some(offline::describe(&signatures))
     } else if was_used || head(path, BLANK_PREFIX)?.iter().any(|byte| *byte != 0) {
@@ -118,6 +115,7 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
         (None, Some(_)) => format!("a replica of another volume or node, with {data}"),
         (None, None) => data,
     });
+
     let identity = DiskIdentity {
         device: device_id(path)?,
         uuids,
@@ -132,7 +130,7 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
 }
 
 /// Describes the backing, and fails unless it is still the disk that the plan described.
-pub fn verify(local: &LocalVolume) -> Result<DiskFacts, Failure> {
+pub fn verify(local: &LocalVolume) -> Result<DiskFacts> {
     let disk = survey(local)?;
     if local
         .planned
@@ -145,16 +143,18 @@ pub fn verify(local: &LocalVolume) -> Result<DiskFacts, Failure> {
 }
 
 pub fn changed(path: &str) -> Failure {
-    refusal(format!(
-        "{path} has changed since the plan was made\nCheck what it refers to now."
-    ))
+    failure!(
+        No,
+        "{path} has changed since the plan was made",
+        help = "Check what it refers to now."
+    )
 }
 
 /// Fails if the disk is mounted, is part of another device, or is open for writing.
-pub fn ensure_unused(path: &str) -> Result<(), Failure> {
-    let file = fs::metadata(path).map_err(unreadable(path))?;
+pub fn ensure_unused(path: &str) -> Result {
+    let file = fs::metadata(path).reading(path)?;
     if let Some(holder) = writers::holders().get(&(file.dev(), file.ino())) {
-        return Err(refusal(format!("{holder} {path}")));
+        fail!(No, "{holder} {path}");
     }
     match File::options()
         .read(true)
@@ -166,8 +166,8 @@ pub fn ensure_unused(path: &str) -> Result<(), Failure> {
                 .into_iter()
                 .next()
                 .unwrap_or_else(|| error.to_string());
-            Err(refusal(format!("{path} is in use: {user}")))
+            Err(failure!(No, "{path} is in use: {user}"))
         }
-        result => result.map(drop).map_err(unreadable(path)),
+        result => result.map(drop).reading(path),
     }
 }

@@ -1,10 +1,9 @@
 //! Incremental, verified copying of a directory that is being written to.
 
 use super::tree;
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
-use hotspare_remote::volume::{CopyPass, report_progress};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, process};
+use hotspare_protocol::volume::{CopyPass, report_progress};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};
@@ -13,7 +12,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::UNIX_EPOCH;
 
 const OPTIONS: [&str; 4] = ["-aHAXS", "--numeric-ids", "--force", "--modify-window=-1"];
 /// rsync's exit statuses for files that changed or vanished, which is expected while the service runs.
@@ -35,21 +33,19 @@ impl DirectoryCopy<'_> {
     /// Size and modification time do not reveal every change: a program can reset the time, rename a directory, or
     /// write to a dirty memory-mapped page. Each pass therefore flushes the source, which makes the next write update
     /// the inode's change time, and compares each file unless it has compared the same two inodes since they changed.
-    pub fn run(&self, pass: CopyPass) -> Result<u64, Failure> {
+    pub fn run(&self, pass: CopyPass) -> Result<u64> {
         // Inode timestamps come from a coarse clock.
-        let started = UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs()
-            .saturating_sub(1);
+        let started = hotspare_daemon::clock::unix_time().saturating_sub(1);
         process::run("sync", &["--file-system", self.from])?;
+
         let record = format!("{}.verified", self.scratch);
-        let known = fs::read(&record).ok().filter(|_| pass.since.is_some());
-        let mut verified: HashSet<u64> = known
-            .and_then(|it| serde_json::from_slice(&it).ok())
+        let mut verified: HashSet<u64> = pass
+            .since
+            .and_then(|_| files::read_json(&record).ok())
             .unwrap_or_default();
         self.rsync(&["--delete"], pass)?;
         let different = self.compare(&mut verified, started)?;
+
         if pass.last && !different.is_empty() {
             let list = format!("{}.list", self.scratch);
             let names: Vec<&[u8]> = different
@@ -58,27 +54,28 @@ impl DirectoryCopy<'_> {
                 .collect();
             // The prefix keeps rsync from reading a name as a comment.
             let names = [&b"./"[..], &names.join(&b"\0./"[..])].concat();
-            fs::write(&list, names)
-                .map_err(Exit::CantCreate.context(format!("cannot write {list}")))?;
+            fs::write(&list, names).writing(&list)?;
             self.rsync(&["--ignore-times", "--from0", "--files-from", &list], pass)?;
             self.rsync(&["--delete"], pass)?; // Restores the times of directories.
             if let Some(path) = self.compare(&mut verified, started)?.first() {
-                return Err(refusal(format!(
-                    "the copy of {}/{} differs from it\nCheck both disks, and that no program writes to that file.",
+                fail!(
+                    No,
+                    "the copy of {}/{} differs from it",
                     self.from,
-                    path.display()
-                )));
+                    path.display(),
+                    help = "Check both disks, and that no program writes to that file."
+                );
             }
         }
+
         let bytes = serde_json::to_vec(&verified).expect("serialization cannot fail");
-        fs::write(&record, bytes)
-            .map_err(Exit::CantCreate.context(format!("cannot write {record}")))?;
+        fs::write(&record, bytes).writing(&record)?;
         Ok(started)
     }
 
     /// Deletes the copies that rsync will replace, so that a large file does not need its space twice. Also deletes
     /// hard links that the source no longer has, which rsync would keep.
-    fn remove_outdated(&self) -> Result<(), Failure> {
+    fn remove_outdated(&self) -> Result {
         if self.backup.is_some() || !Path::new(self.to).exists() {
             return Ok(());
         }
@@ -98,7 +95,7 @@ impl DirectoryCopy<'_> {
     }
 
     /// Returns the files whose copy differs, and adds the others to `verified` unless they changed after `started`.
-    fn compare(&self, verified: &mut HashSet<u64>, started: u64) -> Result<Vec<PathBuf>, Failure> {
+    fn compare(&self, verified: &mut HashSet<u64>, started: u64) -> Result<Vec<PathBuf>> {
         process::run("sync", &["--file-system", self.to])?;
         let version = |file: &Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
         let mut different = Vec::new();
@@ -109,6 +106,7 @@ impl DirectoryCopy<'_> {
             if !file.is_file() || verified.contains(&stamp) {
                 return;
             }
+
             let attributes = |file: &Metadata| (file.mode(), file.uid(), file.gid(), file.len());
             let is_equal = copy.as_ref().map(attributes) == Some(attributes(file))
                 && has_same_content(&Path::new(self.from).join(path), &target).unwrap_or(false);
@@ -121,7 +119,7 @@ impl DirectoryCopy<'_> {
         Ok(different)
     }
 
-    fn rsync(&self, flags: &[&str], pass: CopyPass) -> Result<(), Failure> {
+    fn rsync(&self, flags: &[&str], pass: CopyPass) -> Result {
         self.remove_outdated()?;
         let DirectoryCopy { from, to, .. } = self;
         let mut rsync = Command::new("rsync");
@@ -135,28 +133,20 @@ impl DirectoryCopy<'_> {
                 .flat_map(|directory| ["--backup", "--backup-dir", directory]),
         );
         rsync.arg(format!("{from}/")).arg(format!("{to}/"));
-        let child = rsync
+
+        let mut child = rsync
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .spawn();
-        let mut child = child.map_err(Exit::Unavailable.context("cannot run rsync"))?;
+            .spawn()
+            .context(Exit::Unavailable, "cannot run rsync")?;
         let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        let reporter = std::thread::spawn(move || {
-            for update in stdout.split(b'\r').map_while(Result::ok) {
-                let update = String::from_utf8_lossy(&update);
-                let percent = update
-                    .split_whitespace()
-                    .find_map(|word| word.strip_suffix('%')?.parse().ok());
-                if !percent.is_none_or(report_progress) {
-                    break; // The command was interrupted. Closing the pipe stops rsync.
-                }
-            }
-        });
+        let reporter = std::thread::spawn(move || relay_progress(stdout));
         let result = child
             .wait_with_output()
-            .map_err(Exit::OsErr.context("cannot wait for rsync"))?;
+            .context(Exit::OsErr, "cannot wait for rsync")?;
         let _ = reporter.join();
+
         if result.status.success()
             || result
                 .status
@@ -165,10 +155,23 @@ impl DirectoryCopy<'_> {
         {
             return Ok(());
         }
-        Err(refusal(format!(
+        Err(failure!(
+            No,
             "cannot copy {from} to {to}: {}",
-            String::from_utf8_lossy(&result.stderr).trim()
-        )))
+            process::text(&result.stderr).trim()
+        ))
+    }
+}
+
+fn relay_progress(stdout: impl BufRead) {
+    for update in stdout.split(b'\r').map_while(Result::ok) {
+        let update = String::from_utf8_lossy(&update);
+        let percent = update
+            .split_whitespace()
+            .find_map(|word| word.strip_suffix('%')?.parse().ok());
+        if !percent.is_none_or(report_progress) {
+            break; // The command was interrupted. Closing the pipe stops rsync.
+        }
     }
 }
 

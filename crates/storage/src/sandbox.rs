@@ -1,8 +1,7 @@
 //! Checks a backing from inside the sandbox of the replication daemon.
 
-use hotspare_daemon::Failure;
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl;
 use std::path::Path;
 
 /// The beginnings of the settings that decide which files and devices a service can open.
@@ -20,9 +19,9 @@ const ACCESS_SETTINGS: [&str; 10] = [
 ];
 
 /// Fails if the daemon of `volume`, with its unit file and drop-ins, could not write to `path` once it exists.
-pub fn ensure_writable(volume: &str, path: &Path) -> Result<(), Failure> {
+pub fn ensure_writable(volume: &str, path: &Path) -> Result {
     let unit = format!("hotspare-replicate@{volume}.service");
-    let text = process::run("systemctl", &["cat", "--", &unit])?
+    let text = systemctl::read("cat", &[&unit])?
         .replace("\\\n", " ")
         .replace("%i", volume);
     let settings = text
@@ -32,9 +31,9 @@ pub fn ensure_writable(volume: &str, path: &Path) -> Result<(), Failure> {
     let settings = settings
         .filter_map(|line| line.split_once('='))
         .filter(|(key, _)| key.trim() != "BindsTo");
-    let properties: Vec<String> = settings
-        .map(|(key, value)| format!("--property={}={}", key.trim(), value.trim()))
-        .collect();
+    let properties =
+        settings.map(|(key, value)| format!("--property={}={}", key.trim(), value.trim()));
+
     let existing = path.ancestors().find(|path| path.exists()).unwrap_or(path);
     let target = format!("--setenv=TARGET={}", existing.display());
     let open = if existing.is_dir() {
@@ -43,18 +42,19 @@ pub fn ensure_writable(volume: &str, path: &Path) -> Result<(), Failure> {
         r#" && exec 3<> "$$TARGET""#
     };
     let script = format!(r#"test -w "$$TARGET"{open}"#);
-    let mut arguments = vec!["--quiet", "--wait", "--collect", &target];
-    arguments.extend(
-        properties
-            .iter()
-            .map(String::as_str)
-            .chain(["/bin/sh", "-c", &script]),
-    );
-    process::run("systemd-run", &arguments).map(drop).map_err(|failure| {
-        refusal(format!(
-            "{unit} cannot write to {} from its sandbox ({}); use a writable disk, or a file below /var/lib or /srv",
-            path.display(),
-            failure.message.trim_end_matches([':', ' '])
-        ))
-    })
+
+    cmd!("systemd-run", "--quiet", "--wait", "--collect", target)
+        .args(properties)
+        .args(["/bin/sh", "-c", &script])
+        .run()
+        .map(drop)
+        .map_err(|failure| {
+            failure!(
+                No,
+                "{unit} cannot write to {} from its sandbox ({}); use a writable disk, or a \
+                 file below /var/lib or /srv",
+                path.display(),
+                failure.message.trim_end_matches([':', ' '])
+            )
+        })
 }

@@ -1,7 +1,7 @@
 //! Tells a node's own files from those on volumes, shared disks and file servers, without accessing any of them.
 
-use super::writers::{self, MountEntry};
-use hotspare_daemon::Failure;
+use hotspare_host::mounts::{self, MountEntry};
+use hotspare_host::prelude::*;
 use hotspare_node::node;
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -20,15 +20,15 @@ pub struct LocalScope {
 }
 
 /// Lists all mount points of this node.
-pub fn mount_points() -> Result<Vec<PathBuf>, Failure> {
-    Ok(writers::mounts(Path::new("/proc/self"))?
+pub fn mount_points() -> Result<Vec<PathBuf>> {
+    Ok(mounts::read()?
         .into_iter()
         .map(|mount| mount.target)
         .collect())
 }
 
 impl LocalScope {
-    pub fn read() -> Result<LocalScope, Failure> {
+    pub fn read() -> Result<LocalScope> {
         let groups = node::config()
             .map(|config| config.groups)
             .unwrap_or_default();
@@ -37,34 +37,32 @@ impl LocalScope {
             .flat_map(|group| group.mounts())
             .map(|mount| PathBuf::from(&mount.mount_point));
         let mut excluded: Vec<PathBuf> = points.collect();
+
         // A later mount hides an earlier one in the same place, such as an automount point.
-        let mounts = writers::mounts(Path::new("/proc/self"))?
+        let mounts = mounts::read()?
             .into_iter()
             .map(|mount| (mount.target.clone(), mount));
         let mounts: Vec<MountEntry> = mounts.collect::<BTreeMap<_, _>>().into_values().collect();
-        let volumes: Vec<&String> = mounts
+        let volumes: Vec<u64> = mounts
             .iter()
             .filter(|it| excluded.contains(&it.target))
-            .map(|it| &it.device)
+            .map(|it| it.device)
             .collect();
-        let is_foreign = |mount: &&MountEntry| {
+
+        for mount in mounts {
             let is_local = LOCAL_TYPES.contains(&mount.kind.as_str())
-                && !volumes.contains(&&mount.device)
+                && !volumes.contains(&mount.device)
                 && !VOLUME_DEVICES
                     .iter()
                     .any(|prefix| mount.source.starts_with(prefix));
             // Either of these can be an overlay.
-            !is_local
-                && !["/", "/etc"]
-                    .map(Path::new)
-                    .contains(&mount.target.as_path())
-        };
-        excluded.extend(
-            mounts
-                .iter()
-                .filter(is_foreign)
-                .map(|mount| mount.target.clone()),
-        );
+            let is_system = ["/", "/etc"]
+                .map(Path::new)
+                .contains(&mount.target.as_path());
+            if !is_local && !is_system {
+                excluded.push(mount.target);
+            }
+        }
         Ok(LocalScope { excluded })
     }
 

@@ -1,14 +1,17 @@
 //! Inspects, stops and starts the units of a group on this host.
 
+use super::tree;
+use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Group, Volume};
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::{Failure, identity, shell_quote};
+use hotspare_daemon::{identity, shell_quote};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, process, systemctl, wait};
 use hotspare_local::ControlRequest;
-use hotspare_node::edit::refusal;
-use hotspare_node::units::{is_running, property, running_with_dependents};
-use hotspare_node::{active, control, node, process};
-use hotspare_remote::volume::{Account, DataFacts};
+use hotspare_node::units::{is_running, running_with_dependents};
+use hotspare_node::{active, control, node};
+use hotspare_protocol::volume::{Account, DataFacts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,15 +27,12 @@ pub fn inspect(group: &Group, directories: &[&str]) -> DataFacts {
         running: running_with_dependents(&group.units),
         ..DataFacts::default()
     };
-    for unit in &group.units {
-        let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
-        facts.accounts.extend(
-            account("User")
-                .map(Account::User)
-                .into_iter()
-                .chain(account("Group").map(Account::Group)),
-        );
+    for unit in Unit::read_all(&group.units).unwrap_or_default() {
+        let account = |key| Some(unit.value::<String>(key)).filter(|name| !name.is_empty());
+        facts.accounts.extend(account("User").map(Account::User));
+        facts.accounts.extend(account("Group").map(Account::Group));
     }
+
     for path in declared_files(&LoadedUnits::default(), &group.units, directories) {
         digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
     }
@@ -49,20 +49,30 @@ pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&st
     let mut paths = Vec::new();
     for unit in units.iter().map(|unit| loaded.get(unit)) {
         paths.extend(
-            unit.list(&["FragmentPath", "DropInPaths"])
+            [unit.value::<String>("FragmentPath")]
                 .into_iter()
-                .filter(|path| !path.starts_with("/run/"))
+                .chain(unit.list(&["DropInPaths"]))
+                .filter(|path| !path.is_empty() && !path.starts_with("/run/"))
                 .map(outside_store),
         );
-        let words = ["EnvironmentFiles", "ExecStart"]
-            .into_iter()
-            .flat_map(|key| unit.get(key).split([' ', '=', '\n']));
+
+        let environment: Vec<(String, bool)> = unit.value("EnvironmentFiles");
+        let commands = unit.commands(&["ExecStart"]);
+        let arguments = commands
+            .iter()
+            .flat_map(|it| [&it.path].into_iter().chain(&it.argv));
+        let words = environment
+            .iter()
+            .map(|(path, _)| path)
+            .chain(arguments)
+            .flat_map(|text| text.split([' ', '=', '\n']));
         paths.extend(
             words
                 .filter(|path| path.starts_with("/etc/"))
                 .map(str::to_owned),
         );
     }
+
     let names = units
         .iter()
         .filter_map(|unit| unit.split(['.', '@']).next());
@@ -95,28 +105,15 @@ fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
                 .map(|bytes| (path.display().to_string(), hotspare_core::id::fnv1a(&bytes))),
         );
     } else if depth > 0 {
-        std::fs::read_dir(path)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter(|entry| !hotspare_node::file::is_by_product(&entry.path()))
-            .for_each(|entry| digest_tree(&entry.path(), depth - 1, digests));
+        files::list(path)
+            .filter(|entry| !hotspare_node::file::is_by_product(entry))
+            .for_each(|entry| digest_tree(&entry, depth - 1, digests));
     }
 }
 
 /// Lists the first two levels of directories below `dir`.
-pub fn subdirectories(dir: &str) -> Result<Vec<String>, Failure> {
-    let arguments = [
-        dir,
-        "-ignore_readdir_race",
-        "-mindepth",
-        "1",
-        "-maxdepth",
-        "2",
-        "-type",
-        "d",
-    ];
-    Ok(process::run("find", &arguments)?
+pub fn subdirectories(dir: &str) -> Result<Vec<String>> {
+    Ok(tree::find(dir, "-mindepth 1 -maxdepth 2 -type d")?
         .lines()
         .map(str::to_owned)
         .collect())
@@ -149,48 +146,39 @@ pub fn resolve_id(account: &Account) -> Option<u32> {
     })
 }
 
-fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
-    if units.is_empty() {
-        return Ok(());
-    }
-    let arguments: Vec<&str> = [verb, "--"]
-        .into_iter()
-        .chain(units.iter().map(String::as_str))
-        .collect();
-    process::run("systemctl", &arguments).map(drop)
-}
-
 /// Stops the group's units, and returns those that were running.
-pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
+pub fn stop_units(group: &Group) -> Result<Vec<String>> {
     let units = running_with_dependents(&group.units);
-    systemctl("stop", &units).map(|()| units)
+    systemctl::run_all("stop", &units).map(|()| units)
 }
 
 /// Starts units outside a cluster.
-pub fn start_units(units: &[String]) -> Result<(), Failure> {
-    let _ = systemctl("reset-failed", units);
-    systemctl("start", units)
+pub fn start_units(units: &[String]) -> Result {
+    let _ = systemctl::run_all("reset-failed", units);
+    systemctl::run_all("start", units)
 }
 
 /// Checks that units which were just started do not fail right away.
-pub fn check_units(units: &[String]) -> Result<(), Failure> {
+pub fn check_units(units: &[String]) -> Result {
     std::thread::sleep(STABLE_TIME);
-    let has_failed = |unit: &&String| {
+    for name in units {
+        let unit = Unit::read(name).unwrap_or_default();
         // A oneshot or a service that starts on demand may have exited normally.
-        let may_exit =
-            property(unit, "Type") == "oneshot" || !property(unit, "TriggeredBy").is_empty();
-        let state = property(unit, "SubState");
-        matches!(state.as_str(), "failed" | "auto-restart")
+        let may_exit = unit.get("Type") == "oneshot" || !unit.list(&["TriggeredBy"]).is_empty();
+        let state = unit.get("SubState");
+        if matches!(state, "failed" | "auto-restart")
             || (state == "dead" && !may_exit)
-            || !matches!(property(unit, "NRestarts").as_str(), "" | "0")
-    };
-    match units.iter().find(has_failed) {
-        Some(unit) => Err(refusal(format!(
-            "{unit} has not started again\nSee: journalctl -u {}",
-            shell_quote(unit)
-        ))),
-        None => Ok(()),
+            || unit.value::<u32>("NRestarts") > 0
+        {
+            fail!(
+                No,
+                "{name} has not started again",
+                help = "See: journalctl -u {}",
+                shell_quote(name)
+            );
+        }
     }
+    Ok(())
 }
 
 /// Returns the group as the active configuration defines it, if this node is a candidate.
@@ -203,56 +191,54 @@ fn own_group(name: &str) -> Option<Group> {
         .cloned()
 }
 
-pub fn stop_group(name: &str) -> Result<(), Failure> {
-    let Some(group) = own_group(name) else {
+fn is_gate_running(group: &Group) -> bool {
+    is_running(&group.unit_name("cluster-lease", "service"))
+}
+
+pub fn stop_group(name: &str) -> Result {
+    let Some(group) = &own_group(name) else {
         return Ok(());
     };
-    systemctl(
+    systemctl::run_all(
         "stop",
         &[
             group.unit_name("cluster-primary", "target"),
             group.unit_name("cluster-standby", "target"),
         ],
     )?;
+
     // The gate stops last, once it has proved that nothing of the group is left.
-    let started = Instant::now();
-    while is_running(&group.unit_name("cluster-lease", "service")) {
-        if started.elapsed() > STOP_TIMEOUT {
-            return Err(refusal(format!(
-                "group {} did not stop\nSee: systemctl list-jobs",
-                group.name
-            )));
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    ensure!(
+        wait::until(STOP_TIMEOUT, 100, || !is_gate_running(group)),
+        No,
+        "group {name} did not stop",
+        help = "See: systemctl list-jobs"
+    );
     Ok(())
 }
 
 /// Fails if a stopped group would start with other volumes than the configuration has. The generator keeps the previous
 /// units if it cannot load the file in time.
-pub fn ensure_units_match() -> Result<(), Failure> {
+pub fn ensure_units_match() -> Result {
     let Some((config, me)) = node::config_and_name() else {
         return Ok(());
     };
     for group in config
         .groups_of(&me)
-        .filter(|group| !is_running(&group.unit_name("cluster-lease", "service")))
+        .filter(|group| !is_gate_running(group))
     {
-        let loaded = property(
-            &group.unit_name("cluster-primary", "target"),
-            "Wants,Requires",
-        );
-        let loaded = loaded
-            .split_whitespace()
+        let target = Unit::read(&group.unit_name("cluster-primary", "target")).unwrap_or_default();
+        let loaded = target
+            .list(&["Wants", "Requires"])
+            .into_iter()
             .filter(|unit| unit.starts_with("hotspare-volume@"));
-        if loaded.map(str::to_owned).collect::<BTreeSet<_>>()
-            != group.volumes.iter().map(Volume::unit).collect()
-        {
-            let help = "For the cause, run: hotspare events";
-            return Err(refusal(format!(
-                "systemd has not loaded the new units of group {}\n{help}",
-                group.name
-            )));
+        if loaded.collect::<BTreeSet<_>>() != group.volumes.iter().map(Volume::unit).collect() {
+            fail!(
+                No,
+                "systemd has not loaded the new units of group {}",
+                group.name,
+                help = "For the cause, run: hotspare events"
+            );
         }
     }
     Ok(())
@@ -264,13 +250,13 @@ pub fn settle_mount_points() {
     if is_running("hotspare-leased.service") {
         // The first start may join a run that began before the last change.
         for _ in 0..2 {
-            let _ = process::run("systemctl", &["start", "hotspare-reconcile.service"]);
+            let _ = systemctl::run("start", "hotspare-reconcile.service");
         }
     }
 }
 
 /// Starts the group as the active configuration defines it, if this node is still a candidate.
-pub fn start_group(name: &str) -> Result<(), Failure> {
+pub fn start_group(name: &str) -> Result {
     let _ = std::fs::remove_file(hotspare_local::data_change::marker(name));
     settle_mount_points();
     let Some(group) = &own_group(name) else {
@@ -278,19 +264,20 @@ pub fn start_group(name: &str) -> Result<(), Failure> {
     };
     let replicas = start_replicas(group);
     // Starting the standby target would demote a primary.
-    if !is_running(&group.unit_name("cluster-lease", "service")) {
-        systemctl("start", &[group.unit_name("cluster-standby", "target")])?;
+    if !is_gate_running(group) {
+        systemctl::run_all("start", &[group.unit_name("cluster-standby", "target")])?;
     }
     replicas
 }
 
 /// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a backoff, a pause or the
 /// limit on failovers must not delay it. The command checks the outcome, which includes a replica that fails to start.
-pub fn start_primary(name: &str) -> Result<(), Failure> {
-    start_group(name).unwrap_or_else(|failure| say!("{}", failure.message));
+pub fn start_primary(name: &str) -> Result {
+    start_group(name).unwrap_or_else(|failure| say!("{failure}"));
     let Some((_, me)) = node::config_and_name() else {
         return Ok(());
     };
+
     let started = Instant::now();
     while let Some(group) = control::group_status(name).filter(|group| group.holder.is_none())
         && started.elapsed() < PROMOTE_TIMEOUT
@@ -316,22 +303,15 @@ pub fn start_primary(name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn start_replicas(group: &Group) -> Result<(), Failure> {
-    control_replicas(
-        "start",
-        &group
-            .volumes
-            .iter()
-            .map(|volume| volume.name.clone())
-            .collect::<Vec<_>>(),
-    )
+pub fn start_replicas(group: &Group) -> Result {
+    control_replicas("start", group.volumes.iter().map(|volume| &volume.name))
 }
 
-pub fn control_replicas(verb: &str, volumes: &[String]) -> Result<(), Failure> {
-    systemctl(
+pub fn control_replicas<'a>(verb: &str, volumes: impl IntoIterator<Item = &'a String>) -> Result {
+    systemctl::run_all(
         verb,
         &volumes
-            .iter()
+            .into_iter()
             .map(|name| format!("hotspare-replicate@{name}.service"))
             .collect::<Vec<_>>(),
     )

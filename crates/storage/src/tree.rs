@@ -1,6 +1,6 @@
 //! Walks a directory, and finds what a copy of it would not contain.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use std::collections::HashMap;
 use std::fs::{self, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -32,31 +32,32 @@ const SYSTEM: [&str; 6] = [
 ];
 
 /// Calls `visit` with the relative path of `root` and of everything below it. Files that vanish meanwhile are skipped.
-pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), Failure> {
+pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result {
     let mut pending = vec![PathBuf::new()];
     while let Some(relative) = pending.pop() {
         let path = Path::new(root).join(&relative);
         let result = fs::symlink_metadata(&path).and_then(|metadata| {
             visit(&relative, &metadata);
-            for entry in metadata
-                .is_dir()
-                .then(|| fs::read_dir(&path))
-                .transpose()?
-                .into_iter()
-                .flatten()
-            {
-                pending.push(relative.join(entry?.file_name()));
+            if metadata.is_dir() {
+                for entry in fs::read_dir(&path)? {
+                    pending.push(relative.join(entry?.file_name()));
+                }
             }
             Ok(())
         });
         match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound && relative != Path::new("") => {}
-            result => {
-                result.map_err(Exit::IoErr.context(format!("cannot read {}", path.display())))?
-            }
+            result => result.reading(&path)?,
         }
     }
     Ok(())
+}
+
+/// Runs find(1) on a directory that may be changing. Spaces separate the words of `expression`.
+pub fn find(root: &str, expression: &str) -> Result<String> {
+    cmd!("find", root, "-ignore_readdir_race")
+        .args(expression.split(' '))
+        .run()
 }
 
 pub fn hash(value: impl Hash) -> u64 {
@@ -66,7 +67,7 @@ pub fn hash(value: impl Hash) -> u64 {
 }
 
 /// Returns a number that changes with any write below `root`, but not when `root` is renamed or write-protected.
-pub fn digest(root: &str) -> Result<u64, Failure> {
+pub fn digest(root: &str) -> Result<u64> {
     let mut digest = 0;
     walk(root, |path, file| {
         digest ^= hash((
@@ -81,37 +82,15 @@ pub fn digest(root: &str) -> Result<u64, Failure> {
 }
 
 /// Describes the links in `root` to data that is neither in it nor in one of the `replicated` directories.
-pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Failure> {
+pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>> {
+    let is_replicated = |path: &Path| path.starts_with(root) || is_below(path, replicated);
     let mut found = Vec::new();
     let mut unseen_names: HashMap<(u64, u64), (u64, PathBuf)> = HashMap::new();
     walk(root, |relative, file| {
         let path = Path::new(root).join(relative);
         if file.is_symlink() {
-            let target = link_target(&path, |path| {
-                replicated
-                    .iter()
-                    .chain([&root])
-                    .any(|dir| path.starts_with(dir))
-            });
-            let mut allowed = NOT_DATA
-                .iter()
-                .copied()
-                .chain([root])
-                .chain(replicated.iter().copied());
-            let is_system = SYSTEM.iter().any(|directory| target.starts_with(directory))
-                && fs::metadata(&target).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
-            let is_device = fs::metadata(&target).map_or(target.starts_with("/dev"), |it| {
-                it.file_type().is_block_device()
-            });
-            let is_disk = is_device || target.starts_with("/run/media");
-            // A database cannot recover without its write-ahead log, wherever that is.
-            let name = relative.file_name().unwrap_or_default().to_string_lossy();
-            let is_journal = target.starts_with("/var/log")
-                && name.split(['_', '-', '.']).any(|it| JOURNALS.contains(&it));
-            if is_disk
-                || is_journal
-                || (!is_system && !allowed.any(|directory| target.starts_with(directory)))
-            {
+            let target = link_target(&path, is_replicated);
+            if is_other_data(relative, &target, is_replicated(&target)) {
                 found.push(format!(
                     "{} is a link to {}",
                     path.display(),
@@ -125,12 +104,37 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
             *count = count.saturating_sub(1);
         }
     })?;
+
     let shared = unseen_names.into_values().filter(|(count, _)| *count > 0);
     found.extend(
         shared.map(|(_, path)| format!("{} has a hard link outside {root}", path.display())),
     );
     found.sort();
     Ok(found)
+}
+
+fn is_below(path: &Path, directories: &[&str]) -> bool {
+    directories.iter().any(|dir| path.starts_with(dir))
+}
+
+/// Returns whether `link` leads to data that another node would not have.
+fn is_other_data(link: &Path, target: &Path, is_replicated: bool) -> bool {
+    let file = target.metadata().ok();
+    let is_system = is_below(target, &SYSTEM)
+        && file
+            .as_ref()
+            .is_some_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
+    let is_device = file.map_or(target.starts_with("/dev"), |it| {
+        it.file_type().is_block_device()
+    });
+    let is_disk = is_device || target.starts_with("/run/media");
+
+    // A database cannot recover without its write-ahead log, wherever that is.
+    let name = link.file_name().unwrap_or_default().to_string_lossy();
+    let is_journal = target.starts_with("/var/log")
+        && name.split(['_', '-', '.']).any(|it| JOURNALS.contains(&it));
+
+    is_disk || is_journal || !(is_system || is_replicated || is_below(target, &NOT_DATA))
 }
 
 /// Resolves a link as far as its target exists. The rest may be on a disk that is not mounted. A way back

@@ -3,74 +3,18 @@
 //! Files are compared by device and inode number, because a container sees them under other paths.
 
 use super::tree;
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::edit::refusal;
-use hotspare_node::process;
+use hotspare_host::prelude::*;
+use hotspare_host::{files, mounts, process};
 use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, makedev, statx};
 use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// One line of a mountinfo file.
-pub struct MountEntry {
-    pub device: String,
-    /// The type of the file system.
-    pub kind: String,
-    pub source: String,
-    /// The mounted directory, relative to its file system.
-    root: PathBuf,
-    pub target: PathBuf,
-    writable: bool,
-    /// The directory that an overlay writes to.
-    upper: Option<PathBuf>,
-}
+/// A device number and an inode number.
+type Inode = (u64, u64);
 
-fn unescape(field: &str) -> PathBuf {
-    field
-        .replace("\\040", " ")
-        .replace("\\011", "\t")
-        .replace("\\012", "\n")
-        .replace("\\134", "\\")
-        .into()
-}
-
-pub fn mounts(process: &Path) -> Result<Vec<MountEntry>, Failure> {
-    let table = fs::read(process.join("mountinfo"))
-        .map_err(Exit::OsErr.context("cannot list the mounts"))?;
-    let entry = |line: &str| {
-        let [_, _, device, root, target, flags, .., kind, source, options] =
-            line.split(' ').collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
-        Some(MountEntry {
-            device: device.into(),
-            kind: kind.into(),
-            source: source.into(),
-            root: unescape(root),
-            target: unescape(target),
-            writable: flags.starts_with("rw"),
-            upper: options
-                .split(',')
-                .find_map(|option| option.strip_prefix("upperdir="))
-                .map(unescape),
-        })
-    };
-    Ok(String::from_utf8_lossy(&table)
-        .lines()
-        .filter_map(entry)
-        .collect())
-}
-
-fn entries(path: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(path)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-}
-
+/// Reads a file in /proc, which need not be UTF-8.
 pub fn read(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default())
         .trim()
@@ -84,42 +28,23 @@ pub fn processes() -> Vec<(PathBuf, String)> {
         let name = read(process.join("comm"));
         Some((process, format!("process {pid} ({name})")))
     };
-    entries("/proc").filter_map(describe).collect()
+    files::list("/proc").filter_map(describe).collect()
 }
 
 /// Describes the holder of each file that is open for writing and of each open directory, by device and inode number.
-pub fn holders() -> HashMap<(u64, u64), String> {
+pub fn holders() -> HashMap<Inode, String> {
     let mut holders = HashMap::new();
-    let mut add = |path: &Path, is_writable: bool, holder: &str| {
-        // Cached attributes are enough, and an unreachable file server cannot block them.
-        let Ok(file) = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS) else {
-            return;
-        };
-        let is_directory = FileType::from_raw_mode(file.stx_mode.into()).is_dir();
-        if is_writable || is_directory {
-            let verb = if is_directory {
-                "is still using"
-            } else {
-                "is still writing to"
-            };
-            let inode = (
-                makedev(file.stx_dev_major, file.stx_dev_minor),
-                file.stx_ino,
-            );
-            holders.insert(inode, format!("{holder} {verb}"));
-        }
-    };
     for (process, name) in processes() {
-        let files = entries(process.join("fd")).chain(entries(process.join("map_files")));
+        let files = files::list(process.join("fd")).chain(files::list(process.join("map_files")));
         for link in files.chain([process.join("cwd"), process.join("root")]) {
             // The mode of the link reflects how the file was opened.
-            add(
-                &link,
-                fs::symlink_metadata(&link).is_ok_and(|link| link.mode() & 0o200 != 0),
-                &name,
-            );
+            let is_writable = link
+                .symlink_metadata()
+                .is_ok_and(|link| link.mode() & 0o200 != 0);
+            holders.extend(describe_use(&link, is_writable, &name));
         }
     }
+
     for (table, name) in [
         ("/proc/swaps", "swap"),
         ("/proc/fs/nfs/exports", "the NFS server"),
@@ -129,10 +54,11 @@ pub fn holders() -> HashMap<(u64, u64), String> {
             .filter_map(|line| line.split_whitespace().next())
         {
             if path.starts_with('/') {
-                add(&unescape(path), true, name);
+                holders.extend(describe_use(&mounts::unescape(path.as_bytes()), true, name));
             }
         }
     }
+
     let loops = process::output(
         "losetup",
         &[
@@ -147,33 +73,47 @@ pub fn holders() -> HashMap<(u64, u64), String> {
             .unwrap_or_default()
             .replace(':', " ")
             .lines()
-            .filter_map(|line| {
-                let [name, "0", major, minor, inode] =
-                    line.split_whitespace().collect::<Vec<_>>()[..]
-                else {
-                    return None;
-                };
-                let device = makedev(major.parse().ok()?, minor.parse().ok()?);
-                Some((
-                    (device, inode.parse().ok()?),
-                    format!("{name} is still writing to"),
-                ))
-            }),
+            .filter_map(parse_loop_device),
     );
     holders
 }
 
+/// Describes how `holder` uses `path`, if that is writable or a directory.
+fn describe_use(path: &Path, is_writable: bool, holder: &str) -> Option<(Inode, String)> {
+    // Cached attributes are enough, and an unreachable file server cannot block them.
+    let file = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS).ok()?;
+    let verb = if FileType::from_raw_mode(file.stx_mode.into()).is_dir() {
+        "using"
+    } else {
+        is_writable.then_some("writing to")?
+    };
+    let device = makedev(file.stx_dev_major, file.stx_dev_minor);
+    Some(((device, file.stx_ino), format!("{holder} is still {verb}")))
+}
+
+fn parse_loop_device(line: &str) -> Option<(Inode, String)> {
+    let [name, "0", major, minor, inode] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let device = makedev(major.parse().ok()?, minor.parse().ok()?);
+    Some((
+        (device, inode.parse().ok()?),
+        format!("{name} is still writing to"),
+    ))
+}
+
 /// Finds a writable mount of `dir` or of a part of it, in any mount namespace. It would follow the renamed directory.
-fn find_mount(dir: &str) -> Result<Option<String>, Failure> {
-    let own = mounts(Path::new("/proc/self"))?;
+fn find_mount(dir: &str) -> Result<Option<String>> {
+    let own = mounts::read()?;
     let parents = own
         .iter()
         .filter_map(|mount| Some((mount, Path::new(dir).strip_prefix(&mount.target).ok()?)));
     let parent = parents.max_by_key(|(mount, _)| mount.target.as_os_str().len());
     let (parent, rest) =
-        parent.ok_or_else(|| refusal(format!("cannot find the file system of {dir}")))?;
+        parent.ok_or_else(|| failure!(No, "cannot find the file system of {dir}"))?;
     let root = parent.root.join(rest);
-    let exposes = |mount: &MountEntry| {
+
+    let exposes = |mount: &mounts::MountEntry| {
         let is_bind = mount.device == parent.device && mount.root.starts_with(&root);
         mount.writable
             && (is_bind
@@ -183,7 +123,10 @@ fn find_mount(dir: &str) -> Result<Option<String>, Failure> {
                     .is_some_and(|upper| upper.starts_with(dir)))
     };
     Ok(processes().into_iter().find_map(|(process, name)| {
-        let mount = mounts(&process).ok()?.into_iter().find(exposes)?;
+        let mount = mounts::of_process(process.file_name()?.display())
+            .ok()?
+            .into_iter()
+            .find(exposes)?;
         Some(format!(
             "{name} can still write to {dir} through a mount on {}",
             mount.target.display()
@@ -192,7 +135,7 @@ fn find_mount(dir: &str) -> Result<Option<String>, Failure> {
 }
 
 /// Fails if anything can still write to `dir` without looking up its path.
-pub fn ensure_none(dir: &str) -> Result<(), Failure> {
+pub fn ensure_none(dir: &str) -> Result {
     let holders = holders();
     let mut found = find_mount(dir)?;
     tree::walk(dir, |path, file| {
@@ -201,9 +144,11 @@ pub fn ensure_none(dir: &str) -> Result<(), Failure> {
         }
     })?;
     found.map_or(Ok(()), |writer| {
-        Err(refusal(format!(
-            "{writer}\nStop it, or add its unit to the group."
-        )))
+        Err(failure!(
+            No,
+            "{writer}",
+            help = "Stop it, or add its unit to the group."
+        ))
     })
 }
 
