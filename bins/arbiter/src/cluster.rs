@@ -1,47 +1,34 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
 mod announce;
+mod frames;
 mod relay;
 
 use crate::digests::ConfigDifferences;
 use crate::disk_test::DiskTest;
-use crate::group::GroupVoter;
+use crate::group::{GroupVoter, voting_state};
 use crate::resources::ResourceGuard;
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage, QUERY_INTERVAL};
 use hotspare_core::membership::MembershipCommand;
-use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
+use hotspare_core::message::VoterMessage;
 use hotspare_core::startup::VoterState;
 use hotspare_core::voter::VoterCommand;
-use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp};
+use hotspare_core::{GroupId, LeaseRecord, NodeId, Timestamp};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::disk_socket::DiskDatagram;
 use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
-use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
-use hotspare_local::status::voter::{
-    ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState,
-};
+use hotspare_daemon::{Priority, clock, identity, message_id, record};
+use hotspare_host::prelude::*;
+use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VotingState};
 use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_reachability::{HostNetwork, Monitor};
-use hotspare_wire::{Endpoint, Frame, FrameBody, ResourceMessage, Service, decode, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-const NO_BALLOT: Ballot = Ballot {
-    counter: 0,
-    node: NodeId(0),
-    nonce: 0,
-};
-/// The reply to a lease client that is configured with a different voter list (V5).
-const OTHER_VOTERS: FromVoter = FromVoter::Refused {
-    ballot: NO_BALLOT,
-    promised: NO_BALLOT,
-    why: Refusal::OtherVoters,
-    live: None,
-};
 
 /// One cluster that this process votes in.
 pub struct ClusterVoter {
@@ -76,39 +63,37 @@ pub type Outgoing = (Vec<u8>, Vec<SocketAddr>);
 
 impl ClusterVoter {
     /// Opens all registers of `config`.
-    ///
-    /// # Errors
-    /// Fails if this node is not a voter or a register is unusable.
     pub fn open(
         config: Config,
         node: Option<&str>,
         state: &Path,
         run: &Path,
-    ) -> Result<ClusterVoter, Failure> {
+    ) -> Result<ClusterVoter> {
         let me = identity::this_node(&config, node)?.clone();
         if !config.runs_voter(&me.name) {
-            let message = format!(
+            fail!(
+                Config,
                 "node \"{}\" is not a voter of cluster \"{}\"",
-                me.name, config.cluster
+                me.name,
+                config.cluster
             );
-            return Err(Failure::new(Exit::Config, message));
         }
+
         let key = identity::load_key(&config, &me)?;
         let endpoint = |service| identity::endpoint(&config, &key, service, config.shortest_step());
-        let (clients, peers) = (endpoint(Service::Vote), endpoint(Service::PeerVoter));
-        let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
+        let clients = endpoint(Service::Vote);
+        let peers = endpoint(Service::PeerVoter);
+
+        let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot id")?;
         let directory = state.join(&config.cluster);
         let memory = run.join(&config.cluster);
         for directory in [&directory, &memory] {
-            std::fs::create_dir_all(directory).map_err(
-                Exit::CantCreate.context(format!("cannot create {}", directory.display())),
-            )?;
+            std::fs::create_dir_all(directory).cannot(Exit::CantCreate, "create", directory)?;
         }
         let groups = GroupVoter::open_all(&config, &me, &directory, &memory, boot)?;
-        let (to_clients, to_peers) = (
-            Routes::new(&config, &me, Port::Lease),
-            Routes::new(&config, &me, Port::Arbiter),
-        );
+        let to_clients = Routes::new(&config, &me, Port::Lease);
+        let to_peers = Routes::new(&config, &me, Port::Arbiter);
+
         let observed = config
             .groups
             .iter()
@@ -121,6 +106,7 @@ impl ClusterVoter {
                 )
             })
             .collect();
+
         Ok(ClusterVoter {
             machine: MachineCheck::open(&directory, &me),
             resources: ResourceGuard::open(&config, &directory, clock::now())?,
@@ -150,14 +136,13 @@ impl ClusterVoter {
 
     /// Handles a datagram and returns the replies.
     ///
-    /// # Errors
     /// Fails if a register cannot be written. The voter must then exit without replying.
     pub fn receive(
         &mut self,
         now: Timestamp,
         datagram: &[u8],
         source: SocketAddr,
-    ) -> Result<Vec<Outgoing>, Failure> {
+    ) -> Result<Vec<Outgoing>> {
         let since = Duration::from_nanos(now.boot);
         let from_client = self.clients.owns(datagram);
         let (endpoint, routes) = if from_client {
@@ -173,6 +158,7 @@ impl ClusterVoter {
             .into_iter()
             .map(|(node, bytes)| (bytes, route(node)))
             .collect();
+
         let Some((from, bytes)) = received
             .message
             .filter(|_| self.machine.difference().is_none())
@@ -187,6 +173,7 @@ impl ClusterVoter {
                 group_voter.note_sender(&self.config, from, boot);
             }
         }
+
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
             Err(error) => {
@@ -205,163 +192,6 @@ impl ClusterVoter {
         }
         out.extend(self.handle_frames(now, from, from_client, frames)?);
         Ok(out)
-    }
-
-    /// Handles the frames of a lease client or a peer voter.
-    fn handle_frames(
-        &mut self,
-        now: Timestamp,
-        from: NodeId,
-        from_client: bool,
-        frames: Vec<Frame>,
-    ) -> Result<Vec<Outgoing>, Failure> {
-        let since = Duration::from_nanos(now.boot);
-        let mut outbox = Outbox::default();
-        let mut announced_voters = None;
-        let mut announced_resources = None;
-        for Frame { group, body } in frames {
-            let covers = announced_resources.take();
-            if let FrameBody::Voters(digest) = body {
-                announced_voters = Some(digest);
-                continue;
-            }
-            if from_client && matches!(body, FrameBody::Echo(_)) {
-                outbox
-                    .clients
-                    .entry(from)
-                    .or_default()
-                    .push(Frame { group, body });
-                continue;
-            }
-            if let FrameBody::Resources(message) = body {
-                match message {
-                    ResourceMessage::Covers(digest) => announced_resources = Some(digest),
-                    ResourceMessage::Member(member) => {
-                        self.resources.add_member(from, group, covers, member)
-                    }
-                    ResourceMessage::Query(_) | ResourceMessage::Reserved(_) => {}
-                }
-                continue;
-            }
-            if let FrameBody::Reachability(message) = body {
-                if let Some(monitor) = self.monitors.get_mut(&group) {
-                    monitor.receive(since, from, message);
-                }
-                continue;
-            }
-            if let FrameBody::Candidate(report) = &body {
-                self.differences.record(
-                    from,
-                    now,
-                    !report.has_config(self.config.digest, self.config.settings),
-                );
-                if !from_client {
-                    self.problems.record(from, now, report.reasons.clone());
-                }
-            }
-            let Some(group_voter) = self.groups.get_mut(&group) else {
-                continue;
-            };
-            if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
-                if from_client
-                    && group_voter
-                        .group
-                        .candidates
-                        .iter()
-                        .any(|name| NodeId::from_name(name) == from)
-                {
-                    group_voter.reports.record(from, now, body);
-                }
-                continue;
-            }
-            let admitted = match &body {
-                FrameBody::PeerVoter(message) => group_voter
-                    .membership
-                    .admits_peer(announced_voters, message),
-                _ => group_voter.membership.admits_client(now, announced_voters),
-            };
-            if !admitted && !from_client && self.config.voter_change.is_some() {
-                continue; // Voters pass through the phases of a change at different times.
-            }
-            if !admitted || matches!(group_voter.state, VoterState::Refused) {
-                // A client that sends no voter list is too old to understand this refusal.
-                if from_client && announced_voters.is_some() {
-                    outbox.clients.entry(from).or_default().push(Frame {
-                        group,
-                        body: FrameBody::FromVoter(OTHER_VOTERS),
-                    });
-                }
-                if !matches!(group_voter.state, VoterState::Refused) && self.mismatched.insert(from)
-                {
-                    let name = self.config.node_name(from);
-                    tracing::warn!(
-                        "refusing to vote for {name}: its voter list differs. Compare the configuration on both nodes."
-                    );
-                }
-                continue;
-            }
-            match (body, &mut group_voter.state) {
-                (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
-                    let is_candidate = group_voter
-                        .group
-                        .candidates
-                        .iter()
-                        .any(|name| NodeId::from_name(name) == from);
-                    let replies = outbox.clients.entry(from).or_default();
-                    let is_holder = voter
-                        .register()
-                        .accepted
-                        .is_some_and(|(_, value)| value.holder == from);
-                    // The voter grants nothing to any other node.
-                    if (is_candidate || is_holder)
-                        && !self
-                            .resources
-                            .admit(now, from, group, covers, &message, replies)
-                    {
-                        continue;
-                    }
-                    self.resources.persist(now)?;
-                    let commands =
-                        voter.handle_from(now, from, self.clients.standing(from), message);
-                    execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
-                }
-                (
-                    FrameBody::PeerVoter(VoterMessage::Recalled {
-                        round,
-                        stage,
-                        register,
-                        boot,
-                    }),
-                    VoterState::Joining(joining),
-                ) if !from_client => {
-                    let commands = joining.on_recalled(from, round, stage, register, boot);
-                    execute_join_commands(
-                        group_voter,
-                        commands.into_iter().collect(),
-                        &mut outbox,
-                    )?;
-                }
-                (
-                    FrameBody::PeerVoter(reply @ VoterMessage::Recalled { .. }),
-                    VoterState::Voting(voter),
-                ) if !from_client => {
-                    let command = group_voter.membership.on_recalled(now, from, &reply, voter);
-                    execute_membership_commands(
-                        group_voter,
-                        now,
-                        command.into_iter().collect(),
-                        &mut outbox,
-                    )?;
-                }
-                (FrameBody::PeerVoter(message), _) if !from_client => {
-                    if let Some(answer) = group_voter.answer_peer(&self.config, from, &message) {
-                        outbox.send_to_peer(group_voter, from, answer);
-                    }
-                }
-                _ => {} // A voter does not reply until it has joined (V8).
-            }
-        }
-        Ok(self.encrypt(now, outbox))
     }
 
     /// Opens a session with the lease client of every candidate.
@@ -387,10 +217,7 @@ impl ClusterVoter {
     }
 
     /// Replies to parked bids that are now due, and queries peer voters for groups that are still joining.
-    ///
-    /// # Errors
-    /// As [`ClusterVoter::receive`].
-    pub fn tick(&mut self, now: Timestamp) -> Result<Vec<Outgoing>, Failure> {
+    pub fn tick(&mut self, now: Timestamp) -> Result<Vec<Outgoing>> {
         self.to_clients.refresh();
         self.to_peers.refresh();
         let mut outbox = Outbox::default();
@@ -421,10 +248,12 @@ impl ClusterVoter {
                 }
             }
         }
+
         let mut out = self.encrypt(now, outbox);
         if self.is_announcement_due(now) {
             out.extend(self.announce(now));
         }
+
         let now = Duration::from_nanos(now.boot);
         for (group, monitor) in &mut self.monitors {
             monitor.tick(now);
@@ -468,6 +297,7 @@ impl ClusterVoter {
                 out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
             }
         };
+
         for (to, frames) in outbox.clients {
             send(
                 &mut self.clients,
@@ -491,23 +321,19 @@ impl ClusterVoter {
 
     /// Returns the groups in which this voter cannot vote yet, with the reason.
     pub fn joining(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.groups
-            .values()
-            .filter_map(|group_voter| match &group_voter.state {
-                VoterState::Joining(joining) if joining.stage() == JoinStage::Returning => Some((
-                    group_voter.group.name.as_str(),
-                    "this voter's register may be outdated; waiting for the other voters",
-                )),
-                VoterState::Joining(_) => Some((
-                    group_voter.group.name.as_str(),
-                    "this voter has no register; recovering its state from the other voters",
-                )),
-                VoterState::Refused => Some((
-                    group_voter.group.name.as_str(),
-                    hotspare_local::OTHER_VOTERS,
-                )),
-                VoterState::Voting(_) => None,
-            })
+        self.groups.values().filter_map(|group_voter| {
+            let reason = match &group_voter.state {
+                VoterState::Joining(joining) if joining.stage() == JoinStage::Returning => {
+                    "this voter's register may be outdated; waiting for the other voters"
+                }
+                VoterState::Joining(_) => {
+                    "this voter has no register; recovering its state from the other voters"
+                }
+                VoterState::Refused => hotspare_local::OTHER_VOTERS,
+                VoterState::Voting(_) => return None,
+            };
+            Some((group_voter.group.name.as_str(), reason))
+        })
     }
 
     /// Returns the voter's status.
@@ -527,6 +353,7 @@ impl ClusterVoter {
             groups: groups.collect(),
             config: Some(format!("{:016x}", self.config.digest)),
             duplicates: self.duplicates(now),
+            recorded_cluster: None,
             voter_problems: self
                 .problems
                 .current(now, |node| self.config.node_name(node)),
@@ -568,42 +395,17 @@ impl ClusterVoter {
         if let Some(refused) = self.machine.difference().filter(|_| !is_fresh) {
             return VotingState::Refused { refused };
         }
-        let name = |id| self.config.node_name(id).to_owned();
-        match &group_voter.state {
-            VoterState::Voting(voter) => {
-                let accepted = voter.register().accepted.map(|(_, value)| value);
-                let live = voter.live(now);
-                VotingState::Voting(VoterRecord {
-                    epoch: accepted.map_or(0, |value| value.epoch.0),
-                    recorded: accepted.map(|value| name(value.holder)),
-                    copies: accepted
-                        .iter()
-                        .flat_map(|value| value.copies.insync.iter())
-                        .map(name)
-                        .collect(),
-                    generation: Some(format!(
-                        "{:x}",
-                        accepted.map_or(0, |value| value.copies.generation)
-                    )),
-                    holder: live.map(|live| name(live.holder)),
-                    left_ms: live
-                        .map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
-                    quarantine: voter.in_quarantine(now),
-                    voter_change: self
-                        .config
-                        .voter_change
-                        .as_ref()
-                        .map(|_| group_voter.membership.phase()),
-                })
-            }
-            VoterState::Refused => VotingState::Refused {
-                refused: hotspare_local::OTHER_VOTERS.into(),
-            },
-            VoterState::Joining(joining) => VotingState::Joining {
-                joining: joining.stage(),
-                waits_for: joining.silent().map(name).collect(),
-            },
+
+        let phase = group_voter.membership.phase();
+        let mut state = voting_state(&self.config, &group_voter.state, phase, now);
+        if let VotingState::Voting(record) = &mut state
+            && let VoterState::Voting(voter) = &group_voter.state
+            && let Some(live) = voter.live(now)
+        {
+            record.holder = Some(self.config.node_name(live.holder).into());
+            record.left_ms = Some(crate::reports::ms(live.left));
         }
+        state
     }
 }
 
@@ -616,6 +418,10 @@ struct Outbox {
 }
 
 impl Outbox {
+    fn client(&mut self, node: NodeId) -> &mut Vec<Frame> {
+        self.clients.entry(node).or_default()
+    }
+
     fn send_to_peer(&mut self, sender: &GroupVoter, to: NodeId, message: VoterMessage) {
         let frame = Frame {
             group: sender.group.id,
@@ -631,9 +437,9 @@ impl Outbox {
 fn execute_membership_commands(
     group_voter: &mut GroupVoter,
     now: Timestamp,
-    commands: Vec<MembershipCommand>,
+    commands: impl IntoIterator<Item = MembershipCommand>,
     outbox: &mut Outbox,
-) -> Result<(), Failure> {
+) -> Result {
     for command in commands {
         match command {
             MembershipCommand::Send { to, message } => {
@@ -653,7 +459,7 @@ fn execute_voter_commands(
     now: Timestamp,
     commands: Vec<VoterCommand>,
     outbox: &mut Outbox,
-) -> Result<(), Failure> {
+) -> Result {
     for command in commands {
         match command {
             VoterCommand::Persist(register) => {
@@ -675,7 +481,7 @@ fn execute_voter_commands(
                     group: group_voter.group.id,
                     body: FrameBody::FromVoter(message),
                 };
-                outbox.clients.entry(to).or_default().push(frame);
+                outbox.client(to).push(frame);
             }
         }
     }
@@ -684,9 +490,9 @@ fn execute_voter_commands(
 
 fn execute_join_commands(
     group_voter: &mut GroupVoter,
-    commands: Vec<JoinCommand>,
+    commands: impl IntoIterator<Item = JoinCommand>,
     outbox: &mut Outbox,
-) -> Result<(), Failure> {
+) -> Result {
     for command in commands {
         match command {
             JoinCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),

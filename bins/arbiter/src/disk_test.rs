@@ -83,6 +83,7 @@ impl DiskTest {
         let registers: Vec<PathBuf> = services
             .map(|group| hotspare_voter::store::path(&self.directory, &group.name))
             .collect();
+
         let (done, first_result) = mpsc::sync_channel(1);
         let test = self.clone();
         let thread = std::thread::Builder::new()
@@ -117,11 +118,13 @@ impl DiskTest {
         let result = self.write(registers);
         let had_failed = self.results().errno.is_some();
         self.results().record(&result);
+
         let directory = self.directory.display();
         match &result {
             Err(error) if !had_failed => {
                 tracing::error!(
-                    "cannot write to {directory}: {error}; this voter cannot take part in a failover"
+                    "cannot write to {directory}: {error}; this voter cannot take part in a \
+                     failover"
                 );
             }
             Ok(_) if had_failed => tracing::info!("{directory} is writable again"),
@@ -140,6 +143,7 @@ impl DiskTest {
             .create(true)
             .truncate(false)
             .open(self.directory.join(".disk-test"))?;
+
         let began = Instant::now();
         // The content changes, because some storage skips a write that changes nothing.
         file.write_all(&hotspare_daemon::clock::now().boot.to_be_bytes())?;

@@ -10,7 +10,9 @@ use hotspare_core::startup::{Started, Startup, VoterSetup, VoterState};
 use hotspare_core::timetable::LEASE_MAX;
 use hotspare_core::voter::{Register, VolatileState, VoterCommand};
 use hotspare_core::{GroupId, NodeId, Timestamp};
-use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
+use hotspare_daemon::{Priority, clock, identity, message_id, record};
+use hotspare_host::prelude::*;
+use hotspare_local::status::voter::{VoterRecord, VotingState};
 use hotspare_voter::store::{RegisterError, RegisterFile, StoredRegister};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,23 +34,21 @@ pub struct GroupVoter {
 
 impl GroupVoter {
     /// Opens the registers of all groups, and starts voting where that is safe.
-    ///
-    /// # Errors
-    /// Fails if a register is unusable.
     pub fn open_all(
         config: &Config,
         me: &Node,
         state: &Path,
         run: &Path,
         boot: u64,
-    ) -> Result<BTreeMap<GroupId, GroupVoter>, Failure> {
+    ) -> Result<BTreeMap<GroupId, GroupVoter>> {
         let open =
             |group, confirmed| GroupVoter::open(config, me, group, state, run, boot, confirmed);
         let groups = config
             .groups
             .iter()
             .map(|group| Ok((group.id, open(group, false)?)));
-        let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+        let mut groups = groups.collect::<Result<BTreeMap<_, _>>>()?;
+
         let is_refused = |voter: &GroupVoter| matches!(voter.state, VoterState::Refused);
         let voting = groups
             .values()
@@ -66,6 +66,7 @@ impl GroupVoter {
                 groups.insert(group.id, open(group, true)?);
             }
         }
+
         if groups.values().any(is_refused) {
             // This includes new groups, whose empty registers cannot detect the mismatch.
             groups
@@ -87,39 +88,25 @@ impl GroupVoter {
         run: &Path,
         boot: u64,
         list_confirmed: bool,
-    ) -> Result<GroupVoter, Failure> {
+    ) -> Result<GroupVoter> {
         let owner = hotspare_voter::store::owner(&me.name, &config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
-        let list = identity::voter_list(config);
+        let setup = voter_setup(config, group, me.id, &me.name);
         let volatile = VolatileStore::new(
             run.join(format!("{}.json", group.name)),
             StateScope {
                 boot,
-                voters: list.digest(),
+                voters: setup.list.digest(),
             },
         );
+
         let now = clock::now();
         let setup = VoterSetup {
-            me: me.id,
-            candidates: group
-                .candidates
-                .iter()
-                .map(|name| NodeId::from_name(name))
-                .collect(),
-            timetable: group.timetable,
-            lease_max: LEASE_MAX,
-            voters: config.voter_ids(),
-            list,
             fence_pair: config.is_pair(),
-            has_data: group.has_data(),
-            era: config.era(),
-            declared_lost: config
-                .forced
-                .as_ref()
-                .is_some_and(|forced| forced.lost.contains(&me.name)),
             list_confirmed,
             boot,
             booted: boot_time(now),
+            ..setup
         };
         let Started {
             state,
@@ -127,6 +114,7 @@ impl GroupVoter {
             write,
             startup,
         } = setup.start(now, store.stored, volatile.load(), clock::seed());
+
         let reports = CandidateReports::default();
         Ok(GroupVoter {
             group: group.clone(),
@@ -141,7 +129,7 @@ impl GroupVoter {
     }
 
     /// Stores the state with which the voter starts. This must precede its first reply.
-    fn record_start(&mut self) -> Result<(), Failure> {
+    fn record_start(&mut self) -> Result {
         if let VoterState::Voting(voter) = &self.state {
             self.volatile.save(voter.memory());
         }
@@ -154,30 +142,26 @@ impl GroupVoter {
         };
         self.store
             .write(stored)
-            .map_err(Exit::IoErr.context("cannot write a register"))
+            .context(Exit::IoErr, "cannot write a register")
     }
 
     /// Persists the progress of a joining voter, and starts voting once it has joined.
-    ///
-    /// # Errors
-    /// If the register cannot be written.
-    pub fn persist_join_progress(
-        &mut self,
-        stage: JoinStage,
-        register: Register,
-    ) -> Result<(), Failure> {
+    pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result {
         let stored = self
             .startup
             .progress(stage, register, self.membership.digest());
-        self.store
-            .write(stored)
-            .map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
+        self.store.write(stored).context(
+            Exit::IoErr,
+            "cannot write a register; the arbiter is exiting",
+        )?;
+
         let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else {
             return Ok(());
         };
         let voter = self.startup.joined(joining, register);
         self.volatile.save(voter.memory());
         self.state = VoterState::Voting(Box::new(voter));
+
         let epoch = register.accepted.map_or(0, |(_, value)| value.epoch.0);
         let message = match epoch {
             0 => format!("{}: joined as a voter", self.group.name),
@@ -241,9 +225,8 @@ impl GroupVoter {
 
     /// Writes the register and returns once it is durable.
     ///
-    /// # Errors
     /// Fails if the write fails. No reply may be sent then.
-    pub fn persist(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
+    pub fn persist(&mut self, now: Timestamp, register: Register) -> Result {
         let longer =
             matches!(&self.state, VoterState::Voting(voter) if voter.has_longer_grant(now));
         let lease = match register.accepted == self.store.stored.register.accepted || longer {
@@ -256,20 +239,14 @@ impl GroupVoter {
             voters: Some(self.membership.digest()),
             ..self.store.stored
         };
-        self.store
-            .write(stored)
-            .map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))
+        self.store.write(stored).context(
+            Exit::IoErr,
+            "cannot write a register; the arbiter is exiting",
+        )
     }
 
     /// Persists a step of a change of the voters.
-    ///
-    /// # Errors
-    /// As [`GroupVoter::persist`].
-    pub fn persist_membership(
-        &mut self,
-        now: Timestamp,
-        register: Register,
-    ) -> Result<(), Failure> {
+    pub fn persist_membership(&mut self, now: Timestamp, register: Register) -> Result {
         let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
         self.persist(now, register)?;
         match self.membership.phase() {
@@ -313,6 +290,68 @@ impl GroupVoter {
     }
 }
 
+/// Returns the settings of the voter `me` that follow from the configuration alone.
+pub fn voter_setup(config: &Config, group: &Group, me: NodeId, name: &str) -> VoterSetup {
+    VoterSetup {
+        me,
+        candidates: group
+            .candidates
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect(),
+        timetable: group.timetable,
+        lease_max: LEASE_MAX,
+        voters: config.voter_ids(),
+        list: identity::voter_list(config),
+        fence_pair: false,
+        has_data: group.has_data(),
+        era: config.era(),
+        declared_lost: config
+            .forced
+            .as_ref()
+            .is_some_and(|forced| forced.lost.iter().any(|lost| lost == name)),
+        list_confirmed: false,
+        boot: 0,
+        booted: Timestamp::default(),
+    }
+}
+
+/// Describes a voter for its status, without the live lease.
+pub fn voting_state(
+    config: &Config,
+    state: &VoterState,
+    phase: Phase,
+    now: Timestamp,
+) -> VotingState {
+    let name = |id| config.node_name(id).to_owned();
+    match state {
+        VoterState::Refused => VotingState::Refused {
+            refused: hotspare_local::OTHER_VOTERS.into(),
+        },
+        VoterState::Joining(joining) => VotingState::Joining {
+            joining: joining.stage(),
+            waits_for: joining.silent().map(name).collect(),
+        },
+        VoterState::Voting(voter) => {
+            let accepted = voter.register().accepted.map(|(_, value)| value);
+            let generation = accepted.map_or(0, |value| value.copies.generation);
+            VotingState::Voting(VoterRecord {
+                epoch: accepted.map_or(0, |value| value.epoch.0),
+                recorded: accepted.map(|value| name(value.holder)),
+                copies: accepted
+                    .iter()
+                    .flat_map(|value| value.copies.insync.iter())
+                    .map(name)
+                    .collect(),
+                generation: Some(format!("{generation:x}")),
+                quarantine: voter.in_quarantine(now),
+                voter_change: config.voter_change.as_ref().map(|_| phase),
+                ..VoterRecord::default()
+            })
+        }
+    }
+}
+
 /// Returns when this machine booted. If that is unknown, the current time is safe.
 fn boot_time(now: Timestamp) -> Timestamp {
     let uptime = clock::started().map_or(Duration::ZERO, |since| {
@@ -328,9 +367,7 @@ fn boot_time(now: Timestamp) -> Timestamp {
 fn store_failure(error: RegisterError) -> Failure {
     let exit = match error {
         RegisterError::Io { .. } => Exit::IoErr,
-        RegisterError::Damaged { .. }
-        | RegisterError::OtherVersion { .. }
-        | RegisterError::Foreign { .. } => Exit::DataErr,
+        _ => Exit::DataErr,
     };
     Failure::new(exit, error)
 }

@@ -5,6 +5,9 @@
 //! Each iteration waits for one datagram, status request, signal or timer. It passes a datagram to the cluster that
 //! owns it, runs the timers of all clusters, and then sends the replies.
 
+#[macro_use]
+extern crate hotspare_host;
+
 mod args;
 mod cluster;
 mod digests;
@@ -17,42 +20,38 @@ mod volatile;
 pub mod witness;
 
 use args::Args;
-use cluster::{ClusterVoter, Outgoing};
+use cluster::ClusterVoter;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::disk_socket::{self, DiskSocket};
 use hotspare_daemon::reload::{keeps_key, reexec};
-use hotspare_daemon::{
-    Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say,
-};
+use hotspare_daemon::{Priority, clock, journal, message_id, notify, record, run, say};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, paths};
 use hotspare_local::listener::ControlListener;
+use hotspare_voter::quorum_disk::format::{format_disk, test_disk};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
 const SLEEP_MAX: u64 = 1_000_000_000;
-/// The default directory of the registers.
-const STATE: &str = "/var/lib/hotspare-arbiter";
 
 /// Runs the arbiter.
 #[must_use]
 pub fn main() -> ExitCode {
     run(
         |args: Args| match (&args.format_disk, &args.test_disk, &args.quorum_disk) {
-            (Some(device), ..) => hotspare_voter::quorum_disk::format::format_disk(
-                device,
-                args.cluster.as_deref().unwrap_or_default(),
-            ),
-            (_, Some(device), _) => hotspare_voter::quorum_disk::format::test_disk(device),
+            (Some(device), ..) => format_disk(device, args.cluster.as_deref().unwrap_or_default()),
+            (_, Some(device), _) => test_disk(device),
             (.., Some(name)) => quorum_disk::vote(name, &args),
             (None, None, None) => vote(&args),
         },
     )
 }
 
-fn vote(args: &Args) -> Result<Exit, Failure> {
+fn vote(args: &Args) -> Result<Exit> {
     let clusters = open(args)?;
     if args.check {
         clusters
@@ -61,41 +60,46 @@ fn vote(args: &Args) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     journal::init();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime
-        .map_err(Exit::OsErr.context("cannot start the async runtime"))?
-        .block_on(serve(clusters, args))
+    block_on(serve(clusters, args))
 }
 
-fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
+fn block_on(event_loop: impl Future<Output = Result<Exit>>) -> Result<Exit> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context(Exit::OsErr, "cannot start the async runtime")?
+        .block_on(event_loop)
+}
+
+fn listen_for(kind: SignalKind) -> Result<Signal> {
+    signal(kind).context(Exit::OsErr, "cannot handle signals")
+}
+
+fn open(args: &Args) -> Result<Vec<ClusterVoter>> {
     let mut files = args.config.clone();
-    if let Ok(directory) = std::fs::read_dir(&args.config_dir) {
-        let more = directory.flatten().map(|entry| entry.path());
-        let mut more: Vec<PathBuf> = more
-            .filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
-            .collect();
-        more.sort();
-        // A witness may have only files in clusters.d.
-        let own = Path::new(hotspare_config::PATH);
-        let has_copy = !args.check
-            && hotspare_daemon::active_config::last_good_paths(own)
-                .iter()
-                .any(|copy| copy.exists());
-        if !more.is_empty() && files == [own] && !own.exists() && !has_copy {
-            files.clear();
-        }
-        files.extend(more);
+    let mut more: Vec<PathBuf> = files::list(&args.config_dir)
+        .filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl"))
+        .collect();
+    more.sort();
+    // A witness may have only files in clusters.d.
+    let own = Path::new(hotspare_config::PATH);
+    let has_copy = !args.check
+        && hotspare_daemon::active_config::last_good_paths(own)
+            .iter()
+            .any(|copy| copy.exists());
+    if !more.is_empty() && files == [own] && !own.exists() && !has_copy {
+        files.clear();
     }
+    files.extend(more);
+
     let directory = |given: &Option<PathBuf>, variable: &str, default: &str| {
         given
             .clone()
             .or_else(|| std::env::var_os(variable).map(PathBuf::from))
             .unwrap_or_else(|| default.into())
     };
-    let state = directory(&args.state, "STATE_DIRECTORY", STATE);
-    let run = directory(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
+    let state = directory(&args.state, "STATE_DIRECTORY", paths::ARBITER_STATE);
+    let run = directory(&None, "RUNTIME_DIRECTORY", paths::ARBITER_RUNTIME);
     let load = if args.check {
         hotspare_config::load
     } else {
@@ -105,22 +109,20 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     if args.check || files.len() == 1 {
         return files.iter().map(open).collect();
     }
+
     // A permanent error in one cluster must not cost the other clusters their vote.
-    let (mut clusters, mut first) = (Vec::new(), None);
+    let mut clusters = Vec::new();
+    let mut first = None;
     for file in &files {
         match open(file) {
             Ok(cluster) => clusters.push(cluster),
             Err(failure) if matches!(failure.exit, Exit::Config | Exit::DataErr | Exit::Usage) => {
-                let message = format!(
-                    "{}: not voting in this cluster: {}",
-                    file.display(),
-                    failure.message
-                );
+                let message = format!("{}: not voting in this cluster: {failure}", file.display());
                 record(
                     message_id::CONFIG_REFUSED,
                     Priority::Error,
                     message,
-                    &[("REASON", failure.message.clone())],
+                    &[("REASON", failure.to_string())],
                 );
                 first.get_or_insert(failure);
             }
@@ -134,9 +136,10 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     }
 }
 
-async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Failure> {
+/// Binds each port once, and greets the candidates.
+fn start_clusters(clusters: &mut [ClusterVoter]) -> Result<Vec<(u16, UdpSockets)>> {
     let mut sockets = Vec::new();
-    for cluster in &clusters {
+    for cluster in &*clusters {
         cluster.disk_test.start(&cluster.config);
         let port = Port::Arbiter.number(&cluster.config);
         cluster.machine.start()?;
@@ -144,30 +147,37 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
             let socket = UdpSockets::bind(port, &cluster.config);
             sockets.push((
                 port,
-                socket.map_err(
-                    Exit::Unavailable.context(format!("cannot listen on UDP port {port}")),
+                socket.context(
+                    Exit::Unavailable,
+                    format!("cannot listen on UDP port {port}"),
                 )?,
             ));
         }
     }
-    for cluster in &mut clusters {
+
+    for cluster in clusters {
         let socket = socket_of(&sockets, cluster);
         for (bytes, to) in cluster.connect_to_candidates(clock::now()) {
             sockets[socket].1.send(&bytes, &to);
         }
     }
+    Ok(sockets)
+}
+
+async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit> {
+    let mut sockets = start_clusters(&mut clusters)?;
     let relay = clusters
         .iter()
         .any(ClusterVoter::has_disks)
-        .then(|| DiskSocket::bind(Path::new(disk_socket::ARBITER)));
-    let mut relay = relay
-        .transpose()
-        .map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))?;
+        .then(|| DiskSocket::bind(Path::new(paths::ARBITER_DISK_SOCKET)));
+    let mut relay = relay.transpose().context(
+        Exit::CantCreate,
+        "cannot create the socket for the quorum disk",
+    )?;
     let mut control = listen_for_status();
-    let mut terminate =
-        signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-    let mut reload =
-        signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut terminate = listen_for(SignalKind::terminate())?;
+    let mut reload = listen_for(SignalKind::hangup())?;
+
     let names: Vec<_> = clusters
         .iter()
         .map(|cluster| cluster.config.cluster.as_str())
@@ -178,7 +188,8 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
     for (group, why) in clusters.iter().flat_map(ClusterVoter::joining) {
         tracing::info!("{group}: {why}");
     }
-    let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
+
+    let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
     loop {
         let now = clock::now();
         let due = clusters
@@ -194,37 +205,30 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
             _ = reload.recv() => return on_reload(args),
             received = any_datagram(&sockets, &mut buffer) => Some(received?),
             received = disk_socket::receive(relay.as_ref()) => {
-                from_disk = Some(received.map_err(Exit::OsErr.context("the socket for the quorum disk failed"))?);
+                from_disk = Some(received.context(Exit::OsErr, "the socket for the quorum disk failed")?);
                 None
             }
             () = answer_status(control.as_mut(), &clusters) => None,
-            rung = alarm.until(due) => rung.map(|()| None).map_err(Exit::OsErr.context("the timer failed"))?,
+            rung = alarm.until(due) => rung.map(|()| None).context(Exit::OsErr, "the timer failed")?,
         };
+
         let now = clock::now();
-        let mut outgoing: Vec<(usize, Outgoing)> = Vec::new();
+        let mut outgoing = Vec::new();
         if let Some((length, source)) = arrived {
             let datagram = &buffer[..length];
             if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.owns(datagram)) {
-                let socket = socket_of(&sockets, cluster);
-                outgoing.extend(
-                    cluster
-                        .receive(now, datagram, source)?
-                        .into_iter()
-                        .map(|out| (socket, out)),
-                );
+                outgoing.push((
+                    socket_of(&sockets, cluster),
+                    cluster.receive(now, datagram, source)?,
+                ));
             }
         }
         for cluster in &mut clusters {
             let socket = socket_of(&sockets, cluster);
             if let Some(datagram) = &from_disk {
-                outgoing.extend(
-                    cluster
-                        .receive_from_disk(now, datagram)?
-                        .into_iter()
-                        .map(|out| (socket, out)),
-                );
+                outgoing.push((socket, cluster.receive_from_disk(now, datagram)?));
             }
-            outgoing.extend(cluster.tick(now)?.into_iter().map(|out| (socket, out)));
+            outgoing.push((socket, cluster.tick(now)?));
             if let Some(relay) = &mut relay {
                 cluster
                     .take_disk_datagrams()
@@ -232,15 +236,18 @@ async fn serve(mut clusters: Vec<ClusterVoter>, args: &Args) -> Result<Exit, Fai
                     .for_each(|(path, datagram)| relay.send(path, datagram));
             }
         }
-        for (socket, (bytes, to)) in outgoing {
-            sockets[socket].1.send(&bytes, &to);
+
+        for (socket, datagrams) in outgoing {
+            for (bytes, to) in datagrams {
+                sockets[socket].1.send(&bytes, &to);
+            }
         }
         notify::ping_watchdog();
     }
 }
 
 /// Handles SIGHUP. If re-executing would not load the configuration, the arbiter exits and systemd restarts it.
-fn on_reload(args: &Args) -> Result<Exit, Failure> {
+fn on_reload(args: &Args) -> Result<Exit> {
     let is_usable = |file: &PathBuf| matches!(keeps_key(file, args.node.as_deref()), Ok(true));
     if args.config.iter().all(is_usable) {
         Err(reexec())
@@ -260,7 +267,7 @@ fn socket_of(sockets: &[(u16, UdpSockets)], cluster: &ClusterVoter) -> usize {
 async fn any_datagram(
     sockets: &[(u16, UdpSockets)],
     buffer: &mut [u8; 2048],
-) -> Result<(usize, SocketAddr), Failure> {
+) -> Result<(usize, SocketAddr)> {
     // There is usually one socket. Several are polled in turn.
     let mut buffers: Vec<[u8; 2048]> = vec![[0; 2048]; sockets.len()];
     let mut waiting: Vec<_> = sockets
@@ -278,14 +285,15 @@ async fn any_datagram(
     })
     .await;
     drop(waiting);
-    let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
+
+    let (length, source) = received.context(Exit::OsErr, "the network socket failed")?;
     buffer[..length].copy_from_slice(&buffers[index][..length]);
     Ok((length, source))
 }
 
 /// Opens the status socket. Voting works without it.
 fn listen_for_status() -> Option<ControlListener> {
-    let control_listener = ControlListener::open(Path::new(hotspare_local::ARBITER), 0o666);
+    let control_listener = ControlListener::open(Path::new(paths::ARBITER), 0o666);
     control_listener
         .inspect_err(|error| tracing::warn!("cannot open the status socket: {error}"))
         .ok()

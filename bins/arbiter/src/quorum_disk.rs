@@ -4,25 +4,26 @@
 //! arbiter relays its messages to other voters.
 
 use crate::args::Args;
+use crate::group::{voter_setup, voting_state};
 use hotspare_config::{Config, Group, QuorumDisk};
+use hotspare_core::NodeId;
 use hotspare_core::quorum_disk::{DiskMessage, DiskRequest, DiskVoter};
 use hotspare_core::resources::ResourceSet;
-use hotspare_core::startup::{VoterSetup, VoterState};
 use hotspare_core::takeover::{DISK_TEST_INTERVAL, VoteEvidence};
-use hotspare_core::timetable::{LEASE_MAX, Timetable};
-use hotspare_core::{NodeId, Timestamp};
+use hotspare_core::timetable::Timetable;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
-use hotspare_daemon::{Exit, Failure, active_config, clock, identity, journal, reload};
-use hotspare_host::atomic_file;
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
-use hotspare_voter::quorum_disk::store::{ScsiStore, SectorStore};
+use hotspare_daemon::{active_config, clock, identity, journal, reload};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, paths};
+use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VotingState};
+use hotspare_voter::quorum_disk::store::{OtherDisk, ScsiStore, SectorStore};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 /// The interval between attempts to open the device.
 const REOPEN_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,7 +37,7 @@ const STATUS_MAX_AGE: Duration = Duration::from_secs(10);
 const SAMPLES: usize = 3;
 
 /// Runs the voter of the disk `name`. It exits successfully if this node does not use that disk.
-pub fn vote(name: &str, args: &Args) -> Result<Exit, Failure> {
+pub fn vote(name: &str, args: &Args) -> Result<Exit> {
     let config = active_config::load(&args.config[0])?;
     let given = args
         .node
@@ -53,10 +54,11 @@ pub fn vote(name: &str, args: &Args) -> Result<Exit, Failure> {
         journal::flush();
         return Ok(Exit::Done);
     };
+
     let setups = config
         .groups
         .iter()
-        .map(|group| (group.id, setup(&config, &disk, group)));
+        .map(|group| (group.id, voter_setup(&config, group, disk.id, &disk.name)));
     let voter = DiskVoter::new(setups, clock::seed());
     let process = DiskProcess {
         config,
@@ -66,17 +68,13 @@ pub fn vote(name: &str, args: &Args) -> Result<Exit, Failure> {
         store: None,
         next_open: 0,
         problem: None,
+        recorded_cluster: None,
         write_test: WriteTest::default(),
         echo: None,
         published: None,
         next_publish: 0,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime
-        .map_err(Exit::OsErr.context("cannot start the async runtime"))?
-        .block_on(process.serve())
+    crate::block_on(process.serve())
 }
 
 /// Returns the status that the voter of `disk` has published on this node, unless it is outdated.
@@ -92,31 +90,6 @@ fn read_status(path: &Path) -> Option<ClusterStatus> {
         .elapsed()
         .unwrap_or_else(|ahead| ahead.duration());
     serde_json::from_slice(&std::fs::read(path).ok().filter(|_| age < STATUS_MAX_AGE)?).ok()
-}
-
-fn setup(config: &Config, disk: &QuorumDisk, group: &Group) -> VoterSetup {
-    VoterSetup {
-        me: disk.id,
-        candidates: group
-            .candidates
-            .iter()
-            .map(|name| NodeId::from_name(name))
-            .collect(),
-        timetable: group.timetable,
-        lease_max: LEASE_MAX,
-        voters: config.voter_ids(),
-        list: identity::voter_list(config),
-        fence_pair: false,
-        has_data: group.has_data(),
-        era: config.era(),
-        declared_lost: config
-            .forced
-            .as_ref()
-            .is_some_and(|forced| forced.lost.contains(&disk.name)),
-        list_confirmed: false,
-        boot: 0,
-        booted: Timestamp::default(),
-    }
 }
 
 /// The durations of one test.
@@ -157,6 +130,7 @@ impl WriteTest {
             write: began.elapsed().saturating_sub(read),
         });
         self.samples.truncate(SAMPLES);
+
         let interval = if self.samples.len() < SAMPLES {
             RETEST_INTERVAL
         } else {
@@ -200,11 +174,13 @@ struct DiskProcess {
     disk: QuorumDisk,
     node: NodeId,
     voter: DiskVoter,
-    store: Option<Box<dyn SectorStore>>,
+    store: Option<ScsiStore>,
     /// The boot-clock time before which the device is not opened again.
     next_open: u64,
     /// Why the disk cannot be used.
     problem: Option<String>,
+    /// The cluster in the header, if that header is the problem.
+    recorded_cluster: Option<String>,
     write_test: WriteTest,
     /// The lease client's timestamp, which returns with the replies so that it includes the I/O.
     echo: Option<Frame>,
@@ -214,19 +190,19 @@ struct DiskProcess {
 }
 
 impl DiskProcess {
-    async fn serve(mut self) -> Result<Exit, Failure> {
-        let mut hangup =
-            signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
-        let socket = DiskSocket::bind(&disk_socket::voter_path(&self.disk.name));
-        let mut socket =
-            socket.map_err(Exit::CantCreate.context("cannot create the voter's socket"))?;
-        let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
+    async fn serve(mut self) -> Result<Exit> {
+        let mut hangup = crate::listen_for(SignalKind::hangup())?;
+        let mut socket = DiskSocket::bind(&disk_socket::voter_path(&self.disk.name))
+            .context(Exit::CantCreate, "cannot create the voter's socket")?;
+        let mut alarm = AsyncTimer::new().context(Exit::OsErr, "cannot create a timer")?;
+
         loop {
             while let Some(datagram) = socket.try_receive() {
                 self.submit(datagram);
             }
             self.run_cycle(&mut socket);
             self.publish();
+
             // Signals are noticed only while the runtime polls, which a slow disk could otherwise prevent.
             tokio::task::yield_now().await;
             let due = if self.store.is_some() {
@@ -237,8 +213,8 @@ impl DiskProcess {
             tokio::select! {
                 biased;
                 _ = hangup.recv() => return Err(reload::reexec()),
-                received = socket.receive() => self.submit(received.map_err(Exit::OsErr.context("the socket failed"))?),
-                rung = alarm.until(due) => rung.map_err(Exit::OsErr.context("the timer failed"))?,
+                received = socket.receive() => self.submit(received.context(Exit::OsErr, "the socket failed")?),
+                rung = alarm.until(due) => rung.context(Exit::OsErr, "the timer failed")?,
             }
         }
     }
@@ -253,6 +229,7 @@ impl DiskProcess {
         else {
             return;
         };
+
         let mut resources = ResourceSet::new();
         for frame in datagram.frames {
             match frame.body {
@@ -292,15 +269,16 @@ impl DiskProcess {
             self.echo = None;
             return self.voter.on_read_failed();
         }
+
         let store = match self.store.take() {
             Some(store) => Ok(store),
-            None => ScsiStore::open(&self.disk, &self.config.cluster)
-                .map(|it| Box::new(it) as Box<dyn SectorStore>),
+            None => ScsiStore::open(&self.disk, &self.config.cluster),
         };
-        match store.and_then(|mut store| self.exchange(store.as_mut(), socket).map(|()| store)) {
+        match store.and_then(|mut store| self.exchange(&mut store, socket).map(|()| store)) {
             Ok(store) => {
                 self.store = Some(store);
                 if self.write_test.errno.is_none() && self.problem.take().is_some() {
+                    self.recorded_cluster = None;
                     tracing::info!("{} is usable again", self.disk.device.display());
                 }
             }
@@ -313,6 +291,10 @@ impl DiskProcess {
                     tracing::error!("{problem}; {} does not vote for this node", self.disk.name);
                     self.problem = Some(problem);
                 }
+                self.recorded_cluster = error
+                    .downcast()
+                    .ok()
+                    .map(|OtherDisk(header)| header.cluster);
             }
         }
     }
@@ -340,13 +322,14 @@ impl DiskProcess {
             }
             self.voter.start_read();
         }
+
         if let Some(echo) = self.echo.take() {
             let datagram = DiskDatagram {
                 disk: self.disk.id,
                 node: self.node,
                 frames: vec![echo],
             };
-            socket.send(Path::new(disk_socket::LEASED), &datagram);
+            socket.send(Path::new(paths::LEASED_DISK_SOCKET), &datagram);
         }
         if clock::now().boot >= self.write_test.due {
             self.write_test.run(store)
@@ -385,7 +368,7 @@ impl DiskProcess {
                         },
                     ];
                     socket.send(
-                        Path::new(disk_socket::ARBITER),
+                        Path::new(paths::ARBITER_DISK_SOCKET),
                         &DiskDatagram {
                             disk,
                             node: to,
@@ -395,6 +378,7 @@ impl DiskProcess {
                 }
             }
         }
+
         for chunk in replies
             .chunk_by(|a, b| a.0 == b.0)
             .flat_map(|alike| alike.chunks(24))
@@ -402,7 +386,7 @@ impl DiskProcess {
             let mut frames = vec![Frame::disk_test(chunk[0].0)];
             frames.extend(chunk.iter().map(|(_, frame)| frame.clone()));
             socket.send(
-                Path::new(disk_socket::LEASED),
+                Path::new(paths::LEASED_DISK_SOCKET),
                 &DiskDatagram {
                     disk,
                     node: self.node,
@@ -426,17 +410,15 @@ impl DiskProcess {
             node: self.disk.name.clone(),
             groups: self.config.groups.iter().map(group).collect(),
             config: Some(format!("{:016x}", self.config.digest)),
+            recorded_cluster: self.recorded_cluster.clone(),
             ..ClusterStatus::default()
         };
+
         if self.published.as_ref() != Some(&status) || clock::now().boot >= self.next_publish {
             self.next_publish = clock::now().plus(PUBLISH_INTERVAL).boot;
             let path = disk_socket::status_path(&self.disk.name);
-            if let Err(error) = atomic_file::write(
-                &path,
-                serde_json::json!(status).to_string().as_bytes(),
-                0o644,
-            ) {
-                tracing::warn!("cannot write {}: {error}", path.display());
+            if let Err(failure) = files::write_json(path, &serde_json::json!(status), 0o644) {
+                tracing::warn!("{failure}");
             }
             self.published = Some(status);
         }
@@ -448,37 +430,12 @@ impl DiskProcess {
                 refused: problem.clone(),
             };
         }
-        let name = |id| self.config.node_name(id).to_owned();
+
         match self.voter.state(group.id) {
             None => VotingState::Refused {
                 refused: format!("it has no sector for group {} yet", group.name),
             },
-            Some((VoterState::Refused, _)) => VotingState::Refused {
-                refused: hotspare_local::OTHER_VOTERS.into(),
-            },
-            Some((VoterState::Joining(joining), _)) => VotingState::Joining {
-                joining: joining.stage(),
-                waits_for: joining.silent().map(name).collect(),
-            },
-            Some((VoterState::Voting(voter), phase)) => {
-                let accepted = voter.register().accepted.map(|(_, value)| value);
-                VotingState::Voting(VoterRecord {
-                    epoch: accepted.map_or(0, |value| value.epoch.0),
-                    recorded: accepted.map(|value| name(value.holder)),
-                    copies: accepted
-                        .iter()
-                        .flat_map(|value| value.copies.insync.iter())
-                        .map(name)
-                        .collect(),
-                    generation: Some(format!(
-                        "{:x}",
-                        accepted.map_or(0, |value| value.copies.generation)
-                    )),
-                    quarantine: voter.in_quarantine(clock::now()),
-                    voter_change: self.config.voter_change.as_ref().map(|_| phase),
-                    ..VoterRecord::default()
-                })
-            }
+            Some((state, phase)) => voting_state(&self.config, state, phase, clock::now()),
         }
     }
 }

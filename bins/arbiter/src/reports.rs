@@ -38,49 +38,55 @@ impl CandidateReports {
 
     /// Returns the latest report of each candidate.
     pub fn status(&self, config: &Config, now: Timestamp) -> Vec<ReportedCandidate> {
+        self.reports
+            .keys()
+            .map(|node| self.candidate(config, now, node))
+            .collect()
+    }
+
+    fn candidate(&self, config: &Config, now: Timestamp, node: &NodeId) -> ReportedCandidate {
         let name = |node: &NodeId| config.node_name(*node).to_owned();
-        let reports = self.reports.iter().map(|(node, (at, report))| {
-            let votes = config
-                .voters
-                .iter()
-                .enumerate()
-                .filter(|(n, _)| report.voters >> n & 1 == 1);
-            // Times in a report are relative to when it was sent.
-            let age = now.longest_since(*at);
-            let eligibility = self
-                .eligibility
-                .get(node)
-                .filter(|(at, _)| now.longest_since(*at) < REASONS_LIFETIME);
-            ReportedCandidate {
-                node: name(node),
-                heard_ms: ms(age),
-                condition: report.condition,
-                paused: report.paused,
-                voters: votes.map(|(_, name)| name.clone()).collect(),
-                state: report.state.clone(),
-                reasons: eligibility.map(|(_, report)| report.reasons.clone()),
-                evidence: eligibility
-                    .and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
-                failed: report.failed.as_ref().map(|failed| UnitFailure {
-                    what: failed.what.clone(),
-                    ms: ms(failed.ago + age),
-                    retry_ms: ms(failed.retry.saturating_sub(age)),
-                }),
-                moved: report.moved.map(|moved| Takeover {
-                    from: name(&moved.from),
-                    ms: ms(moved.ago + age),
-                    out_ms: ms(moved.out),
-                }),
-                catching_up: report.catching_up.map(|copy| ResyncSummary {
-                    node: name(&copy.node),
-                    percent: copy.percent,
-                    seconds_left: copy
-                        .left
-                        .map(|left| left.as_secs().try_into().unwrap_or(u32::MAX)),
-                }),
-            }
-        });
-        reports.collect()
+        let (at, report) = &self.reports[node];
+        let votes = config
+            .voters
+            .iter()
+            .enumerate()
+            .filter(|(n, _)| report.voters >> n & 1 == 1);
+        // Times in a report are relative to when it was sent.
+        let age = now.longest_since(*at);
+        let eligibility = self
+            .eligibility
+            .get(node)
+            .filter(|(at, _)| now.longest_since(*at) < REASONS_LIFETIME);
+
+        ReportedCandidate {
+            node: name(node),
+            heard_ms: ms(age),
+            condition: report.condition,
+            paused: report.paused,
+            voters: votes.map(|(_, name)| name.clone()).collect(),
+            state: report.state.clone(),
+            reasons: eligibility.map(|(_, report)| report.reasons.clone()),
+            evidence: eligibility
+                .and_then(|(_, report)| Some(report.evidence.as_ref()?.map_nodes(name))),
+            failed: report.failed.as_ref().map(|failed| UnitFailure {
+                what: failed.what.clone(),
+                ms: ms(failed.ago + age),
+                retry_ms: ms(failed.retry.saturating_sub(age)),
+            }),
+            moved: report.moved.map(|moved| Takeover {
+                from: name(&moved.from),
+                ms: ms(moved.ago + age),
+                out_ms: ms(moved.out),
+            }),
+            catching_up: report.catching_up.map(|copy| ResyncSummary {
+                node: name(&copy.node),
+                percent: copy.percent,
+                seconds_left: copy
+                    .left
+                    .map(|left| left.as_secs().try_into().unwrap_or(u32::MAX)),
+            }),
+        }
     }
 
     /// Returns the time since the group was last fully running.
@@ -89,6 +95,6 @@ impl CandidateReports {
     }
 }
 
-fn ms(span: Duration) -> u64 {
+pub fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

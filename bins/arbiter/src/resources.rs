@@ -4,11 +4,10 @@ use hotspare_config::{Config, Group};
 use hotspare_core::message::ToVoter;
 use hotspare_core::resources::{Admission, Owner, Reservations, ResourceId, ResourceSet, digest};
 use hotspare_core::{GroupId, NodeId, Timestamp};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_host::atomic_file;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,14 +30,7 @@ pub struct ResourceGuard {
 
 impl ResourceGuard {
     /// Loads the reservations from the cluster's state directory.
-    ///
-    /// # Errors
-    /// Fails if the file exists but is unusable.
-    pub fn open(
-        config: &Config,
-        directory: &Path,
-        now: Timestamp,
-    ) -> Result<ResourceGuard, Failure> {
+    pub fn open(config: &Config, directory: &Path, now: Timestamp) -> Result<ResourceGuard> {
         let path = directory.join("reservations.json");
         let stored = load(&path)?;
         let owners = stored.iter().map(|&(resource, group, lease)| {
@@ -62,6 +54,7 @@ impl ResourceGuard {
                 ),
             )
         };
+
         let mut guard = ResourceGuard {
             path,
             reservations: Reservations::restore(now, owners),
@@ -114,6 +107,7 @@ impl ResourceGuard {
             }
             resources = members;
         }
+
         let conflict = self.reservations.conflict(now, group, resources);
         replies.extend(conflict.map(|resource| ResourceMessage::Reserved(resource).frame(group)));
         match self.reservations.admit(now, *owner, resources, message) {
@@ -132,17 +126,17 @@ impl ResourceGuard {
 
     /// Makes new reservations durable. This must precede the reply to an admitted request.
     ///
-    /// # Errors
     /// Fails if the file cannot be written. The voter must then exit without replying.
-    pub fn persist(&mut self, now: Timestamp) -> Result<(), Failure> {
+    pub fn persist(&mut self, now: Timestamp) -> Result {
         if self.is_unsaved {
             let text = serde_json::json!(self.state_to_store(now)).to_string();
-            atomic_file::write(&self.path, text.as_bytes(), 0o600).map_err(Exit::IoErr.context(
+            atomic_file::write(&self.path, text.as_bytes(), 0o600).context(
+                Exit::IoErr,
                 format!(
                     "cannot write {}; the arbiter is exiting",
                     self.path.display()
                 ),
-            ))?;
+            )?;
             self.is_unsaved = false;
         }
         Ok(())
@@ -167,22 +161,13 @@ impl ResourceGuard {
     }
 }
 
-fn load(path: &Path) -> Result<Vec<StoredOwner>, Failure> {
-    match std::fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-            let help =
-                "Delete it, and start hotspare-arbiter when it has been stopped for 66 seconds.";
-            Failure::new(
-                Exit::DataErr,
-                format!("{} is corrupt: {error}\n{help}", path.display()),
-            )
-        }),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(Exit::IoErr
-            .context(format!("cannot read {}", path.display()))(
-            error
-        )),
-    }
+fn load(path: &Path) -> Result<Vec<StoredOwner>> {
+    let Some(bytes) = files::if_exists(std::fs::read(path)).reading(path)? else {
+        return Ok(Vec::new());
+    };
+    serde_json::from_slice(&bytes)
+        .context(Exit::DataErr, format!("{} is corrupt", path.display()))
+        .help("Delete it, and start hotspare-arbiter when it has been stopped for 66 seconds.")
 }
 
 #[cfg(test)]

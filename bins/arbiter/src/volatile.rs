@@ -2,6 +2,7 @@
 
 use hotspare_core::voter::{Grant, VolatileState};
 use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
+use hotspare_host::files;
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -41,6 +42,7 @@ impl VolatileStore {
             || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
         // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.
         let written = write().or_else(|_| std::fs::remove_file(&self.path).and_then(|()| write()));
+
         match written {
             Ok(()) if self.write_failed.replace(false) => {
                 tracing::info!("{path} is writable again")
@@ -51,7 +53,8 @@ impl VolatileStore {
                 let _ = std::fs::remove_file(&self.path);
                 if !self.write_failed.replace(true) {
                     tracing::warn!(
-                        "cannot write {path}: {error}; if restarted, the arbiter will not vote for one lease duration"
+                        "cannot write {path}: {error}; if restarted, the arbiter will not vote \
+                         for one lease duration"
                     );
                 }
             }
@@ -61,10 +64,11 @@ impl VolatileStore {
     /// Returns the state that was saved in this scope, or `None` if it is missing or incomplete.
     #[must_use]
     pub fn load(&self) -> Option<VolatileState> {
-        let stored: StoredState = serde_json::from_slice(&std::fs::read(&self.path).ok()?).ok()?;
+        let stored: StoredState = files::read_json(&self.path).ok()?;
         if stored.boot.0 != self.scope.boot || stored.voters.0 != self.scope.voters {
             return None;
         }
+
         let value = |[epoch, holder, boot, nonce]: [Decimal; 4]| {
             LeaseRecord::lease_term(
                 Epoch(epoch.0),
@@ -80,19 +84,15 @@ impl VolatileStore {
             raw: raw.0,
         };
         let grant = stored.grant.map(|grant| {
-            let LeaseRecord {
-                epoch,
-                holder,
-                incarnation,
-                ..
-            } = value(grant.value);
+            let term = value(grant.value);
             Grant {
-                holder,
-                incarnation,
-                epoch,
+                holder: term.holder,
+                incarnation: term.incarnation,
+                epoch: term.epoch,
                 until: stamp(grant.until),
             }
         });
+
         Some(VolatileState {
             grant,
             released: stored.released.map(value),
@@ -155,17 +155,15 @@ fn serialize(scope: StateScope, memory: &VolatileState) -> String {
         .map(Decimal)
     };
     let stamp = |it: Timestamp| [it.boot, it.raw].map(Decimal);
-    let grant = memory.grant.map(
-        |Grant {
-             holder,
-             incarnation,
-             epoch,
-             until,
-         }| StoredGrant {
-            until: stamp(until),
-            value: value(LeaseRecord::lease_term(epoch, holder, incarnation)),
-        },
-    );
+    let grant = memory.grant.map(|grant| StoredGrant {
+        until: stamp(grant.until),
+        value: value(LeaseRecord::lease_term(
+            grant.epoch,
+            grant.holder,
+            grant.incarnation,
+        )),
+    });
+
     let stored = StoredState {
         boot: Decimal(scope.boot),
         credit: memory.credit,

@@ -3,29 +3,29 @@
 //! It is installed under the name `hotspare`, because the cluster's commands run `hotspare node` over SSH. The voter is
 //! the same as everywhere else.
 //!
+//! Everything that must survive a reboot is in /etc/hotspare. A witness whose disk is not mounted thus has no key, and
+//! cannot vote.
+//!
 //! The main loop, in `supervisor`, polls the configuration and the child process that runs the arbiter. It restarts the
 //! child when the configuration has changed or the child has exited.
 
-pub mod node;
+mod node;
 mod supervisor;
 
 use clap::Parser;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, clusters, run, say};
+use hotspare_daemon::{clusters, run, say};
+use hotspare_host::paths::{ARBITER_RUNTIME, CONFIG_DIR, SPARE_KEY, WITNESS_STATE};
+use hotspare_host::prelude::*;
+use hotspare_host::{mounts, wait};
 use hotspare_local::status::voter::{self, ClusterStatus};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Holds everything that must survive a reboot. A witness whose disk is not mounted thus has no key, and cannot vote.
-const DIRECTORY: &str = "/etc/hotspare";
-const STATE: &str = "/etc/hotspare/registers";
-/// During a key rotation, the key that is not active.
-const SPARE_KEY: &str = "/etc/hotspare/node.key.spare";
-const RUNTIME: &str = "/run/hotspare-arbiter";
 const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
 
 /// Run a hotspare witness on a machine without systemd
@@ -61,18 +61,13 @@ pub fn main() -> ExitCode {
     })
 }
 
-fn status(file: &Path) -> Result<ClusterStatus, Failure> {
+fn status(file: &Path) -> Result<ClusterStatus> {
     let cluster = hotspare_config::load(file)?.cluster;
     let status = voter::query(&cluster, Duration::from_secs(2)).map_err(|error| error.to_string());
-    let status =
-        status.and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")));
-    status.map_err(|why| {
-        let help = "Check that `hotspare witness` runs, and read its output.";
-        Failure::new(
-            Exit::Unavailable,
-            format!("cannot query the voter: {why}\n{help}"),
-        )
-    })
+    status
+        .and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")))
+        .context(Exit::Unavailable, "cannot query the voter")
+        .help("Check that `hotspare witness` runs, and read its output.")
 }
 
 /// The locks that the processes of a witness share.
@@ -87,16 +82,12 @@ enum Lock {
 }
 
 impl Lock {
-    /// Returns `None` if another process still holds the lock after `timeout`.
-    fn acquire(self, timeout: Duration) -> Result<Option<File>, Failure> {
-        poll(timeout, || self.try_acquire())
-    }
-
     /// Returns `None` if another process holds the lock.
-    fn try_acquire(self) -> Result<Option<File>, Failure> {
-        let path = Path::new(RUNTIME).join(format!("{self:?}.lock").to_lowercase());
+    fn try_acquire(self) -> Result<Option<File>> {
+        let path = Path::new(ARBITER_RUNTIME).join(format!("{self:?}.lock").to_lowercase());
         let failed = || Exit::CantCreate.context(format!("cannot lock {}", path.display()));
-        hotspare_host::atomic_file::create_directory(Path::new(RUNTIME)).map_err(failed())?;
+        hotspare_host::atomic_file::create_directory(Path::new(ARBITER_RUNTIME))
+            .map_err(failed())?;
         let file = File::options()
             .append(true)
             .create(true)
@@ -112,56 +103,37 @@ impl Lock {
 }
 
 /// Repeats `attempt` until it returns a value or `timeout` has passed.
-fn poll<T>(
-    timeout: Duration,
-    attempt: impl Fn() -> Result<Option<T>, Failure>,
-) -> Result<Option<T>, Failure> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        match attempt()? {
-            None if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(100)),
-            result => return Ok(result),
-        }
-    }
+fn poll<T>(timeout: Duration, attempt: impl Fn() -> Result<Option<T>>) -> Result<Option<T>> {
+    wait::poll(timeout, 100, attempt, |result| !matches!(result, Ok(None)))
 }
 
 /// Refuses a directory whose writes a reboot would undo.
-fn ensure_durable(directory: &Path) -> Result<(), Failure> {
+fn ensure_durable(directory: &Path) -> Result {
     let shown = directory.display();
     let is_in_memory = |path: &Path| {
         statfs(path).map(|it| [TMPFS_MAGIC, RAMFS_MAGIC].contains(&it.filesystem_type()))
     };
     let is_volatile = || -> std::io::Result<bool> {
-        let mounts = std::fs::read("/proc/self/mounts")?;
-        let upper = upper_layer(
-            &String::from_utf8_lossy(&mounts),
-            &directory.canonicalize()?,
-        );
+        let real = directory.canonicalize()?;
+        let parents = mounts::read()?
+            .into_iter()
+            .filter(|mount| real.starts_with(&mount.target));
+        let upper = parents
+            .max_by_key(|mount| mount.target.as_os_str().len())
+            .and_then(|mount| mount.upper);
         // In a container, the upper layer is not visible.
         Ok(is_in_memory(directory)? || upper.is_some_and(|upper| is_in_memory(&upper) == Ok(true)))
     };
-    if is_volatile()
-        .map_err(Exit::IoErr.context(format!("cannot find the file system of {shown}")))?
-    {
-        let help = format!("Make {DIRECTORY} a symbolic link to a directory on a disk.");
-        return Err(Failure::new(
-            Exit::Config,
-            format!("cannot store votes in {shown}: it is in memory\n{help}"),
-        ));
+
+    if is_volatile().context(
+        Exit::IoErr,
+        format!("cannot find the file system of {shown}"),
+    )? {
+        fail!(
+            Config,
+            "cannot store votes in {shown}: it is in memory",
+            help = "Make {CONFIG_DIR} a symbolic link to a directory on a disk."
+        );
     }
     Ok(())
-}
-
-/// Returns the directory that receives the writes to `path`, if that is on an overlay file system.
-fn upper_layer(mounts: &str, path: &Path) -> Option<PathBuf> {
-    let lines = mounts
-        .lines()
-        .map(|line| line.split(' ').collect::<Vec<_>>());
-    let mount = lines
-        .filter(|it| it.len() > 3 && path.starts_with(it[1]))
-        .max_by_key(|it| it[1].len())?;
-    mount[3]
-        .split(',')
-        .find_map(|option| option.strip_prefix("upperdir="))
-        .map(PathBuf::from)
 }

@@ -1,24 +1,23 @@
 //! Takes this node out of its cluster.
 
-use super::systemctl;
+use crate::ARBITER;
+use crate::firewall::Firewall;
 use hotspare_cluster::retire;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, active_config, identity, permissions};
-use hotspare_host::atomic_file;
-use hotspare_node::node::{self, REGISTERS};
+use hotspare_daemon::{active_config, identity, permissions};
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl::run_if_present;
+use hotspare_host::{files, paths, process, systemctl};
 use hotspare_node::revisions::RevisionStore;
-use hotspare_node::{active, file, local_data, process};
-use hotspare_remote::firewall::Firewall;
+use hotspare_node::{active, node};
 use hotspare_storage::service;
 use std::path::Path;
 
-/// The state directory of hotspare-leased.
-const STATE: &str = "/var/lib/hotspare";
-
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
-pub fn leave(keep: &[String]) -> Result<(), Failure> {
+pub fn leave(keep: &[String]) -> Result {
     let config = node::config();
     stop_daemons()?;
+
     let (kept, mut retired): (Vec<_>, Vec<_>) = config
         .iter()
         .flat_map(|config| &config.groups)
@@ -36,16 +35,18 @@ pub fn leave(keep: &[String]) -> Result<(), Failure> {
     retire::disable_units(&retired)?
         .iter()
         .for_each(|line| eprintln!("{line}"));
+
     let own = [kept, retired].concat();
     retire::release_mount_points(&own)?;
     forget(config.as_ref())?;
+
     // The units are no longer gated, so each must be enabled on only one host.
     for group in own {
         let stays = keep.contains(&group.name);
         for unit in &group.units {
-            let _ = systemctl(&[if stays { "enable" } else { "disable" }, "--", unit]);
+            let _ = run_if_present(if stays { "enable" } else { "disable" }, &[unit]);
             if stays {
-                systemctl(&["start", "--", unit])?;
+                run_if_present("start", &[unit])?;
             }
         }
     }
@@ -53,26 +54,26 @@ pub fn leave(keep: &[String]) -> Result<(), Failure> {
 }
 
 /// Undoes `setup`, which has not enabled or disabled any of the user's units.
-pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure> {
+pub fn withdraw(database: Option<&str>, units: &[String]) -> Result {
     if let Some((config, me)) = node::config_and_name() {
         let groups: Vec<_> = config.groups_of(&me).collect();
         stop_daemons()?;
-        systemctl(&[
+        run_if_present(
             "stop",
-            "hotspare-replicate@*.service",
-            "cluster-follow*.service",
-        ])?;
+            &["hotspare-replicate@*.service", "cluster-follow*.service"],
+        )?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
-            systemctl(&["stop", "--", &replica.unit])?;
+            run_if_present("stop", &[&replica.unit])?;
         }
         retire::release_mount_points(&groups)?;
         forget(Some(&config))?;
     }
+
     let released = database
         .map(|unit| process::run("hotspare-database", &["release", "--", unit]))
         .transpose();
     // The command checks the units when all nodes have left.
-    service::start_units(units).unwrap_or_else(|failure| say!("{}", failure.message));
+    service::start_units(units).unwrap_or_else(|failure| say!("{failure}"));
     released.map(drop)
 }
 
@@ -81,78 +82,64 @@ pub fn votes_elsewhere() -> bool {
     !permissions::other_cluster_files().is_empty()
 }
 
-fn stop_daemons() -> Result<(), Failure> {
+fn stop_daemons() -> Result {
     let active = active::text();
     if !active.is_empty() {
-        let failed = Exit::CantCreate.context(format!("cannot write {}", file::BACKUP));
-        atomic_file::write(Path::new(file::BACKUP), active.as_bytes(), 0o600).map_err(failed)?;
+        files::write(paths::CONFIG_BACKUP, active, 0o600)?;
     }
-    systemctl(&[
+
+    run_if_present(
         "stop",
-        "hotspare-enter*.service",
-        "cluster-standby*.target",
-        "cluster-primary*.target",
-    ])?;
+        &[
+            "hotspare-enter*.service",
+            "cluster-standby*.target",
+            "cluster-primary*.target",
+        ],
+    )?;
     let mut units = vec![
         "hotspare-leased.service",
         "hotspare-heartbeat.service",
         "hotspare-doctor.timer",
     ];
     if !votes_elsewhere() {
-        units.extend([
-            "hotspare.target",
-            "hotspare-arbiter.service",
-            "hotspare-health.service",
-        ]);
+        units.extend(["hotspare.target", ARBITER, "hotspare-health.service"]);
     }
     for unit in units {
-        systemctl(&["disable", "--now", unit])?;
+        run_if_present("disable --now", &[unit])?;
     }
-    systemctl(&[
+    run_if_present(
         "stop",
-        "hotspare-quorum-disk@*.service",
-        hotspare_footprint::UNIT,
-    ])?;
+        &["hotspare-quorum-disk@*.service", hotspare_footprint::UNIT],
+    )?;
     Ok(())
 }
 
 /// Removes the configuration and the state of the cluster.
-fn forget(config: Option<&Config>) -> Result<(), Failure> {
+fn forget(config: Option<&Config>) -> Result {
     let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend(active::previous_path(Path::new(PATH)));
-    files.extend(
-        [
-            PATH,
-            local_data::RECORD,
-            hotspare_units::membership::DISCOVERED_FILE,
-        ]
-        .map(Into::into),
-    );
-    let groups = config.iter().flat_map(|config| &config.groups);
-    files.extend(groups.flat_map(|group| hotspare_local::health::start_check_files(&group.name)));
-    files.extend(
-        config
-            .iter()
-            .flat_map(|config| &config.groups)
-            .flat_map(hotspare_footprint::state_files),
-    );
-    files
-        .iter()
-        .for_each(|file| drop(std::fs::remove_file(file)));
-    for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
-        let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.
+    files.extend([PATH, paths::LOCAL_DATA, paths::MEMBERS].map(Into::into));
+    for group in config.iter().flat_map(|config| &config.groups) {
+        files.extend(hotspare_local::health::start_check_files(&group.name));
+        files.extend(hotspare_footprint::state_files(group));
     }
+    files.extend(files::list(paths::STATE)); // Pause state and failover history.
+    for file in files {
+        let _ = std::fs::remove_file(file);
+    }
+
     if let Some(config) = config {
-        let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
+        let _ = std::fs::remove_dir_all(Path::new(paths::ARBITER_STATE).join(&config.cluster));
         Firewall::active()
             .filter(|_| !votes_elsewhere())
             .iter()
             .for_each(|firewall| firewall.close(config));
     }
+
     RevisionStore::system().clear();
-    systemctl(&["daemon-reload"])?;
+    systemctl::daemon_reload()?;
     if votes_elsewhere() {
-        systemctl(&["restart", "hotspare-arbiter.service"])?;
+        run_if_present("restart", &[ARBITER])?;
     }
     Ok(())
 }

@@ -1,32 +1,28 @@
 //! Handles the requests of a cluster in clusters.d, in which this machine is only a witness.
 
+use super::configuration::{check_key, open_ports, store};
 use super::session::Handler;
-use super::{check_key, open_ports, systemctl};
+use crate::ARBITER;
+use crate::firewall::Firewall;
 use hotspare_cluster::apply::check_voter_list;
 use hotspare_cluster::impact::quorum_refusals;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, active_config, clusters, identity};
-use hotspare_host::atomic_file;
-use hotspare_node::edit::{parse, refusal};
-use hotspare_node::file::{ensure_writable, replace};
-use hotspare_node::node::REGISTERS;
+use hotspare_daemon::{active_config, clusters, identity};
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
+use hotspare_host::systemctl::run_if_present;
+use hotspare_node::active;
+use hotspare_node::edit::parse;
+use hotspare_node::file::ensure_writable;
 use hotspare_node::revisions::ConfigState;
-use hotspare_node::{active, key};
+use hotspare_protocol::footprint::FootprintAction;
 use hotspare_protocol::revisions;
-use hotspare_remote::firewall::Firewall;
-use hotspare_remote::footprint::FootprintAction;
-use hotspare_remote::session::HostAction;
-use hotspare_remote::{NodeReply, NodeRequest};
+use hotspare_protocol::session::HostAction;
+use hotspare_protocol::{NodeReply, NodeRequest};
 use std::path::Path;
 
-const ARBITER: &str = "hotspare-arbiter.service";
-
 /// Handles `request` for the cluster in `file`. `of_machine` gets the requests that do not depend on a cluster.
-pub fn handle(
-    file: &Path,
-    request: NodeRequest,
-    of_machine: Handler,
-) -> Result<NodeReply, Failure> {
+pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<NodeReply> {
     let config = active_config::find(file, hotspare_config::load)
         .ok()
         .map(|found| found.config);
@@ -65,25 +61,21 @@ pub fn handle(
         }
         // The journal does not tell the groups of different clusters apart.
         NodeRequest::PrimaryGroups | NodeRequest::Journal { .. } => {
-            return Ok(NodeReply::Text {
-                text: String::new(),
-            });
+            return Ok(String::new().into());
         }
         NodeRequest::VoterStatus => {
-            return Ok(NodeReply::Text {
-                text: serde_json::json!(voter).to_string(),
-            });
+            return Ok(serde_json::json!(voter).to_string().into());
         }
-        NodeRequest::ConfigState => return read_state(file, active).map(NodeReply::ConfigState),
+        NodeRequest::ConfigState => return record_active(file, active).map(NodeReply::ConfigState),
         NodeRequest::Predict { text } => predict(&active, &validate(file, &text)?)?,
         NodeRequest::Record { number, text } => {
-            let _ = std::fs::remove_file(key::SPARE);
+            let _ = std::fs::remove_file(paths::SPARE_KEY);
             revisions::record(&revisions::path(file), Some(number), &text)?;
         }
         NodeRequest::Install { text, open } => install(file, &text, open)?,
         NodeRequest::Apply => apply(file)?,
         NodeRequest::Start => {
-            systemctl(&["enable", ARBITER])?;
+            run_if_present("enable", &[ARBITER])?;
             apply(file)?;
         }
         NodeRequest::Leave { .. } => leave(file, config)?,
@@ -93,28 +85,29 @@ pub fn handle(
             leave(file, config)?;
             text.map_or(Ok(()), |text| install(file, &text, false))?;
         }
-        _ => return Err(refusal("it is a shared witness, which only votes")),
+        _ => fail!(No, "it is a shared witness, which only votes"),
     }
     Ok(NodeReply::Done)
 }
 
-fn validate(file: &Path, text: &str) -> Result<Config, Failure> {
+fn validate(file: &Path, text: &str) -> Result<Config> {
     ensure_writable(file)?;
     let config = parse(text)?;
     if let Some(group) = config
         .groups_of(&identity::this_node(&config, None)?.name)
         .next()
     {
-        return Err(refusal(format!(
-            "it belongs to another cluster, so it can only be a witness, and not a candidate of {}\nRemove it from \
-             that cluster first.",
-            group.name
-        )));
+        fail!(
+            No,
+            "it belongs to another cluster, so it can only be a witness, and not a candidate of {}",
+            group.name,
+            help = "Remove it from that cluster first."
+        );
     }
     Ok(config)
 }
 
-fn read_state(file: &Path, active: String) -> Result<ConfigState, Failure> {
+fn record_active(file: &Path, active: String) -> Result<ConfigState> {
     if active.is_empty() {
         return Ok(ConfigState::default());
     }
@@ -130,7 +123,7 @@ fn read_state(file: &Path, active: String) -> Result<ConfigState, Failure> {
     })
 }
 
-fn predict(active: &str, after: &Config) -> Result<(), Failure> {
+fn predict(active: &str, after: &Config) -> Result {
     check_key(after)?;
     let Ok(before) = parse(active) else {
         return Ok(());
@@ -142,71 +135,62 @@ fn predict(active: &str, after: &Config) -> Result<(), Failure> {
         &identity::this_node(after, None)?.name,
         None,
     );
-    if refused.is_empty() {
-        Ok(())
-    } else {
-        Err(refusal(refused.join("\n")))
-    }
+    ensure!(refused.is_empty(), No, "{}", refused.join("\n"));
+    Ok(())
 }
 
-fn install(file: &Path, text: &str, open: bool) -> Result<(), Failure> {
+fn install(file: &Path, text: &str, open: bool) -> Result {
     let config = validate(file, text)?;
     if open {
         open_ports(&config)?;
     }
 
-    let failed = || Exit::CantCreate.context(format!("cannot write {}", file.display()));
-    file.parent()
-        .map_or(Ok(()), atomic_file::create_directory)
-        .map_err(failed())?;
-    let written = if file.is_file() {
-        replace(file, text).map(drop)
-    } else {
-        atomic_file::write(file, text.as_bytes(), 0o644)
-    };
-    written.map_err(failed())?;
-    key::select(&config).map_err(Exit::IoErr.context("cannot activate the new key"))
+    store(file, text, &config, file.is_file())
 }
 
 /// Restarts the arbiter, which keeps the leases of all its clusters.
-fn apply(file: &Path) -> Result<(), Failure> {
+fn apply(file: &Path) -> Result {
     let config = hotspare_config::load(file)?;
-    systemctl(&["restart", ARBITER])?;
+    run_if_present("restart", &[ARBITER])?;
 
     match active::voter_status_of(&config.cluster) {
         Some(voter) if voter.config == Some(format!("{:016x}", config.digest)) => {
             check_voter_list(&voter)
         }
         None if !config.runs_voter(&identity::this_node(&config, None)?.name) => Ok(()),
-        _ => Err(refusal(format!(
-            "the arbiter has not loaded {}\nRun there: journalctl -u {ARBITER}",
-            file.display()
-        ))),
+        _ => Err(failure!(
+            No,
+            "the arbiter has not loaded {}",
+            file.display(),
+            help = "Run there: journalctl -u {ARBITER}"
+        )),
     }
 }
 
-fn leave(file: &Path, config: Option<Config>) -> Result<(), Failure> {
+fn leave(file: &Path, config: Option<Config>) -> Result {
     let Some(config) = config else { return Ok(()) };
     ensure_writable(file)?;
-    let failed = Exit::IoErr.context(format!("cannot remove {}", file.display()));
-    std::fs::rename(file, file.with_added_extension("backup")).map_err(failed)?;
+
+    std::fs::rename(file, file.with_added_extension("backup")).cannot(
+        Exit::IoErr,
+        "remove",
+        file,
+    )?;
 
     let remaining = clusters::installed();
     if remaining
         .iter()
         .any(|it| it.me.as_ref().is_some_and(|me| it.config.runs_voter(me)))
     {
-        systemctl(&["try-restart", ARBITER])?;
+        run_if_present("try-restart", &[ARBITER])?;
     } else {
-        systemctl(&["disable", "--now", ARBITER])?;
+        run_if_present("disable --now", &[ARBITER])?;
     }
     if remaining.is_empty() {
-        systemctl(&[
-            "disable",
-            "--now",
-            "hotspare.target",
-            "hotspare-health.service",
-        ])?;
+        run_if_present(
+            "disable --now",
+            &["hotspare.target", "hotspare-health.service"],
+        )?;
         Firewall::active()
             .iter()
             .for_each(|firewall| firewall.close(&config));
@@ -218,6 +202,6 @@ fn leave(file: &Path, config: Option<Config>) -> Result<(), Failure> {
     {
         let _ = std::fs::remove_file(copy);
     }
-    let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
+    let _ = std::fs::remove_dir_all(Path::new(paths::ARBITER_STATE).join(&config.cluster));
     Ok(())
 }

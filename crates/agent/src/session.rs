@@ -3,31 +3,31 @@
 //! A session does not survive a reboot. A node that boots starts its groups anyway. That is safe after every step,
 //! because a standby without the data also has a [`data_change`] marker.
 
-use hotspare_daemon::{Exit, Failure};
-use hotspare_host::atomic_file;
+use hotspare_host::paths::SESSION;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, process, wait};
 use hotspare_local::data_change;
-use hotspare_node::edit::refusal;
-use hotspare_node::{active, control, process};
-use hotspare_remote::session::{HostAction, Recovery, SessionAction};
-use hotspare_remote::{NodeReply, NodeRequest, READY, exchange};
+use hotspare_node::{active, control};
+use hotspare_protocol::session::{HostAction, Recovery, SessionAction, StandbyWait};
+use hotspare_protocol::transport::READY;
+use hotspare_protocol::{NodeReply, NodeRequest};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const DIRECTORY: &str = "/run/hotspare-session";
 /// Locked while a command is connected.
 const CONNECTED: &str = "connected.lock";
 /// Locked while a step or a recovery runs.
 const WORKING: &str = "working.lock";
 const STATE: &str = "state.json";
 const WATCH_REQUEST: &str = "watch.json";
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_MS: u64 = 200;
 /// How long a new command waits for the recovery of an earlier one.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub type Handler = fn(NodeRequest) -> Result<NodeReply, Failure>;
+pub type Handler = fn(NodeRequest) -> Result<NodeReply>;
 
 #[derive(Default, Serialize, Deserialize)]
 struct State {
@@ -42,25 +42,24 @@ struct State {
 
 impl State {
     fn read() -> State {
-        fs::read(path(STATE))
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default()
+        files::read_json(path(STATE)).unwrap_or_default()
     }
 
-    fn of(id: u64) -> Result<State, Failure> {
-        let state = Some(State::read()).filter(|state| state.id == Some(id));
-        state.ok_or_else(|| {
-            refusal("the node lost contact with this command and has ended its part")
-        })
+    fn of(id: u64) -> Result<State> {
+        Some(State::read())
+            .filter(|state| state.id == Some(id))
+            .context(
+                Exit::No,
+                "the node lost contact with this command and has ended its part",
+            )
+    }
+
+    fn standby(&self) -> Option<&StandbyWait> {
+        self.pending.as_ref()?.standby.as_ref()
     }
 
     fn must_wait(&self, waited: Duration) -> bool {
-        let Some(wait) = self
-            .pending
-            .as_ref()
-            .and_then(|recovery| recovery.standby.as_ref())
-        else {
+        let Some(wait) = self.standby() else {
             return false;
         };
         let group = control::group_status(&wait.group).filter(|group| group.holder.is_some());
@@ -68,49 +67,40 @@ impl State {
     }
 
     /// Makes the wait of a standby without the data durable. Starting the group removes the marker.
-    fn mark_standby(&self) -> Result<(), Failure> {
-        let wait = self
-            .pending
-            .as_ref()
-            .and_then(|recovery| recovery.standby.as_ref());
-        let Some(marker) = wait
-            .filter(|it| !it.has_data)
-            .map(|it| data_change::marker(&it.group))
-        else {
+    fn mark_standby(&self) -> Result {
+        let Some(wait) = self.standby().filter(|wait| !wait.has_data) else {
             return Ok(());
         };
-        let directory = marker
+        let marker = data_change::marker(&wait.group);
+        marker
             .parent()
-            .map_or(Ok(()), atomic_file::create_directory);
-        let written = directory
-            .and_then(|()| atomic_file::write(&marker, self.epoch.to_string().as_bytes(), 0o644));
-        written.map_err(Exit::CantCreate.context(format!("cannot write {}", marker.display())))
+            .map_or(Ok(()), atomic_file::create_directory)
+            .writing(&marker)?;
+        files::write(marker, self.epoch.to_string(), 0o644)
     }
 
     /// Runs an adopted recovery before that of `request` replaces it, unless `request` stops the same group again.
-    fn make_room_for(&mut self, request: &NodeRequest, handler: Handler) -> Result<(), Failure> {
+    fn make_room_for(&mut self, request: &NodeRequest, handler: Handler) -> Result {
         let is_adopted = std::mem::take(&mut self.is_adopted);
-        let group = self
-            .pending
-            .as_ref()
-            .and_then(|it| Some(it.standby.as_ref()?.group.clone()));
-        match group.filter(|group| {
-            is_adopted
-                && *request
-                    != HostAction::StopGroup {
-                        group: group.clone(),
-                    }
-                    .into()
-        }) {
-            Some(group) if self.must_wait(Duration::MAX) => Err(refusal(format!(
-                "an interrupted command has left group {group} stopped; finish that command first"
-            ))),
-            Some(_) => self.recover(handler),
-            None => Ok(()),
+        let Some(StandbyWait { group, .. }) = self.standby() else {
+            return Ok(());
+        };
+        let stop = HostAction::StopGroup {
+            group: group.clone(),
+        };
+        if !is_adopted || *request == stop.into() {
+            return Ok(());
         }
+
+        ensure!(
+            !self.must_wait(Duration::MAX),
+            No,
+            "an interrupted command has left group {group} stopped; finish that command first"
+        );
+        self.recover(handler)
     }
 
-    fn recover(&mut self, handler: Handler) -> Result<(), Failure> {
+    fn recover(&mut self, handler: Handler) -> Result {
         let is_installed = |text: &str| active::file_text().is_some_and(|file| file == text);
         let recovery = self.pending.take().unwrap_or_default();
         recovery
@@ -120,36 +110,29 @@ impl State {
 }
 
 fn path(name: &str) -> PathBuf {
-    [DIRECTORY, name].iter().collect()
+    [SESSION, name].iter().collect()
 }
 
-fn write(name: &str, value: &impl Serialize) -> Result<(), Failure> {
-    let bytes = serde_json::to_vec(value).expect("serialization cannot fail");
-    atomic_file::write(&path(name), &bytes, 0o600)
-        .map_err(Exit::CantCreate.context(format!("cannot write {DIRECTORY}/{name}")))
+fn write(name: &str, value: &impl Serialize) -> Result {
+    files::write_json(path(name), value, 0o600)
 }
 
-fn lock(name: &str, timeout: Duration) -> Result<File, Failure> {
+fn lock(name: &str, timeout: Duration) -> Result<File> {
     let file = fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(DIRECTORY);
-    let file = file.and_then(|()| File::create(path(name)));
-    let file =
-        file.map_err(Exit::CantCreate.context(format!("cannot create {DIRECTORY}/{name}")))?;
-    let started = Instant::now();
-    while file.try_lock().is_err() {
-        if started.elapsed() >= timeout {
-            return Err(refusal(
-                "another command is working on this node; try again when it has finished",
-            ));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+        .create(SESSION)
+        .and_then(|()| File::create(path(name)))
+        .cannot(Exit::CantCreate, "create", path(name))?;
+    ensure!(
+        wait::until(timeout, POLL_MS, || file.try_lock().is_ok()),
+        No,
+        "another command is working on this node; try again when it has finished"
+    );
     Ok(file)
 }
 
-pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeReply, Failure> {
+pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeReply> {
     match action {
         SessionAction::Hold => hold(id, handler)?,
         SessionAction::Watch => watch(id, handler)?,
@@ -170,6 +153,7 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
                 write(STATE, &state)?;
                 state.mark_standby()?;
             }
+
             let leaves = matches!(
                 *request,
                 NodeRequest::Host {
@@ -178,13 +162,8 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
             );
             let result = handler(*request);
             if leaves && (result.is_ok() || active::file_text().is_none()) {
-                write(
-                    STATE,
-                    &State {
-                        pending: None,
-                        ..state
-                    },
-                )?; // No group is left to start.
+                state.pending = None;
+                write(STATE, &state)?; // No group is left to start.
             }
             return result;
         }
@@ -203,19 +182,16 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
 
 /// Waits a while for the recovery from a command that has just died, so that the facts of this host are not transient.
 pub fn wait_for_recovery() {
-    let started = Instant::now();
-    while State::read()
-        .pending
-        .is_some_and(|recovery| recovery.standby.is_none())
-        && started.elapsed() < RECOVERY_TIMEOUT
-    {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    let _ = wait::until(RECOVERY_TIMEOUT, POLL_MS, || {
+        State::read()
+            .pending
+            .is_none_or(|recovery| recovery.standby.is_some())
+    });
 }
 
 /// Completes the recovery of an earlier session, or adopts it if it has to wait, and then holds this one open.
-fn hold(id: u64, handler: Handler) -> Result<(), Failure> {
-    let _connected = lock(CONNECTED, 10 * POLL_INTERVAL)?;
+fn hold(id: u64, handler: Handler) -> Result {
+    let _connected = lock(CONNECTED, Duration::from_secs(2))?;
     let working = lock(WORKING, RECOVERY_TIMEOUT)?;
     let mut state = State {
         id: Some(id),
@@ -229,15 +205,16 @@ fn hold(id: u64, handler: Handler) -> Result<(), Failure> {
         state.recover(handler)?;
     }
     drop(working);
+
     say!("{READY}");
-    exchange::wait_while_caller_is_alive();
+    crate::caller::wait_while_caller_is_alive();
     Ok(())
 }
 
 /// Starts the watcher in a unit of its own, so that it outlives the command, its terminal and its ssh connection.
-fn start_watcher(id: u64) -> Result<(), Failure> {
+fn start_watcher(id: u64) -> Result {
     let unit = format!("hotspare-recover-{id:016x}.service");
-    if process::output("systemctl", &["is-active", "--quiet", &unit]).is_some() {
+    if hotspare_bus::unit::is_active(&unit) {
         return Ok(());
     }
     write(
@@ -247,24 +224,25 @@ fn start_watcher(id: u64) -> Result<(), Failure> {
             act: SessionAction::Watch,
         },
     )?;
-    let program =
-        std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
-    let arguments = [
-        &format!("--unit={unit}"),
+
+    cmd!(
+        "systemd-run",
+        format!("--unit={unit}"),
         "--description=Recovery from an interrupted hotspare command",
         "--collect",
         "--service-type=exec",
         "--setenv=PATH",
         "--property=IgnoreOnIsolate=yes",
         "--property=RestartForceExitStatus=SIGTERM SIGKILL",
-        &format!("--property=StandardInput=file:{DIRECTORY}/{WATCH_REQUEST}"),
-        &program.to_string_lossy(),
-        "node",
-    ];
-    process::run("systemd-run", &arguments).map(drop)
+        format!("--property=StandardInput=file:{SESSION}/{WATCH_REQUEST}"),
+        process::current_exe()?,
+        "node"
+    )
+    .run()
+    .map(drop)
 }
 
-fn watch(id: u64, handler: Handler) -> Result<(), Failure> {
+fn watch(id: u64, handler: Handler) -> Result {
     drop(lock(CONNECTED, Duration::MAX)?);
     let ended = Instant::now();
     loop {
@@ -280,6 +258,6 @@ fn watch(id: u64, handler: Handler) -> Result<(), Failure> {
             return state.recover(handler);
         }
         drop(working);
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(Duration::from_millis(POLL_MS));
     }
 }

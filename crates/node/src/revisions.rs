@@ -1,95 +1,33 @@
 //! The numbered revisions of the configuration that this node has applied.
 
 use super::active;
-use hotspare_daemon::{Exit, Failure, active_config};
-use hotspare_host::atomic_file;
-use serde::{Deserialize, Serialize};
+use hotspare_daemon::active_config;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, paths};
+use hotspare_protocol::revisions::REVISIONS_MAX;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
-pub use hotspare_protocol::revisions::Revision;
+pub use hotspare_protocol::revisions::{ConfigState, Revision};
 
-const DIRECTORY: &str = "/var/lib/hotspare-keep/revisions";
-const REVISIONS_MAX: usize = 100;
-/// Where an edit is saved when a change from another node replaces it.
-pub const REPLACED_EDIT: &str = "/etc/hotspare/cluster.kdl.replaced";
-
-/// A node's active configuration and its history.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConfigState {
-    /// Empty on a new node.
-    pub active: String,
-    /// The content of the file, if it has been edited since it was applied.
-    pub edit: Option<String>,
-    /// Oldest first. The last one is active. Empty on a node that runs an earlier release.
-    pub revisions: Vec<Revision>,
-}
-
-impl ConfigState {
-    /// Reads this node's state. A configuration that was applied locally is recorded as the next revision.
-    pub fn read() -> Result<ConfigState, Failure> {
-        let (active, store) = (active::text(), RevisionStore::system());
-        let latest = store.list().pop();
-        if !active.is_empty()
-            && latest
-                .as_ref()
-                .is_none_or(|latest| latest.digest != digest(&active))
-        {
-            store.record(latest.map_or(1, |latest| latest.number + 1), &active)?;
+/// Records a configuration that was applied locally as the next revision, and returns the resulting state.
+pub fn record_active() -> Result<ConfigState> {
+    let active = active::text();
+    let mut revisions = Vec::new();
+    if !active.is_empty() {
+        let store = RevisionStore::system();
+        let latest = store.list().pop().unwrap_or_default();
+        if latest.digest != active_config::digest_of(active.as_bytes()) {
+            store.record(latest.number + 1, &active)?;
         }
-        let file = active::file_text();
-        let revisions = if active.is_empty() {
-            Vec::new()
-        } else {
-            store.list()
-        };
-        Ok(ConfigState {
-            edit: file.filter(|file| *file != active),
-            active,
-            revisions,
-        })
+        revisions = store.list();
     }
 
-    pub fn number(&self) -> Option<u64> {
-        self.revisions.last().map(|revision| revision.number)
-    }
-
-    /// Returns whether a change that starts from this state takes the active configuration of `other` into account.
-    pub fn includes(&self, other: &ConfigState) -> bool {
-        let (Some(oldest), Some(theirs)) = (self.revisions.first(), other.revisions.last()) else {
-            return true;
-        };
-        if self.runs(&other.active) {
-            return true;
-        }
-
-        let settings = theirs.settings;
-        let is_theirs = |it: &&Revision| {
-            it.digest == theirs.digest || (settings.is_some() && it.settings == settings)
-        };
-        // A revision that only changes comments is not newer than its predecessor.
-        let since = other
-            .revisions
-            .iter()
-            .rev()
-            .take_while(is_theirs)
-            .last()
-            .unwrap_or(theirs)
-            .number;
-
-        let is_ancestor =
-            theirs.number < oldest.number || self.revisions.iter().any(|it| is_theirs(&it));
-        Some(since) < self.number() && is_ancestor
-    }
-
-    /// Returns whether the settings of `text` are active.
-    pub fn runs(&self, text: &str) -> bool {
-        active_config::is_equivalent(&self.active, text)
-    }
-}
-
-fn digest(text: &str) -> String {
-    active_config::digest_of(text.as_bytes())
+    Ok(ConfigState {
+        edit: active::file_text().filter(|file| *file != active),
+        active,
+        revisions,
+    })
 }
 
 /// A directory with one file, `NUMBER.kdl`, for each revision.
@@ -97,7 +35,7 @@ pub struct RevisionStore(PathBuf);
 
 impl RevisionStore {
     pub fn system() -> RevisionStore {
-        RevisionStore(DIRECTORY.into())
+        RevisionStore(paths::REVISIONS.into())
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -105,37 +43,22 @@ impl RevisionStore {
     }
 
     fn list(&self) -> Vec<Revision> {
-        let revision = |file: std::fs::DirEntry| {
-            let number = file
-                .file_name()
-                .to_str()?
-                .strip_suffix(".kdl")?
-                .parse()
-                .ok()?;
-            let time = file
-                .metadata()
-                .ok()?
-                .modified()
-                .ok()?
-                .duration_since(UNIX_EPOCH)
-                .ok()?
-                .as_secs();
-            let text = self.text(number).ok()?;
-            Some(Revision {
-                number,
-                digest: digest(&text),
-                settings: active_config::settings_of(&text),
-                time,
-            })
-        };
-        let mut all: Vec<_> = std::fs::read_dir(&self.0)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(revision)
+        let mut all: Vec<_> = files::names(&self.0)
+            .filter_map(|name| self.revision(&name))
             .collect();
         all.sort_by_key(|revision| revision.number);
         all
+    }
+
+    fn revision(&self, file_name: &str) -> Option<Revision> {
+        let number = file_name.strip_suffix(".kdl")?.parse().ok()?;
+        let file = self.0.join(file_name).symlink_metadata().ok()?;
+        let time = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+        Some(Revision::new(
+            number,
+            &self.text(number).ok()?,
+            time.as_secs(),
+        ))
     }
 
     pub fn texts(&self) -> Vec<String> {
@@ -145,18 +68,18 @@ impl RevisionStore {
             .collect()
     }
 
-    pub fn text(&self, number: u64) -> Result<String, Failure> {
+    pub fn text(&self, number: u64) -> Result<String> {
         let what = format!("cannot read revision {number} (see `hotspare config list`)");
-        std::fs::read_to_string(self.path(number)).map_err(Exit::No.context(what))
+        std::fs::read_to_string(self.path(number)).context(Exit::No, what)
     }
 
     /// Stores `text` as the latest revision, and deletes the oldest ones beyond the limit.
-    pub fn record(&self, number: u64, text: &str) -> Result<(), Failure> {
+    pub fn record(&self, number: u64, text: &str) -> Result {
         let write = || atomic_file::write(&self.path(number), text.as_bytes(), 0o600);
         let what = format!("cannot record revision {number} in {}", self.0.display());
         atomic_file::create_directory(&self.0)
             .and_then(|()| write())
-            .map_err(Exit::CantCreate.context(what))?;
+            .context(Exit::CantCreate, what)?;
         for old in self.list().iter().rev().skip(REVISIONS_MAX) {
             let _ = std::fs::remove_file(self.path(old.number));
         }

@@ -1,5 +1,6 @@
 //! The operator's credentials: the ssh identity of a user who ran sudo, and the password for sudo on a node.
 
+use hotspare_host::files;
 use nix::unistd::{User, geteuid, getppid};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -23,13 +24,8 @@ impl Invoker {
         let Some(invoker) = Invoker::current() else {
             return vec![None];
         };
-        let mut files = std::fs::read_dir("/root/.ssh")
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|file| file.file_name());
         let root_has_identity =
-            files.any(|name| name == "config" || name.as_bytes().starts_with(b"id_"));
+            files::names("/root/.ssh").any(|name| name == "config" || name.starts_with("id_"));
         if root_has_identity {
             vec![None, Some(invoker)]
         } else {
@@ -45,10 +41,9 @@ impl Invoker {
             .ok()
             .flatten()
             .filter(|user| !user.uid.is_root())?;
-        let (uid, gid) = (user.uid.as_raw(), user.gid.as_raw());
         Some(Invoker {
-            uid,
-            gid,
+            uid: user.uid.as_raw(),
+            gid: user.gid.as_raw(),
             home: user.dir,
             agent: variable("SSH_AUTH_SOCK"),
         })
@@ -94,6 +89,7 @@ pub fn ask_password(node: &str) -> Option<String> {
             .args(["--echo=no", "--emoji=no", "--"])
             .stdin(std::fs::File::open("/dev/tty").ok()?);
     }
+
     let answer = command
         .arg(format!("[sudo] password on {node}:"))
         .stderr(Stdio::inherit())

@@ -1,9 +1,11 @@
 //! The error type of requests to nodes.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 
 /// The reason why a request to a node failed.
+#[derive(Debug)]
 pub struct RemoteError {
+    node: String,
     pub reason: String,
     /// The node could not be reached at all.
     pub unreachable: bool,
@@ -14,6 +16,7 @@ pub struct RemoteError {
 impl RemoteError {
     pub fn new(exit: Exit, reason: String) -> RemoteError {
         RemoteError {
+            node: String::new(),
             reason,
             unreachable: exit == Exit::Unavailable,
             exit,
@@ -25,6 +28,12 @@ impl RemoteError {
         RemoteError::new(Exit::No, reason)
     }
 
+    /// Records the node that the request was sent to.
+    pub(crate) fn on(mut self, node: &str) -> Self {
+        self.node = node.into();
+        self
+    }
+
     pub fn into_failure(self, name: &str) -> Failure {
         let exit = if self.exit == Exit::Usage {
             Exit::No
@@ -32,5 +41,12 @@ impl RemoteError {
             self.exit
         };
         Failure::new(exit, format!("{name}: {}", self.reason))
+    }
+}
+
+impl From<RemoteError> for Failure {
+    fn from(error: RemoteError) -> Self {
+        let node = error.node.clone();
+        error.into_failure(&node)
     }
 }

@@ -1,66 +1,17 @@
 //! The transport of one request: a process whose input and output never block without a limit.
-//!
-//! `hotspare node` sends a greeting and then keepalives on standard error, which leaves its replies as earlier releases
-//! expect them. Those releases send neither.
 
 use super::error::RemoteError;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
+use hotspare_protocol::transport::{GREETING, KEEPALIVE, KEEPALIVE_INTERVAL};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::signal::SigSet;
-use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-pub const GREETING: &str = "hotspare node: connected\n";
-const KEEPALIVE: u8 = 0;
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the other end may send nothing.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_MILLISECONDS: u8 = 100;
-/// The maximum size of a request, which may contain a JSON-encoded configuration.
-const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
-
-/// Reads the caller's request from standard input.
-pub fn read_request() -> Result<String, Failure> {
-    let (sender, receiver) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        let mut text = String::new();
-        let result = io::stdin().lock().take(REQUEST_MAX).read_line(&mut text);
-        let _ = sender.send(result.map(|_| text));
-    });
-    let result = receiver
-        .recv_timeout(2 * TIMEOUT)
-        .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
-    result.map_err(Exit::IoErr.context("cannot read the request"))
-}
-
-/// Greets the caller, and sends keepalives until this process exits.
-pub fn greet() {
-    eprint!("{GREETING}");
-    std::thread::spawn(|| {
-        let _ = SigSet::all().thread_block();
-        loop {
-            std::thread::sleep(KEEPALIVE_INTERVAL);
-            let _ = io::stderr().write_all(&[KEEPALIVE]);
-        }
-    });
-}
-
-/// Returns when the caller closes standard input, or sends no keepalive in time.
-pub fn wait_while_caller_is_alive() {
-    let stdin = io::stdin();
-    let timeout = u16::try_from(TIMEOUT.as_millis()).unwrap_or(u16::MAX);
-    while poll(
-        &mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)],
-        timeout,
-    )
-    .is_ok_and(|ready| ready > 0)
-        && nix::unistd::read(&stdin, &mut [0; 64]).is_ok_and(|count| count > 0)
-    {}
-}
 
 /// The limits of each wait. [`Duration::MAX`] disables one.
 #[derive(Clone, Copy)]
@@ -93,6 +44,7 @@ impl Exchange {
         for pipe in pipes(&child, true) {
             fcntl(pipe.as_fd(), FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         }
+
         let mut exchange = Exchange {
             child,
             timeouts,
@@ -135,6 +87,7 @@ impl Exchange {
             status.is_some() && it.child.stdout.is_none()
         });
         self.transfer();
+
         match (status, self.error) {
             (Some(status), None) => Ok(Output {
                 status,
@@ -161,6 +114,7 @@ impl Exchange {
             };
             let _ = poll(&mut pipes(&self.child, !self.unsent.is_empty()), interval);
             let has_progressed = self.transfer();
+
             // The time during which this command was suspended does not count.
             let elapsed = began.elapsed().min(Duration::from_secs(1));
             total += elapsed;
@@ -169,6 +123,7 @@ impl Exchange {
             } else {
                 idle + elapsed
             };
+
             if !self.greeted && total > self.timeouts.greeting {
                 self.abandon(
                     total,
@@ -206,6 +161,7 @@ impl Exchange {
             Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
             _ => self.unsent.clear(), // The exit status tells why the process does not read.
         }
+
         let count = receive(&mut self.child.stdout, &mut self.stdout)
             + receive(&mut self.child.stderr, &mut self.stderr);
         self.stderr.retain(|byte| *byte != KEEPALIVE);
@@ -248,6 +204,7 @@ fn receive(pipe: &mut Option<impl Read>, buffer: &mut Vec<u8>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_protocol::transport::TIMEOUT;
 
     const LONG: Timeouts = Timeouts {
         greeting: TIMEOUT,

@@ -1,4 +1,4 @@
-//! Remote access to nodes. `hotspare node` runs there over ssh, reads one JSON request and prints one JSON reply.
+//! The client of the node protocol: runs `hotspare node` as root, locally or over SSH.
 //! Private keys never leave their node.
 
 #[macro_use]
@@ -6,20 +6,13 @@ extern crate hotspare_daemon;
 
 mod credentials;
 mod error;
-pub mod exchange;
-mod facts;
-pub mod firewall;
-pub mod footprint;
+mod exchange;
 pub mod login;
-pub mod ports;
-mod protocol;
-pub mod quorum_disk;
-pub mod recipient;
-pub mod session;
+mod node;
+mod registry;
 mod ssh;
-pub mod volume;
 
 pub use error::RemoteError;
-pub use facts::{Facts, interface_for};
-pub use protocol::{DrillAction, Envelope, NodeReply, NodeRequest, READY};
+pub use hotspare_protocol::{Facts, NodeReply, NodeRequest};
+pub use node::Node;
 pub use ssh::{PendingCall, call, hold, identify, spawn, witness_facts};

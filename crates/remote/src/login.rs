@@ -2,17 +2,15 @@
 
 use super::credentials::{Invoker, ask_password};
 use super::error::RemoteError;
-use super::exchange::{Exchange, GREETING, TIMEOUT, Timeouts, has_greeting};
-use super::recipient::{Recipient, is_host_name_of};
-use hotspare_checks::host::interfaces;
-use hotspare_config::Config;
-use hotspare_daemon::{Exit, identity};
-use hotspare_node::{active, node};
-use std::collections::{BTreeMap, BTreeSet};
+use super::exchange::{Exchange, Timeouts, has_greeting};
+use super::registry::{register_own_cluster, registry};
+use hotspare_host::prelude::*;
+use hotspare_protocol::transport::{GREETING, TIMEOUT};
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
+
+pub use super::registry::{choose_cluster, is_local, register};
 
 /// Keepalives detect a node that loses power during a request. The last option overrides the user's ssh configuration.
 const SSH_OPTIONS: [&str; 5] = [
@@ -32,7 +30,7 @@ const PASSWORD_PADDING: usize = 64 << 10;
 const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A way to run `hotspare node` as root on one node.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Login {
     /// `None` for this host.
     destination: Option<String>,
@@ -43,161 +41,11 @@ pub struct Login {
     pub greets: bool,
 }
 
-/// The logins of this process.
-struct Registry {
-    /// The destinations to try for each node, in order.
-    destinations: BTreeMap<String, Vec<String>>,
-    established: BTreeMap<String, Login>,
-    /// The keys of each node according to the active and the wanted configuration.
-    configured: BTreeMap<String, BTreeSet<String>>,
-    cluster_names: BTreeSet<String>,
-    /// The keys of the machines that this command sets up. They replace the configured ones.
-    identified: BTreeMap<String, BTreeSet<String>>,
-    /// The nodes that are a candidate of some group.
-    candidates: BTreeSet<String>,
-    /// The cluster that `setup` has chosen on each machine, in place of the configured one. `None` is `cluster.kdl`.
-    chosen: BTreeMap<String, Option<String>>,
-    /// The directories of ssh's control sockets, by the uid that owns them.
-    sockets: BTreeMap<Option<u32>, PathBuf>,
-    /// The last password that sudo accepted. It is tried first on the next node.
-    password: Option<String>,
-}
-
-fn registry() -> MutexGuard<'static, Registry> {
-    static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
-        destinations: BTreeMap::new(),
-        established: BTreeMap::new(),
-        configured: BTreeMap::new(),
-        cluster_names: BTreeSet::new(),
-        identified: BTreeMap::new(),
-        candidates: BTreeSet::new(),
-        chosen: BTreeMap::new(),
-        sockets: BTreeMap::new(),
-        password: None,
-    });
-    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Registers the keys of the nodes in `config`, and their destinations: `ssh=`, the name and, if neither resolves, the
-/// first link.
-pub fn register(config: &Config) {
-    for node in &config.nodes {
-        let link = node.links.first().map(ToString::to_string);
-        let all = node
-            .ssh
-            .iter()
-            .cloned()
-            .chain([node.name.clone()])
-            .chain(link)
-            .collect();
-        let mut registry = registry();
-        registry
-            .destinations
-            .entry(node.name.clone())
-            .or_insert(all);
-        registry
-            .configured
-            .entry(node.name.clone())
-            .or_default()
-            .insert(identity::format_public_key(&node.key));
-        registry.cluster_names.insert(config.cluster.clone());
-        registry
-            .candidates
-            .extend(config.groups_of(&node.name).map(|_| node.name.clone()));
-    }
-}
-
-fn register_own_cluster() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        node::config()
-            .iter()
-            .chain(&active::last_applied())
-            .for_each(register)
-    });
-}
-
-/// Returns the identity that node `name` must have, and the cluster that requests to it mean.
-pub fn recipient(name: &str) -> Recipient {
-    register_own_cluster();
-    let registry = registry();
-    let mut recipient = Recipient::default();
-    if !is_local(name) {
-        let configured = registry.configured.get(name);
-        recipient.name = Some(name.into());
-        recipient.keys = registry
-            .identified
-            .get(name)
-            .or(configured)
-            .cloned()
-            .unwrap_or_default();
-    }
-
-    if let Some(chosen) = registry.chosen.get(name) {
-        recipient.cluster_names.extend(chosen.clone());
-    } else if recipient.name.is_some() {
-        recipient.cluster = registry.configured.values().flatten().cloned().collect();
-        recipient.cluster_names.clone_from(&registry.cluster_names);
-    }
-    recipient
-}
-
-/// Directs the requests for node `name` to the cluster with this name, or else to the one in its `cluster.kdl`.
-pub fn choose_cluster(name: &str, cluster: Option<String>) {
-    registry().chosen.insert(name.into(), cluster);
-}
-
-pub fn is_candidate(name: &str) -> bool {
-    registry().candidates.contains(name)
-}
-
-/// Records a key that node `name` has generated.
-pub fn add_key(name: &str, key: &str) {
-    let mut registry = registry();
-    match registry.identified.get_mut(name) {
-        Some(keys) => keys.insert(key.into()),
-        None => registry
-            .configured
-            .entry(name.into())
-            .or_default()
-            .insert(key.into()),
-    };
-}
-
-/// Checks whether `host` is the host name of a node other than `name`.
-pub fn is_other_node(host: &str, name: &str) -> bool {
-    !is_host_name_of(host, name)
-        && registry()
-            .configured
-            .keys()
-            .any(|other| is_host_name_of(host, other))
-}
-
-/// Makes the machine that was found at `destination`, with this key, the node `name`.
-pub fn adopt(destination: &str, name: &str, key: Option<String>) {
-    let mut registry = registry();
-    registry
-        .identified
-        .insert(name.into(), key.into_iter().collect());
-    if let Some(login) = registry.established.get(destination).cloned() {
-        registry.established.insert(name.into(), login);
-    }
-}
-
 /// Returns the effective ssh configuration for node `name`, as `ssh -G` prints it.
 pub fn ssh_settings(name: &str) -> Option<String> {
     let login = registry().established.get(name)?.clone();
     let result = login.control(&["-G"])?;
     String::from_utf8(result.stdout).ok()
-}
-
-/// Checks whether a node name or ssh destination refers to this host.
-pub fn is_local(name: &str) -> bool {
-    let name = name.rsplit('@').next().unwrap_or(name);
-    identity::host_name().is_ok_and(|host| is_host_name_of(&host, name))
-        || name
-            .parse::<std::net::IpAddr>()
-            .is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
 }
 
 /// Closes the ssh connections of this process.
@@ -221,6 +69,7 @@ pub fn establish(
     if let Some(login) = registry().established.get(name) {
         return Ok(login.clone());
     }
+
     let (mut login, mut result) = connect(name)?;
     if needs_password(&result) {
         let known = registry().password.clone();
@@ -239,6 +88,7 @@ pub fn establish(
     if !is_ready(&result) {
         return Err(login.explain(&result));
     }
+
     login.greets = has_greeting(&result.stderr);
     verify(&login).inspect_err(|_| drop(login.control(&["-O", "exit"])))?;
     registry().established.insert(name.into(), login.clone());
@@ -247,26 +97,24 @@ pub fn establish(
 
 /// Tries the destinations and local users in turn, and returns the last attempt.
 fn connect(name: &str) -> Result<(Login, Output), RemoteError> {
-    let mut login = Login {
-        destination: None,
-        invoker: None,
-        password: None,
-        greets: false,
-    };
+    let mut login = Login::default();
     if is_local(name) {
         return login.test().map(|result| (login, result));
     }
+
     register_own_cluster();
     let destinations = registry()
         .destinations
         .get(name)
         .cloned()
         .unwrap_or_else(|| vec![name.into()]);
+
     let mut last = None;
     for destination in destinations {
         let mut resolved = None;
         for invoker in Invoker::candidates() {
-            (login.destination, login.invoker) = (Some(destination.clone()), invoker);
+            login.destination = Some(destination.clone());
+            login.invoker = invoker;
             let result = login.test()?;
             let failed_with =
                 |text| result.status.code() == Some(SSH_FAILED) && stderr(&result).contains(text);
@@ -342,6 +190,7 @@ impl Login {
         };
         let program =
             std::env::current_exe().map_err(|error| RemoteError::refused(error.to_string()))?;
+
         let mut command;
         if let Some(destination) = &self.destination {
             // This form means the same in every login shell, including fish and tcsh.
@@ -351,9 +200,8 @@ impl Login {
             );
             command = self.ssh();
             command.args(["-T", "--", destination, &format!("sh -c '{script}'")]);
-        } else if nix::unistd::geteuid().is_root() {
-            command = Command::new(program);
-            command.arg("node");
+        } else if hotspare_host::is_root() {
+            command = cmd!(program, "node");
         } else {
             command = Command::new("sudo");
             command
@@ -362,6 +210,7 @@ impl Login {
                 .arg(program)
                 .arg("node");
         }
+
         let password = self
             .password
             .as_ref()
@@ -451,6 +300,7 @@ fn describe_failure(status: Option<i32>, stderr: &str) -> RemoteError {
         .lines()
         .map(str::trim)
         .find(|line| line.starts_with("ssh-keygen -f"));
+
     let (exit, reason) = match status {
         Some(SSH_FAILED) if stderr.contains("IDENTIFICATION HAS CHANGED") => {
             let command = forget_key.unwrap_or("ssh-keygen -R with its host name");

@@ -2,12 +2,14 @@
 
 use super::error::RemoteError;
 use super::exchange::Exchange;
-use super::facts::Facts;
 use super::login::{self, Login};
-use super::protocol::{Envelope, NodeReply, NodeRequest, READY};
-use super::recipient::{Recipient, wrong_machine};
+use super::node::{Node, from_json};
+use super::registry;
 use hotspare_config::{Config, PATH, PORT_DEFAULT};
-use hotspare_daemon::Exit;
+use hotspare_host::prelude::*;
+use hotspare_protocol::recipient::{Recipient, wrong_machine};
+use hotspare_protocol::transport::READY;
+use hotspare_protocol::{Envelope, Facts, NodeReply, NodeRequest};
 use std::sync::mpsc::{Sender, channel};
 
 /// Runs a request on node `name` and returns its reply.
@@ -15,21 +17,23 @@ pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError>
     let reply = spawn(name, request)?.finish()?;
     if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply)
     {
-        login::add_key(name, text);
+        registry::add_key(name, text);
     }
     Ok(reply)
 }
 
 /// Runs a [`NodeRequest::Facts`] at an ssh destination. Returns the node's name, under which later requests reach it.
 pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
-    let login = login::establish(destination, |_| Ok(()))?;
+    let login = login::establish(destination, |_| Ok(())).map_err(|error| error.on(destination))?;
     let NodeReply::Facts(facts) =
         send(login, destination, Recipient::default(), request)?.finish()?
     else {
-        return Err(RemoteError::refused(
-            "a different version of hotspare is installed".into(),
-        ));
+        return Err(
+            RemoteError::refused("a different version of hotspare is installed".into())
+                .on(destination),
+        );
     };
+
     let short = facts.host.split('.').next().unwrap_or_default();
     let name = if facts.host == destination {
         destination
@@ -37,7 +41,7 @@ pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Fac
         short
     }
     .to_owned();
-    login::adopt(destination, &name, facts.key.clone());
+    registry::adopt(destination, &name, facts.key.clone());
     Ok((name, *facts))
 }
 
@@ -50,10 +54,7 @@ pub fn witness_facts(
     if facts.clusters.as_ref().is_none_or(Vec::is_empty) {
         return Ok(facts);
     }
-    match call(name, request)? {
-        NodeReply::Facts(facts) => Ok(*facts),
-        other => Err(RemoteError::refused(format!("unexpected reply {other:?}"))),
-    }
+    Node::ssh(name).facts(request)
 }
 
 /// A request that is still running on a node. Dropping it closes its input, which ends it.
@@ -67,8 +68,9 @@ pub struct PendingCall {
 
 /// Starts a request without waiting for its reply.
 pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
-    let login = login::establish(name, |login| verify_earlier_release(login, name))?;
-    send(login, name, login::recipient(name), request)
+    let login = login::establish(name, |login| verify_earlier_release(login, name))
+        .map_err(|error| error.on(name))?;
+    send(login, name, registry::recipient(name), request)
 }
 
 fn send(
@@ -83,7 +85,9 @@ fn send(
     };
     let line = serde_json::to_string(&envelope).expect("serialization cannot fail");
     Ok(PendingCall {
-        exchange: login.spawn(&line, request.timeout())?,
+        exchange: login
+            .spawn(&line, request.timeout())
+            .map_err(|error| error.on(name))?,
         refusal: None,
         name: name.into(),
         login,
@@ -93,22 +97,26 @@ fn send(
 /// Fails if a machine whose release ignores the recipient of a request is another node of the cluster, or would
 /// apply the request to another cluster.
 fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> {
-    if login.greets && (login::is_candidate(name) || login::is_local(name)) {
+    if login.greets && (registry::is_candidate(name) || login::is_local(name)) {
         return Ok(());
     }
+
     let request = NodeRequest::Facts {
         units: Vec::new(),
         addresses: Vec::new(),
         port: PORT_DEFAULT,
     };
     match send(login.clone(), name, Recipient::default(), &request)?.finish() {
-        Ok(NodeReply::Facts(facts)) if !login.greets && login::is_other_node(&facts.host, name) => {
+        Ok(NodeReply::Facts(facts))
+            if !login.greets && registry::is_other_node(&facts.host, name) =>
+        {
             Err(RemoteError::refused(wrong_machine(name, &facts.host)))
         }
         Ok(NodeReply::Facts(facts))
             if facts.clusters.is_none() && has_other_cluster(&facts, name) =>
         {
-            let reason = "it also votes in another cluster, which its release cannot tell from this one\nUpgrade it first.";
+            let reason = "it also votes in another cluster, which its release cannot tell from this \
+                 one\nUpgrade it first.";
             Err(RemoteError::refused(reason.into()))
         }
         result => result.map(drop),
@@ -118,10 +126,10 @@ fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> 
 /// Returns whether the `cluster.kdl` of node `name` is not the file with which it takes part in this cluster.
 fn has_other_cluster(facts: &Facts, name: &str) -> bool {
     let Some(text) = &facts.text else {
-        return facts.runs && !login::is_candidate(name);
+        return facts.runs && !registry::is_candidate(name);
     };
     Config::parse(PATH, text).is_ok_and(|config| {
-        !login::recipient(name)
+        !registry::recipient(name)
             .selector()
             .matches(&config, Some(name))
     })
@@ -166,10 +174,22 @@ impl PendingCall {
 
     /// Closes the request's input and waits for the reply.
     pub fn finish(self) -> Result<NodeReply, RemoteError> {
+        let name = self.name.clone();
+        self.read_reply().map_err(|error| error.on(&name))
+    }
+
+    /// Like [`PendingCall::finish`], for a reply that is JSON inside a text.
+    pub fn finish_json<T: serde::de::DeserializeOwned>(self) -> Result<T, RemoteError> {
+        let name = self.name.clone();
+        from_json(&name, self.finish()?)
+    }
+
+    fn read_reply(self) -> Result<NodeReply, RemoteError> {
         let done = self.exchange.finish()?;
         if let Some(reason) = self.refusal {
             return Err(RemoteError::refused(reason));
         }
+
         let stdout = String::from_utf8_lossy(&done.stdout);
         let last = stdout
             .lines()

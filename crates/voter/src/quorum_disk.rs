@@ -1,5 +1,5 @@
 //! Access to a quorum disk.
 
 pub mod format;
-pub mod scsi;
+mod scsi;
 pub mod store;

@@ -1,6 +1,6 @@
 //! The changes of the configuration that every voter refuses, including a standalone witness.
 
-use crate::store;
+use crate::{legacy, store};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::Timestamp;
 use hotspare_core::joining::JoinStage;
@@ -26,50 +26,19 @@ pub fn voter_refusals(
     voter: Option<&ClusterStatus>,
 ) -> Vec<String> {
     if before.cluster != after.cluster {
-        let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
-        let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its name\nKeep the name, \
-                    or remove the volumes and replicas first.";
-        if has_data(before) && has_data(after) {
-            return vec![text.to_owned()];
-        }
-        // A rename that has bypassed this check can be undone.
-        let recorded = format!(" of cluster {}", after.cluster);
-        let has_new_name = |disk: &str| {
-            voter
-                .and_then(|it| it.quorum_disk_problem(disk))
-                .is_some_and(|why| why.ends_with(&recorded))
-        };
-        let mut kept = before
-            .quorum_disks
-            .iter()
-            .map(|disk| &disk.name)
-            .filter(|name| after.runs_voter(name));
-        if let Some(disk) = kept.find(|name| !has_new_name(name)) {
-            return vec![format!(
-                "cannot rename the cluster: the quorum disk {disk} records its name, so no group could start\nReplace \
-                 it with a witness first (see `hotspare voters --help`), or dissolve the cluster and set it up again."
-            )];
-        }
-        // The renamed cluster starts with empty registers once all voters have it, so each must be free of grants.
-        let grants = voter.into_iter().flat_map(|status| &status.groups);
-        let refusal = |group: &VoterGroup| {
-            Some(format!(
-                "cannot rename the cluster while {} holds the lease of {}: two nodes could be active\nRun `hotspare \
-                 pause`, stop all groups and locks, repeat the change, and run `hotspare resume`.",
-                possible_holder(group.record()?)?,
-                group.name
-            ))
-        };
-        return grants.filter_map(refusal).collect();
+        return rename_refusals(before, after, voter);
     }
+
     let mut lines = Vec::new();
     if after.era() < before.era() {
         lines.push(format!(
-            "cannot lower the `count` of `forced` below {}: the voters would ignore the next `hotspare force`\nKeep \
-             the `forced` block of the active configuration (on NixOS, as the option `forced`).",
+            "cannot lower the `count` of `forced` below {}: the voters would ignore the next \
+             `hotspare force`\nKeep the `forced` block of the active configuration (on NixOS, \
+             as the option `forced`).",
             before.era()
         ));
     }
+
     // A register accepts a shorter voter list only from a new override (V5).
     let forced = after
         .forced
@@ -81,11 +50,12 @@ pub fn voter_refusals(
         .find(|name| forced.is_some_and(|it| it.is_excluded(name, &it.votes)))
     {
         lines.push(format!(
-            "cannot withdraw the vote of {name} without a new override: the voters would stop voting\nKeep the \
-             `forced` block of the active configuration (on NixOS, as the option `forced`). If {name} is lost, see \
-             `hotspare force --help`."
+            "cannot withdraw the vote of {name} without a new override: the voters would \
+             stop voting\nKeep the `forced` block of the active configuration (on NixOS, as \
+             the option `forced`). If {name} is lost, see `hotspare force --help`."
         ));
     }
+
     // Voters let a holder bid again at once, so a new machine would not wait for the lease of its predecessor. A lock
     // may be held throughout a key rotation, which keeps the machine.
     for group in before.groups.iter().filter(|group| !group.is_lock()) {
@@ -105,6 +75,55 @@ pub fn voter_refusals(
     lines
 }
 
+fn rename_refusals(before: &Config, after: &Config, voter: Option<&ClusterStatus>) -> Vec<String> {
+    let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
+    let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its \
+         name\nKeep the name, or remove the volumes and replicas first.";
+    if has_data(before) && has_data(after) {
+        return vec![text.to_owned()];
+    }
+
+    // A rename that has bypassed this check can be undone.
+    let has_new_name =
+        |disk: &str| voter.is_some_and(|voter| disk_records(voter, disk, &after.cluster));
+    let mut kept = before
+        .quorum_disks
+        .iter()
+        .map(|disk| &disk.name)
+        .filter(|name| after.runs_voter(name));
+    if let Some(disk) = kept.find(|name| !has_new_name(name)) {
+        return vec![format!(
+            "cannot rename the cluster: the quorum disk {disk} records its name, so no group \
+             could start\nReplace it with a witness first (see `hotspare voters --help`), or \
+             dissolve the cluster and set it up again."
+        )];
+    }
+
+    // The renamed cluster starts with empty registers once all voters have it, so each must be free of grants.
+    let grants = voter.into_iter().flat_map(|status| &status.groups);
+    let refusal = |group: &VoterGroup| {
+        Some(format!(
+            "cannot rename the cluster while {} holds the lease of {}: two nodes could be \
+             active\nRun `hotspare pause`, stop all groups and locks, repeat the change, and \
+             run `hotspare resume`.",
+            possible_holder(group.record()?)?,
+            group.name
+        ))
+    };
+    grants.filter_map(refusal).collect()
+}
+
+/// Returns whether the voter of `disk` refuses it because its header names `cluster`.
+fn disk_records(voter: &ClusterStatus, disk: &str, cluster: &str) -> bool {
+    match voter
+        .quorum_disk(disk)
+        .and_then(|it| it.recorded_cluster.as_ref())
+    {
+        Some(recorded) => recorded == cluster,
+        None => legacy::disk_records(voter, disk, cluster),
+    }
+}
+
 /// Lists the groups that `after` could start with an in-sync set from an earlier voter list (V10). The voters that
 /// remain of that list need not be a majority of it. `state` is the arbiter's state directory on node `me`.
 #[must_use]
@@ -119,41 +138,52 @@ pub fn register_refusals(before: &Config, after: &Config, me: &Node, state: &Pat
         .voter_change
         .as_ref()
         .filter(|_| before.era() == after.era());
-    let refusal = |group: &Group| {
+
+    let mut lines = Vec::new();
+    for group in &after.groups {
         let name = &group.name;
-        let stored = store::read(&directory, name, &owner)?;
-        let generation = stored.register.accepted?.1.copies.generation;
+        let stored = store::read(&directory, name, &owner).unwrap_or_default();
+        let generation = stored
+            .register
+            .accepted
+            .map_or(0, |(_, value)| value.copies.generation);
         if generation == 0 || group.removed_data == Some(generation) {
-            return None;
+            continue;
         }
+
         let list = identity::voter_list(after);
         let mut membership = Membership::new(me.id, list, group.timetable, Timestamp::default(), 0);
         let stage = membership.restore(stored.stage, stored.voters);
         if before.group(name).is_none() && stage != Some(JoinStage::Joined) {
-            return Some(format!(
-                "cannot add group {name} again: the voters have changed since it was removed, so the in-sync set in {} \
-                 may be outdated\nFollow \"A group cannot be added again\" in troubleshooting.md.",
+            lines.push(format!(
+                "cannot add group {name} again: the voters have changed since it was removed, \
+                 so the in-sync set in {} may be outdated\nFollow \"A group cannot be added \
+                 again\" in troubleshooting.md.",
                 store::path(&directory, name).display()
             ));
+            continue;
         }
+
         let is_behind = last_change
             .is_some_and(|change| stored.voters != Some(change.digest_at(ChangeStage::Done)));
-        (is_behind && stage.is_none()).then(|| {
-            format!(
-                "cannot change the voter list: this voter has not copied the in-sync set of {name} from the previous \
-                 voters\nTry again in a minute. If this persists, run `hotspare doctor` on the voters."
-            )
-        })
-    };
-    after.groups.iter().filter_map(refusal).collect()
+        if is_behind && stage.is_none() {
+            lines.push(format!(
+                "cannot change the voter list: this voter has not copied the in-sync set of \
+                 {name} from the previous voters\nTry again in a minute. If this persists, run \
+                 `hotspare doctor` on the voters."
+            ));
+        }
+    }
+    lines
 }
 
 /// Explains why the key of `holder` cannot change.
 #[must_use]
 pub fn holder_is_replaced(holder: &str, group: &str) -> String {
     format!(
-        "cannot change the key of {holder} while it holds the lease of {group}: two machines could be active\nSwitch \
-         the group over first, or power off the old machine and wait until its lease has expired."
+        "cannot change the key of {holder} while it holds the lease of {group}: two \
+         machines could be active\nSwitch the group over first, or power off the old \
+         machine and wait until its lease has expired."
     )
 }
 
@@ -359,5 +389,14 @@ mod tests {
             ..ClusterStatus::default()
         };
         assert!(voter_refusals(&parse(&renamed), &parse(text), Some(&voter)).is_empty());
+
+        // The typed cause needs no message.
+        for (recorded, is_accepted) in [("demo", true), ("other", false)] {
+            let mut voter = voter.clone();
+            voter.quorum_disks[0].groups.clear();
+            voter.quorum_disks[0].recorded_cluster = Some(recorded.into());
+            let refusals = voter_refusals(&parse(&renamed), &parse(text), Some(&voter));
+            assert_eq!(refusals.is_empty(), is_accepted);
+        }
     }
 }

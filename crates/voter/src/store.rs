@@ -16,18 +16,20 @@ pub enum RegisterError {
     #[error("cannot access the register {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "the register {path} is corrupt: {what}\n\
-         If there are other voters, delete it so that it is copied from them (see hotspare-arbiter(8), REPLACING A VOTER)."
+        "the register {path} is corrupt: {what}\nIf there are other voters, delete it so \
+         that it is copied from them (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     Damaged { path: PathBuf, what: &'static str },
     #[error(
-        "the register {path} has version {found}, but this release supports version {REGISTER_VERSION}\n\
-         Run the release that wrote it, or replace the voter (see hotspare-arbiter(8), REPLACING A VOTER)."
+        "the register {path} has version {found}, but this release supports version \
+         {REGISTER_VERSION}\nRun the release that wrote it, or replace the voter (see \
+         hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     OtherVersion { path: PathBuf, found: u32 },
     #[error(
-        "the register {path} belongs to another node, cluster or group\n\
-         If there are other voters, delete it so that it is copied from them (see hotspare-arbiter(8), REPLACING A VOTER)."
+        "the register {path} belongs to another node, cluster or group\nIf there are \
+         other voters, delete it so that it is copied from them (see hotspare-arbiter(8), \
+         REPLACING A VOTER)."
     )]
     Foreign { path: PathBuf },
 }
@@ -45,9 +47,6 @@ pub struct RegisterFile {
 
 impl RegisterFile {
     /// Opens or creates the register of `group`. `owner` identifies the node and cluster.
-    ///
-    /// # Errors
-    /// Fails if the register is unreadable, corrupt or belongs to another owner.
     pub fn open(directory: &Path, group: &str, owner: &str) -> Result<RegisterFile, RegisterError> {
         let path = path(directory, group);
         let owner = owner_digest(owner, group);
@@ -65,6 +64,7 @@ impl RegisterFile {
             sequence: 0,
             stored: StoredRegister::default(),
         };
+
         let bytes = match std::fs::read(&path) {
             Ok(bytes) if !is_unfinished(&bytes, owner) => bytes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
@@ -73,6 +73,7 @@ impl RegisterFile {
                 return Ok(store);
             }
         };
+
         (store.sequence, store.stored) =
             register::read(&bytes, owner).map_err(|wrong| match wrong {
                 InvalidRegister::Damaged(what) => RegisterError::Damaged { path, what },
@@ -95,7 +96,6 @@ impl RegisterFile {
 
     /// Writes `stored` and returns once it is durable.
     ///
-    /// # Errors
     /// Fails on an I/O error, after which the voter must make no further promise.
     pub fn write(&mut self, stored: StoredRegister) -> io::Result<()> {
         let sequence = self.sequence + 1;

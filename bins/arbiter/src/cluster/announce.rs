@@ -5,6 +5,7 @@ use crate::digests::ANNOUNCE_INTERVAL;
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::identity;
+use hotspare_host::paths;
 use hotspare_local::health;
 use hotspare_local::status::voter::VotingState;
 use hotspare_wire::Frame;
@@ -38,11 +39,7 @@ impl ClusterVoter {
                     .or_default()
                     .push(report.clone());
             } else if problem.is_some() || self.was_joining {
-                outbox
-                    .clients
-                    .entry(node.id)
-                    .or_default()
-                    .push(report.clone());
+                outbox.client(node.id).push(report.clone());
             }
         }
 
@@ -78,7 +75,7 @@ impl ClusterVoter {
             return None;
         }
 
-        let findings = health::read(Path::new(health::FINDINGS_FILE)).ok()?;
+        let findings = health::read(Path::new(paths::FINDINGS_FILE)).ok()?;
         let critical = findings
             .iter()
             .find(|it| it.grade == health::Grade::Bad && it.group.is_none())?;

@@ -6,8 +6,8 @@
 use super::{ClusterVoter, Outbox, Outgoing};
 use hotspare_core::message::VoterMessage;
 use hotspare_core::{NodeId, Timestamp};
-use hotspare_daemon::Failure;
 use hotspare_daemon::disk_socket::{self, DiskDatagram};
+use hotspare_host::prelude::*;
 use hotspare_wire::{Frame, FrameBody};
 use std::path::PathBuf;
 
@@ -19,14 +19,11 @@ impl ClusterVoter {
     }
 
     /// Handles or forwards a message from a disk of this cluster, and ignores any other.
-    ///
-    /// # Errors
-    /// As [`ClusterVoter::receive`].
     pub fn receive_from_disk(
         &mut self,
         now: Timestamp,
         datagram: &DiskDatagram,
-    ) -> Result<Vec<Outgoing>, Failure> {
+    ) -> Result<Vec<Outgoing>> {
         let is_known = self
             .config
             .quorum_disks_of(&self.me.name)
@@ -47,6 +44,7 @@ impl ClusterVoter {
         if !is_known || self.machine.difference().is_some() {
             return Ok(Vec::new());
         }
+
         if datagram.node == self.me.id {
             return self.handle_frames(now, datagram.disk, false, datagram.frames.clone());
         }
@@ -75,6 +73,7 @@ impl ClusterVoter {
         if !frames.iter().any(is_reply) {
             return;
         }
+
         // The peer's queries are meant for this node alone.
         let relayed = frames
             .iter()

@@ -1,262 +1,185 @@
-//! `hotspare node` on a standalone witness: the requests of `remote/protocol.rs` that concern a voter.
+//! `hotspare node` on a standalone witness: the requests of the node protocol that concern a voter.
 
-use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable, poll, status};
+use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, ensure_durable, poll, status};
 use hotspare_config::{Config, PATH};
-use hotspare_core::joining::JoinStage;
-use hotspare_daemon::clock::unix_time;
-use hotspare_daemon::clusters::{self, ClusterSelector};
-use hotspare_daemon::{Exit, Failure, identity, say};
-use hotspare_host::atomic_file;
-use hotspare_local::status::voter::{self, ClusterStatus, VotingState};
-use hotspare_local::{ControlError, OTHER_VOTERS};
-use hotspare_protocol::revisions;
+use hotspare_daemon::active_config::digest_of;
+use hotspare_daemon::clusters;
+use hotspare_daemon::{identity, say};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, paths};
+use hotspare_local::ControlError;
+use hotspare_local::status::voter::{self, ClusterStatus};
+use hotspare_protocol::recipient::{Machine, Recipient};
+use hotspare_protocol::revisions::{self, ConfigState};
+use hotspare_protocol::session::HostAction;
+use hotspare_protocol::standalone::{Incoming, encode};
+use hotspare_protocol::{Facts, NodeReply, NodeRequest, transport};
 use hotspare_voter::safeguards::{register_refusals, voter_refusals};
 use hotspare_wire::Key;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::io::{self, BufRead, ErrorKind, Read};
-use std::net::IpAddr;
+use serde_json::json;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The maximum size of a request, which may contain a JSON-encoded configuration.
-const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
 /// How long the arbiter may take to start, stop or answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+const ONLY_VOTES: &str = "it is a standalone witness, which only votes";
 const NOT_RUNNING: &str = "`hotspare witness` is not running; start it on that machine";
 
-/// A request from another node.
-#[derive(Debug, Deserialize)]
-#[serde(tag = "op", rename_all = "kebab-case")]
-pub enum Request {
-    #[serde(rename = "look")]
-    Facts,
-    Check {
-        text: String,
-    },
-    #[serde(rename = "foresee")]
-    Predict {
-        text: String,
-    },
-    Key,
-    SpareKey,
-    #[serde(rename = "leads")]
-    PrimaryGroups,
-    Lock,
-    ConfigState,
-    Install {
-        text: String,
-    },
-    Apply,
-    Start,
-    Record {
-        number: u64,
-        text: String,
-    },
-    VoterStatus,
-    Leave,
-    Host {
-        act: HostAction,
-    },
-    Session,
-    #[serde(other)]
-    Unsupported,
-}
-
-/// A step of `hotspare setup`.
-#[derive(Debug, Deserialize)]
-#[serde(tag = "act", rename_all = "kebab-case")]
-pub enum HostAction {
-    /// Leaves the cluster, and restores the file `text`.
-    Withdraw { text: Option<String> },
-    #[serde(other)]
-    Unsupported,
-}
-
-#[derive(Deserialize)]
-struct Envelope {
-    #[serde(flatten)]
-    request: Request,
-    recipient: Option<Recipient>,
-}
-
-/// The identity that the caller expects.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Recipient {
-    name: Option<String>,
-    keys: Vec<String>,
-    /// The public keys of all nodes.
-    cluster: BTreeSet<String>,
-    cluster_names: BTreeSet<String>,
-}
-
 /// Reads one request line, handles it and prints the reply.
-pub(super) fn serve() -> Result<Exit, Failure> {
-    let mut line = String::new();
-    io::stdin()
-        .lock()
-        .take(REQUEST_MAX)
-        .read_line(&mut line)
-        .map_err(Exit::IoErr.context("cannot read the request"))?;
-    let Envelope { request, recipient } =
-        serde_json::from_str(&line).map_err(Exit::Usage.context("invalid request"))?;
-    if matches!(request, Request::Session) {
+pub(super) fn serve() -> Result<Exit> {
+    let line = transport::read_line().reading("the request")?;
+    let incoming: Incoming = serde_json::from_str(&line).context(Exit::Usage, "invalid request")?;
+    if incoming.is_session() {
         // After this status, the caller sends the steps that need no recovery without a session.
         return Ok(Exit::Usage);
     }
-    let reply = select(recipient, &request).and_then(|file| handle(request, &file));
-    say!(
-        "{}",
-        reply.unwrap_or_else(|failure| json!({"is": "refused", "reason": failure.message}))
-    );
+    let request = incoming.request().context(Exit::Usage, "invalid request")?;
+
+    let reply = select(incoming.recipient, request.as_ref())
+        .and_then(|file| handle(request.context(Exit::No, ONLY_VOTES)?, &file));
+    say!("{}", encode(&reply.unwrap_or_else(NodeReply::from)));
     Ok(Exit::Done)
 }
 
 /// Returns the configuration file that `request` is meant for.
-fn select(recipient: Option<Recipient>, request: &Request) -> Result<PathBuf, Failure> {
-    if recipient.is_none() && matches!(request, Request::Install { .. } | Request::Leave) {
+fn select(recipient: Option<Recipient>, request: Option<&NodeRequest>) -> Result<PathBuf> {
+    if recipient.is_none()
+        && matches!(
+            request,
+            Some(NodeRequest::Install { .. } | NodeRequest::Leave { .. })
+        )
+    {
         clusters::ensure_unambiguous()?;
     }
 
     let recipient = recipient.unwrap_or_default();
-    let selector = ClusterSelector {
-        names: &recipient.cluster_names,
-        keys: &recipient.cluster,
+    let file = recipient
+        .selector()
+        .select(&clusters::installed(), || false)?;
+    verify(&recipient, request, &file, &[paths::KEY, SPARE_KEY]).map(|()| file)
+}
+
+/// Fails if `request` is meant for another machine than the one with these files.
+fn verify(
+    recipient: &Recipient,
+    request: Option<&NodeRequest>,
+    file: &Path,
+    key_files: &[&str],
+) -> Result {
+    let Some(name) = &recipient.name else {
+        return Ok(());
     };
-    let file = selector.select(&clusters::installed(), || false)?;
-    recipient.verify(request, &file).map(|()| file)
-}
-
-fn refusal(message: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::No, message)
-}
-
-impl Recipient {
-    /// Fails if `request` is meant for another machine.
-    fn verify(&self, request: &Request, file: &Path) -> Result<(), Failure> {
-        let Some(name) = &self.name else {
-            return Ok(());
-        };
-        let has_key = [identity::KEY, SPARE_KEY]
-            .into_iter()
-            .flat_map(public_key)
-            .any(|key| self.keys.contains(&key));
-        let host = identity::host_name()?;
-        let has_name = host == *name || host.split('.').next() == Some(name.as_str());
-        // A caller that has missed a change of this key must be able to catch up.
-        let catches_up = matches!(request, Request::Lock | Request::ConfigState)
-            && hotspare_config::load(file).is_ok_and(|config| {
-                config.nodes.iter().any(|node| {
-                    self.cluster
-                        .contains(&identity::format_public_key(&node.key))
-                })
-            });
-        if has_key || has_name && (self.keys.is_empty() || catches_up) {
-            return Ok(());
-        }
-        Err(refusal(format!(
-            "the machine at this ssh destination, {host}, does not have the key of {name}\nIf it is another machine, \
-             correct the destination. If {name} was reinstalled, run: hotspare replace-node {name}"
-        )))
-    }
+    let keys = key_files.iter().copied().flat_map(public_key);
+    let machine = Machine::local(keys, hotspare_config::load(file).ok().as_ref())?;
+    ensure!(
+        machine.accept(recipient, request).is_ok(),
+        No,
+        "the machine at this ssh destination, {}, does not have the key of {name}",
+        machine.host,
+        help = "If it is another machine, correct the destination. If {name} was reinstalled, \
+                run: hotspare replace-node {name}"
+    );
+    Ok(())
 }
 
 /// Handles a request for the cluster in `file`.
-fn handle(request: Request, file: &Path) -> Result<Value, Failure> {
-    let text_reply = |text: String| Ok(json!({"is": "text", "text": text}));
+fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
     match request {
-        Request::Facts => return facts(file),
-        Request::Check { text } => {
+        NodeRequest::Facts { .. } => return facts(file),
+        NodeRequest::Check { text } => {
             parse(&text)?;
-            let lines = Vec::from_iter((!is_supervised()?).then_some(NOT_RUNNING));
-            return Ok(json!({"is": "wrong", "lines": lines}));
+            let lines = Vec::from_iter((!is_supervised()?).then(|| NOT_RUNNING.into()));
+            return Ok(NodeReply::Problems { lines });
         }
-        Request::Predict { text } => {
-            let config = parse(&text)?;
-            let me = identity::this_node(&config, None)?;
-            if public_key(SPARE_KEY).ok() != Some(identity::format_public_key(&me.key)) {
-                identity::load_key(&config, me)?;
-            }
-            let before = hotspare_config::load(file).ok();
-            let reply = voter::query(&before.as_ref().unwrap_or(&config).cluster, TIMEOUT);
-            // The arbiter may run for other clusters only.
-            if file.exists() || !matches!(reply, Ok(None)) {
-                check_change(before.as_ref(), &config, reply)?;
-            }
-            let problems = register_refusals(
-                before.as_ref().unwrap_or(&config),
-                &config,
-                me,
-                Path::new(STATE),
-            );
-            if !problems.is_empty() {
-                return Err(refusal(problems.join("\n")));
-            }
+        NodeRequest::Predict { text } => predict(file, &text)?,
+
+        NodeRequest::Key if Path::new(paths::KEY).exists() => {
+            return Ok(public_key(paths::KEY)?.into());
         }
-        Request::Key if Path::new(identity::KEY).exists() => {
-            return text_reply(public_key(identity::KEY)?);
-        }
-        Request::Key => return text_reply(generate_key(identity::KEY)?),
-        Request::SpareKey => {
+        NodeRequest::Key => return Ok(generate_key(paths::KEY)?.into()),
+        NodeRequest::SpareKey => {
             clusters::ensure_key_is_unshared()?;
-            return text_reply(generate_key(SPARE_KEY)?);
+            return Ok(generate_key(SPARE_KEY)?.into());
         }
-        Request::PrimaryGroups => return text_reply(String::new()),
-        Request::VoterStatus => return text_reply(json!(status(file).ok()).to_string()),
-        Request::Lock => {
-            let busy =
-                "another command is changing the configuration; try again when it has finished";
-            let _lock = Lock::Change.try_acquire()?.ok_or_else(|| refusal(busy))?;
-            say!("ready");
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        NodeRequest::PrimaryGroups => return Ok(String::new().into()),
+        NodeRequest::VoterStatus => return Ok(json!(status(file).ok()).to_string().into()),
+
+        NodeRequest::Lock => {
+            let _lock = Lock::Change
+                .try_acquire()?
+                .context(Exit::No, transport::LOCK_IS_BUSY)?;
+            transport::wait_for_caller();
         }
-        Request::ConfigState => {
-            let active = read_config(file)?;
-            let all = active
-                .as_ref()
-                .map(|text| revisions::record(&revisions::path(file), None, text));
-            let all = all.transpose()?.unwrap_or_default();
-            return Ok(
-                json!({"is": "config-state", "active": active.unwrap_or_default(), "revisions": all}),
-            );
+        NodeRequest::ConfigState => {
+            let mut state = ConfigState::default();
+            if let Some(text) = read_config(file)? {
+                state.revisions = revisions::record(&revisions::path(file), None, &text)?;
+                state.active = text;
+            }
+            return Ok(NodeReply::ConfigState(state));
         }
-        Request::Record { number, text } => {
-            if status(file).is_ok_and(|status| status.config == Some(digest(&text))) {
+        NodeRequest::Record { number, text } => {
+            if status(file).is_ok_and(|status| status.config == Some(digest_of(text.as_bytes()))) {
                 remove(Path::new(SPARE_KEY), std::fs::remove_file)?;
             }
             revisions::record(&revisions::path(file), Some(number), &text)?;
         }
-        Request::Install { text } => install(file, &text)?,
-        Request::Apply if !is_supervised()? => say!("warning: {NOT_RUNNING}"),
-        Request::Start if !is_supervised()? => return Err(refusal(NOT_RUNNING)),
-        Request::Apply | Request::Start => wait_for_arbiter(file)?,
-        Request::Leave => leave(file)?,
-        Request::Host {
-            act: HostAction::Withdraw { text },
+
+        NodeRequest::Install { text, .. } => install(file, &text)?,
+        NodeRequest::Apply if !is_supervised()? => say!("warning: {NOT_RUNNING}"),
+        NodeRequest::Start if !is_supervised()? => fail!(No, "{NOT_RUNNING}"),
+        NodeRequest::Apply | NodeRequest::Start => wait_for_arbiter(file)?,
+        NodeRequest::Leave { .. } => leave(file)?,
+        NodeRequest::Host {
+            act: HostAction::Withdraw { text, .. },
         } => {
             leave(file)?;
             text.map_or(Ok(()), |text| install(file, &text))?;
         }
-        Request::Host { .. } | Request::Session | Request::Unsupported => {
-            return Err(refusal("it is a standalone witness, which only votes"));
-        }
+        _ => fail!(No, "{ONLY_VOTES}"),
     }
-    Ok(json!({"is": "done"}))
+    Ok(NodeReply::Done)
+}
+
+/// Fails if the voter could not follow a change to `text` safely.
+fn predict(file: &Path, text: &str) -> Result {
+    let config = parse(text)?;
+    let me = identity::this_node(&config, None)?;
+    if public_key(SPARE_KEY).ok() != Some(identity::format_public_key(&me.key)) {
+        identity::load_key(&config, me)?;
+    }
+
+    let before = hotspare_config::load(file).ok();
+    let reply = voter::query(&before.as_ref().unwrap_or(&config).cluster, TIMEOUT);
+    // The arbiter may run for other clusters only.
+    if file.exists() || !matches!(reply, Ok(None)) {
+        check_change(before.as_ref(), &config, reply)?;
+    }
+
+    let problems = register_refusals(
+        before.as_ref().unwrap_or(&config),
+        &config,
+        me,
+        Path::new(WITNESS_STATE),
+    );
+    ensure!(problems.is_empty(), No, "{}", problems.join("\n"));
+    Ok(())
 }
 
 /// Parses a configuration, and refuses one that needs more than a voter on this machine.
-fn parse(text: &str) -> Result<Config, Failure> {
-    let config = Config::parse(PATH, text).map_err(|problems| refusal(problems.render(false)))?;
+fn parse(text: &str) -> Result<Config> {
+    let config = Config::parse(PATH, text)
+        .map_err(|problems| Failure::new(Exit::No, problems.render(false)))?;
     if let Some(group) = config
         .groups_of(&identity::this_node(&config, None)?.name)
         .next()
     {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "it is a standalone witness, and cannot be a candidate of {}",
             group.name
-        )));
+        );
     }
     Ok(config)
 }
@@ -268,18 +191,20 @@ fn check_change(
     before: Option<&Config>,
     after: &Config,
     reply: Result<Option<ClusterStatus>, ControlError>,
-) -> Result<(), Failure> {
+) -> Result {
     let is_running = reply.is_ok();
     let voter = match reply {
         Ok(voter) => voter,
         Err(ControlError::Absent { .. }) => None,
         Err(error) => {
-            let help = "Try again, or restart `hotspare witness`.";
-            return Err(refusal(format!(
-                "cannot check the change: the voter does not answer ({error})\n{help}"
-            )));
+            fail!(
+                No,
+                "cannot check the change: the voter does not answer ({error})",
+                help = "Try again, or restart `hotspare witness`."
+            );
         }
     };
+
     let is_active = voter
         .as_ref()
         .is_some_and(|voter| voter.config == Some(format!("{:016x}", after.digest)));
@@ -287,76 +212,60 @@ fn check_change(
         Some(before) => voter_refusals(before, after, voter.as_ref()),
         None if is_active || !is_running => Vec::new(),
         None => vec![format!(
-            "cannot check the change: {PATH} is invalid, and the voter runs with an earlier version\nRestore that \
-             version, or restart `hotspare witness`."
+            "cannot check the change: {PATH} is invalid, and the voter runs with an earlier \
+             version\nRestore that version, or restart `hotspare witness`."
         )],
     };
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(refusal(problems.join("\n")))
-    }
+    ensure!(problems.is_empty(), No, "{}", problems.join("\n"));
+    Ok(())
 }
 
-fn digest(text: &str) -> String {
-    hotspare_daemon::active_config::digest_of(text.as_bytes())
+fn read_config(file: &Path) -> Result<Option<String>> {
+    files::if_exists(std::fs::read_to_string(file)).reading(file)
 }
 
-fn read_config(file: &Path) -> Result<Option<String>, Failure> {
-    match std::fs::read_to_string(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read
-            .map(Some)
-            .map_err(Exit::IoErr.context(format!("cannot read {}", file.display()))),
-    }
-}
-
-fn install(file: &Path, text: &str) -> Result<(), Failure> {
+fn install(file: &Path, text: &str) -> Result {
     parse(text)?;
     write(file, text)
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let failed = || Exit::CantCreate.context(format!("cannot write {}", path.display()));
-    atomic_file::create_directory(path.parent().unwrap_or(path)).map_err(failed())?;
-    ensure_durable(Path::new(DIRECTORY))?;
-    atomic_file::write(path, text.as_bytes(), 0o600).map_err(failed())
+fn write(path: &Path, text: &str) -> Result {
+    atomic_file::create_directory(path.parent().unwrap_or(path)).writing(path)?;
+    ensure_durable(Path::new(CONFIG_DIR))?;
+    files::write(path, text, 0o600)
 }
 
-fn remove<'a>(path: &'a Path, remove: fn(&'a Path) -> io::Result<()>) -> Result<(), Failure> {
-    match remove(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(refusal(format!(
-            "cannot remove {}: {error}",
-            path.display()
-        ))),
-        _ => Ok(()),
-    }
+fn remove<'a>(path: &'a Path, remove: fn(&'a Path) -> io::Result<()>) -> Result {
+    files::if_exists(remove(path))
+        .cannot(Exit::No, "remove", path)
+        .map(drop)
 }
 
-fn public_key(path: &str) -> Result<String, Failure> {
-    let key = identity::read_key(Path::new(path))
-        .map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+fn public_key(path: &str) -> Result<String> {
+    let key = identity::read_key(Path::new(path)).reading(path)?;
     key.map(|key| identity::format_key(&key).1)
-        .ok_or_else(|| refusal(format!("{path} does not hold a key")))
+        .ok_or_else(|| failure!(No, "{path} does not hold a key"))
 }
 
-fn generate_key(path: &str) -> Result<String, Failure> {
+fn generate_key(path: &str) -> Result<String> {
     let (private, public) = identity::format_key(&Key::generate());
     write(Path::new(path), &private).map(|()| public)
 }
 
-fn is_supervised() -> Result<bool, Failure> {
+fn is_supervised() -> Result<bool> {
     Ok(Lock::Supervisor.try_acquire()?.is_none())
 }
 
 fn timed_out(action: &str) -> Failure {
-    refusal(format!(
-        "the arbiter did not {action}\nFor the cause, read the output of `hotspare witness`."
-    ))
+    failure!(
+        No,
+        "the arbiter did not {action}",
+        help = "For the cause, read the output of `hotspare witness`."
+    )
 }
 
 /// Waits until the arbiter runs with the configuration file.
-fn wait_for_arbiter(file: &Path) -> Result<(), Failure> {
+fn wait_for_arbiter(file: &Path) -> Result {
     let config = hotspare_config::load(file)?;
     if !config.runs_voter(&identity::this_node(&config, None)?.name) {
         return Ok(());
@@ -369,21 +278,20 @@ fn wait_for_arbiter(file: &Path) -> Result<(), Failure> {
 }
 
 /// Fails if the configured voters differ from those in a register, so that the arbiter does not vote.
-fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
-    let mut states = voter.groups.iter().map(|group| &group.state);
-    if states
-        .any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS))
-    {
-        return Err(refusal(format!(
-            "the witness does not vote: {PATH} lists other voters than its registers\nCopy the configuration from a \
-             working node. To change the voters, see `hotspare voters --help` on a candidate."
-        )));
+fn check_voter_list(voter: &ClusterStatus) -> Result {
+    if voter.has_other_voters() {
+        fail!(
+            No,
+            "the witness does not vote: {PATH} lists other voters than its registers",
+            help = "Copy the configuration from a working node. To change the voters, see \
+                    `hotspare voters --help` on a candidate."
+        );
     }
     Ok(())
 }
 
 /// Removes the configuration, which ends its votes, and then the cluster's registers.
-fn leave(file: &Path) -> Result<(), Failure> {
+fn leave(file: &Path) -> Result {
     let Some(text) = read_config(file)? else {
         return Ok(());
     };
@@ -398,70 +306,65 @@ fn leave(file: &Path) -> Result<(), Failure> {
     poll(TIMEOUT, || has_left().map(|left| left.then_some(())))?
         .ok_or_else(|| timed_out("stop"))?;
     remove(&revisions::path(file), std::fs::remove_file)?;
-    remove(&Path::new(STATE).join(&cluster), std::fs::remove_dir_all)
+    remove(
+        &Path::new(WITNESS_STATE).join(&cluster),
+        std::fs::remove_dir_all,
+    )
 }
 
-/// Returns the reply to [`Request::Facts`].
-///
-/// # Errors
-/// Fails if the host name or the configuration file is unreadable.
-pub fn facts(file: &Path) -> Result<Value, Failure> {
-    let status = status(file).ok();
-    let knows_no_primary = match &status {
-        Some(status) => status.groups.iter().all(|group| match &group.state {
-            VotingState::Voting(record) => record.epoch == 0,
-            VotingState::Joining { joining, .. } => *joining != JoinStage::Returning,
-            VotingState::Refused { .. } => false,
-        }),
-        None => !clusters::has_registers(file, Path::new(STATE)),
-    };
-    Ok(json!({
-        "is": "facts",
-        "standalone": true,
-        "host": identity::host_name()?,
-        "key": public_key(identity::KEY).ok(),
-        "version": env!("CARGO_PKG_VERSION"),
-        "clock": unix_time(),
-        "systemd": 0,
-        "keywords": hotspare_config::KEYWORDS,
-        "networks": networks(),
-        "text": read_config(file)?,
-        "clusters": clusters::texts(),
-        "runs": status.is_some(),
-        "knows_no_primary": knows_no_primary,
-        "installed": [], "active": [], "busy": [], "taken": [],
-    }))
-}
-
-/// Lists the interfaces, each with an address and prefix length at which other nodes can reach this host.
-fn networks() -> Vec<(String, String)> {
-    let ip = |address: nix::sys::socket::SockaddrStorage| {
-        let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
-    };
-    let network = |item: nix::ifaddrs::InterfaceAddress| {
-        let address = ip(item.address?)?;
-        let prefix = match ip(item.netmask?)? {
-            IpAddr::V4(mask) => mask.to_bits().count_ones(),
-            // DHCPv6 assigns /128 addresses from a /64 network.
-            IpAddr::V6(mask) if mask.to_bits() == u128::MAX => 64,
-            IpAddr::V6(mask) => mask.to_bits().count_ones(),
-        };
-        let is_local = address.is_loopback()
-            || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        (!is_local).then(|| (item.interface_name, format!("{address}/{prefix}")))
-    };
-    nix::ifaddrs::getifaddrs()
-        .into_iter()
-        .flatten()
-        .filter_map(network)
-        .collect()
+fn facts(file: &Path) -> Result<NodeReply> {
+    let voter = status(file).ok();
+    Ok(NodeReply::Facts(Box::new(Facts {
+        standalone: true,
+        key: public_key(paths::KEY).ok(),
+        text: read_config(file)?,
+        runs: voter.is_some(),
+        ..Facts::local(file, voter.as_ref(), Path::new(WITNESS_STATE))?
+    })))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::status::voter::{VoterGroup, VoterRecord};
+    use hotspare_local::OTHER_VOTERS;
+    use hotspare_local::status::voter::{VoterGroup, VoterRecord, VotingState};
+
+    #[test]
+    fn a_reinstalled_witness_can_be_locked_and_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("cluster.kdl");
+        let key_file = format!("{}/node.key", directory.path().display());
+        let host = identity::host_name().unwrap();
+        let accepted = |name: &str| {
+            let recipient = Recipient {
+                name: Some(name.into()),
+                keys: ["the lost key".into()].into(),
+                ..Recipient::default()
+            };
+            [
+                NodeRequest::Lock,
+                NodeRequest::Leave { keep: Vec::new() },
+                NodeRequest::Apply,
+            ]
+            .map(|request| verify(&recipient, Some(&request), &file, &[&key_file]).is_ok())
+        };
+
+        assert_eq!(accepted(&host), [true, true, false]);
+        assert_eq!(accepted("another-machine"), [false; 3]);
+
+        std::fs::write(&key_file, identity::format_key(&Key::generate()).0).unwrap();
+        assert_eq!(accepted(&host), [false; 3], "it has another key");
+    }
+
+    #[test]
+    fn the_client_can_read_the_facts() {
+        let directory = tempfile::tempdir().unwrap();
+        let line = encode(&facts(&directory.path().join("cluster.kdl")).unwrap());
+        let reply = serde_json::from_str(&line).unwrap();
+        assert!(
+            matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
+        );
+    }
 
     #[test]
     fn neither_the_holders_key_nor_the_cluster_name_changes_under_a_lease() {
@@ -512,7 +415,7 @@ mod tests {
         let absent = ControlError::Absent {
             daemon: "",
             path: String::new(),
-            source: ErrorKind::NotFound.into(),
+            source: io::ErrorKind::NotFound.into(),
         };
         assert!(
             check_change(

@@ -1,11 +1,12 @@
 //! Replaces systemd on a standalone witness: runs the arbiter in a child process, and restarts it when it exits or the
 //! configuration changes.
 
-use super::{DIRECTORY, Lock, SPARE_KEY, STATE, ensure_durable};
+use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, ensure_durable, poll};
 use crate::args::Args;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, clusters, eprintln, identity};
-use hotspare_host::atomic_file;
+use hotspare_daemon::{clusters, eprintln, identity};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, paths};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{Mode, umask};
@@ -21,27 +22,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs until it is killed. It returns in the child, with the arbiter's result.
-pub fn supervise() -> Result<Exit, Failure> {
+pub fn supervise() -> Result<Exit> {
     // A predecessor that is exiting, or a request that tests the lock, holds it only for a moment.
-    let lock = Lock::Supervisor.acquire(Duration::from_secs(2))?;
-    let _lock = lock.ok_or_else(|| {
-        Failure::new(
-            Exit::TempFail,
-            "cannot start the witness: it is already running",
-        )
-    })?;
+    let _lock = poll(Duration::from_secs(2), || Lock::Supervisor.try_acquire())?.context(
+        Exit::TempFail,
+        "cannot start the witness: it is already running",
+    )?;
     wait_for_disk();
     prepare_directories()?;
     prepare_process();
+
     let supervisor = getpid();
     let mut files: BTreeMap<PathBuf, ConfigFile> = BTreeMap::new();
     let mut child = None;
     let mut next_start = Instant::now();
     if !clusters::files().any(|file| file.exists()) {
         eprintln!(
-            "waiting for a configuration; on a candidate, name this machine in `hotspare setup` or `voters`"
+            "waiting for a configuration; on a candidate, name this machine in `hotspare \
+             setup` or `voters`"
         );
     }
+
     loop {
         for path in clusters::files() {
             files.entry(path).or_default();
@@ -64,6 +65,7 @@ pub fn supervise() -> Result<Exit, Failure> {
             );
             next_start = Instant::now() + RESTART_DELAY;
         }
+
         let configs: BTreeMap<_, _> = files
             .iter()
             .filter_map(|(path, file)| Some((path, file.config.as_ref()?)))
@@ -84,7 +86,7 @@ pub fn supervise() -> Result<Exit, Failure> {
 
 /// Waits while a directory is a symbolic link to a disk that is not mounted yet.
 fn wait_for_disk() {
-    for directory in [DIRECTORY, STATE].map(Path::new) {
+    for directory in [CONFIG_DIR, WITNESS_STATE].map(Path::new) {
         let is_missing = || directory.is_symlink() && !directory.exists();
         if is_missing() {
             eprintln!(
@@ -98,25 +100,26 @@ fn wait_for_disk() {
     }
 }
 
-fn prepare_directories() -> Result<(), Failure> {
+fn prepare_directories() -> Result {
     // One node must never alternate between two sets of registers.
-    if std::fs::read_dir(crate::STATE).is_ok_and(|mut entries| entries.next().is_some()) {
-        let help = "Use that installation, or remove the machine from its cluster and delete the directory.";
-        let message = format!(
-            "{} holds the registers of a full installation\n{help}",
-            crate::STATE
-        );
-        return Err(Failure::new(Exit::Config, message));
-    }
+    ensure!(
+        files::list(paths::ARBITER_STATE).next().is_none(),
+        Config,
+        "{} holds the registers of a full installation",
+        paths::ARBITER_STATE,
+        help = "Use that installation, or remove the machine from its cluster and delete the \
+                directory."
+    );
+
     umask(Mode::from_bits_truncate(0o077));
     let create = || {
-        atomic_file::create_directory(Path::new(STATE))?;
-        [DIRECTORY, "/etc"]
+        atomic_file::create_directory(Path::new(WITNESS_STATE))?;
+        [CONFIG_DIR, "/etc"]
             .into_iter()
             .try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
     };
-    create().map_err(Exit::CantCreate.context(format!("cannot create {STATE}")))?;
-    [DIRECTORY, STATE]
+    create().cannot(Exit::CantCreate, "create", WITNESS_STATE)?;
+    [CONFIG_DIR, WITNESS_STATE]
         .into_iter()
         .try_for_each(|directory| ensure_durable(Path::new(directory)))
 }
@@ -129,7 +132,7 @@ fn prepare_process() {
     }
     // SAFETY: This process has only one thread, and both strings are terminated.
     unsafe {
-        std::env::set_var("STATE_DIRECTORY", STATE);
+        std::env::set_var("STATE_DIRECTORY", WITNESS_STATE);
         __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
     }
 }
@@ -140,14 +143,14 @@ fn stop(child: Pid) {
     let _ = waitpid(child, None);
 }
 
-fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit, Failure> {
+fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
-        .map_err(Exit::OsErr.context("cannot follow the supervisor"))?;
-    let lock = Lock::Registers
+        .context(Exit::OsErr, "cannot follow the supervisor")?;
+    let _lock = Lock::Registers
         .try_acquire()?
-        .filter(|_| getppid() == supervisor);
-    let _lock =
-        lock.ok_or_else(|| Failure::new(Exit::TempFail, "another process is using the registers"))?;
+        .filter(|_| getppid() == supervisor)
+        .context(Exit::TempFail, "another process is using the registers")?;
+
     let spare = identity::read_key(Path::new(SPARE_KEY)).ok().flatten();
     if spare.is_some_and(|spare| {
         configs
@@ -160,18 +163,17 @@ fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit, 
                 AT_FDCWD,
                 SPARE_KEY,
                 AT_FDCWD,
-                identity::KEY,
+                paths::KEY,
                 RenameFlags::RENAME_EXCHANGE,
             )?;
-            std::fs::File::open(DIRECTORY)?.sync_all()
+            std::fs::File::open(CONFIG_DIR)?.sync_all()
         };
-        swap().map_err(Exit::IoErr.context("cannot activate the new key"))?;
+        swap().context(Exit::IoErr, "cannot activate the new key")?;
     }
-    let state = Some(STATE.into());
+
     crate::vote(&Args {
         config: configs.keys().copied().cloned().collect(),
-        config_dir: PathBuf::new(),
-        state,
+        state: Some(WITNESS_STATE.into()),
         ..Args::default()
     })
 }

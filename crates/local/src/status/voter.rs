@@ -35,6 +35,10 @@ pub struct ClusterStatus {
     /// The status of each quorum disk's voter that runs on this node, with the disk's name as `node`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_disks: Vec<ClusterStatus>,
+    /// The cluster in the header of a quorum disk, if its voter refuses it because that header differs from the
+    /// configuration. Releases up to 0.4.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_cluster: Option<String>,
 }
 
 /// Two machines that run with the key of one node.
@@ -60,6 +64,14 @@ impl std::fmt::Display for DuplicateNode {
 }
 
 impl ClusterStatus {
+    /// Returns whether the voter abstains because the configured voters differ from those in a register.
+    pub fn has_other_voters(&self) -> bool {
+        let refused = VotingState::Refused {
+            refused: crate::OTHER_VOTERS.into(),
+        };
+        self.groups.iter().any(|group| group.state == refused)
+    }
+
     /// Returns the status of this node's voter of the quorum disk `name`, if it is running.
     #[must_use]
     pub fn quorum_disk(&self, name: &str) -> Option<&ClusterStatus> {

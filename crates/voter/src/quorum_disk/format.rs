@@ -4,7 +4,8 @@ use super::scsi::ScsiDisk;
 use super::store::{SCRATCH, read_header};
 use hotspare_config::{limits, quoted};
 use hotspare_core::quorum_disk::GROUPS_MAX;
-use hotspare_daemon::{Exit, Failure, clock, say};
+use hotspare_daemon::{clock, say};
+use hotspare_host::prelude::*;
 use hotspare_wire::quorum_disk::{Header, decode_header, encode_header};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Error, ErrorKind};
@@ -35,10 +36,7 @@ pub enum DiskContent {
 }
 
 /// Reads the state of a device without writing to it.
-///
-/// # Errors
-/// Fails if the device is unsuitable, is in use or holds other data.
-pub fn inspect_disk(device: &Path) -> Result<DiskState, Failure> {
+pub fn inspect_disk(device: &Path) -> Result<DiskState> {
     read_state(device).map_err(|error| explain("use", device, &error))
 }
 
@@ -54,6 +52,7 @@ fn read_state(device: &Path) -> io::Result<DiskState> {
             content: DiskContent::Blank,
         });
     }
+
     let Header { name, cluster, .. } = read_header(first, identifier)?;
     let is_used = sectors.iter().any(|byte| *byte != 0);
     Ok(DiskState {
@@ -67,18 +66,19 @@ fn read_state(device: &Path) -> io::Result<DiskState> {
 }
 
 /// Makes an empty device a quorum disk of `cluster`, and prints its line for the configuration.
-pub fn format_disk(device: &Path, cluster: &str) -> Result<Exit, Failure> {
+pub fn format_disk(device: &Path, cluster: &str) -> Result<Exit> {
     if cluster.trim().is_empty() || cluster.len() > limits::CLUSTER {
-        return Err(Failure::new(
-            Exit::Usage,
-            "invalid cluster name\nUse the name on the `cluster` line.",
-        ));
+        fail!(
+            Usage,
+            "invalid cluster name",
+            help = "Use the name on the `cluster` line."
+        );
     }
     print_line("format", device, write_header(device, cluster))
 }
 
 /// Tests an existing quorum disk, and prints its line for the configuration.
-pub fn test_disk(device: &Path) -> Result<Exit, Failure> {
+pub fn test_disk(device: &Path) -> Result<Exit> {
     let tested = ScsiDisk::open(device, false).and_then(|mut disk| {
         let header = read_header(&disk.read(0, 1)?, disk.identifier()?)?;
         test_compare_and_write(&mut disk).map(|()| header)
@@ -98,13 +98,10 @@ fn explain(verb: &str, device: &Path, error: &Error) -> Failure {
             "A quorum disk needs a whole SCSI disk of its own that supports COMPARE AND WRITE.",
         ),
     };
-    Failure::new(
-        exit,
-        format!("cannot {verb} {}: {error}\n{help}", device.display()),
-    )
+    Failure::new(exit, format!("cannot {verb} {}: {error}", device.display())).help(help)
 }
 
-fn print_line(verb: &str, device: &Path, result: io::Result<Header>) -> Result<Exit, Failure> {
+fn print_line(verb: &str, device: &Path, result: io::Result<Header>) -> Result<Exit> {
     let header = result.map_err(|error| explain(verb, device, &error))?;
     say!(
         "quorum-disk {} device={}",
@@ -131,6 +128,7 @@ fn write_header(device: &Path, cluster: &str) -> io::Result<Header> {
         )));
     }
     check_blank(&disk)?;
+
     let name = format!("disk-{:08x}", clock::seed() >> 32);
     let header = Header {
         identifier: disk.identifier()?,
@@ -175,6 +173,7 @@ fn test_compare_and_write(disk: &mut ScsiDisk) -> io::Result<()> {
             Err(Error::other(format!("its COMPARE AND WRITE {fault}")))
         }
     };
+
     let original = disk.read(block, 1)?;
     let pattern = clock::seed().to_be_bytes().repeat(disk.block_size / 8);
     require(
@@ -182,6 +181,7 @@ fn test_compare_and_write(disk: &mut ScsiDisk) -> io::Result<()> {
         "rejects matching data",
     )?;
     require(disk.read(block, 1)? == pattern, "does not write")?;
+
     for at in [0, disk.block_size - 1] {
         let mut other = pattern.clone();
         other[at] ^= 1;

@@ -1,6 +1,7 @@
 //! SCSI commands through the `SG_IO` ioctl (SBC-3, SPC-4). They bypass the page cache.
 
 use hotspare_core::id::fnv1a;
+use hotspare_host::files;
 use nix::libc;
 use std::fs::File;
 use std::io::{self, Error};
@@ -110,6 +111,7 @@ impl ScsiDisk {
             blocks: 0,
             has_fua: true,
         };
+
         let mut capacity = [0; 32];
         match disk.execute(
             &[0x9e, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 32, 0, 0],
@@ -119,6 +121,7 @@ impl ScsiDisk {
             Outcome::Good { .. } => {}
             other => return Err(other.into_error("READ CAPACITY (16)")),
         }
+
         disk.blocks =
             u64::from_be_bytes(capacity[..8].try_into().expect("8 bytes")).saturating_add(1);
         disk.block_size = u32::from_be_bytes(capacity[8..12].try_into().expect("4 bytes")) as usize;
@@ -209,10 +212,12 @@ impl ScsiDisk {
         header.sense = sense.as_mut_ptr();
         header.sense_capacity = 32;
         header.timeout_ms = TIMEOUT_MS;
+
         // SAFETY: the buffers have the stated lengths and outlive the call, which returns when the command has ended.
         if unsafe { libc::ioctl(self.file.as_raw_fd(), SG_IO.into(), &raw mut header) } < 0 {
             return Err(Error::last_os_error());
         }
+
         // Some kernels also set the host status when the device has reported an error.
         match (header.status, sense_key(&sense)) {
             (0, _) if header.host_status == 0 && header.driver_status == 0 => Ok(Outcome::Good {
@@ -236,13 +241,11 @@ fn check_whole_disk(file: &File) -> io::Result<()> {
     if !metadata.file_type().is_block_device() {
         return Err(Error::other("it is not a block device"));
     }
-    let (major, minor) = (
-        nix::sys::stat::major(metadata.rdev()),
-        nix::sys::stat::minor(metadata.rdev()),
-    );
+
+    let major = libc::major(metadata.rdev());
+    let minor = libc::minor(metadata.rdev());
     let sysfs = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
-    let is_multipath =
-        std::fs::read_to_string(sysfs.join("dm/uuid")).is_ok_and(|uuid| uuid.starts_with("mpath-"));
+    let is_multipath = files::read_or_empty(sysfs.join("dm/uuid")).starts_with("mpath-");
     if sysfs.join("partition").exists() {
         Err(Error::other("it is a partition, not a whole disk"))
     } else if is_multipath || sysfs.join("device/scsi_disk").exists() {

@@ -20,6 +20,11 @@ pub trait SectorStore {
     fn test_write(&mut self) -> io::Result<()>;
 }
 
+/// The header of a disk that is not the configured one.
+#[derive(Debug, thiserror::Error)]
+#[error("it is quorum disk {} of cluster {}", .0.name, .0.cluster)]
+pub struct OtherDisk(pub Header);
+
 /// A SCSI disk whose header matches the configuration.
 pub struct ScsiStore {
     disk: ScsiDisk,
@@ -42,10 +47,7 @@ impl ScsiStore {
     fn check_header(&self, block: &[u8]) -> io::Result<()> {
         let found = read_header(block, self.expected.identifier)?;
         if found != self.expected {
-            return Err(Error::other(format!(
-                "it is quorum disk {} of cluster {}",
-                found.name, found.cluster
-            )));
+            return Err(Error::other(OtherDisk(found)));
         }
         Ok(())
     }

@@ -5,8 +5,8 @@
 
 use hotspare_config::Link;
 use hotspare_daemon::resolver;
+use hotspare_protocol::ports::Probe;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -17,28 +17,16 @@ const REPEATS: u32 = 3;
 const REPEAT_INTERVAL: Duration = Duration::from_millis(70);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// One port of another node to test.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Probe {
-    pub id: u32,
-    /// An address, or a name that the sender resolves.
-    pub host: String,
-    pub port: u16,
-    pub tcp: bool,
-}
-
-impl Probe {
-    fn destinations(&self) -> Vec<SocketAddr> {
-        let link = self
-            .host
-            .parse()
-            .map_or_else(|_| Link::Name(self.host.clone()), Link::Address);
-        resolver::lookup(&link)
-            .into_iter()
-            .flatten()
-            .map(|ip| SocketAddr::new(ip, self.port))
-            .collect()
-    }
+fn destinations(probe: &Probe) -> Vec<SocketAddr> {
+    let link = probe
+        .host
+        .parse()
+        .map_or_else(|_| Link::Name(probe.host.clone()), Link::Address);
+    resolver::lookup(&link)
+        .into_iter()
+        .flatten()
+        .map(|ip| SocketAddr::new(ip, probe.port))
+        .collect()
 }
 
 /// Receives probes until the process exits.
@@ -63,7 +51,8 @@ impl ProbeListener {
             .into_iter()
             .chain(raw(AddressFamily::Inet6).ok())
         {
-            let (socket, sender) = (UdpSocket::from(descriptor), sender.clone());
+            let socket = UdpSocket::from(descriptor);
+            let sender = sender.clone();
             std::thread::spawn(move || {
                 let mut packet = [0; 256];
                 while let Ok(length) = socket.recv(&mut packet) {
@@ -74,6 +63,7 @@ impl ProbeListener {
                 }
             });
         }
+
         let any: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
         let addresses = tcp_ports
             .iter()
@@ -97,25 +87,17 @@ impl ProbeListener {
 /// Sends all probes, and returns the ids of the TCP probes that connected.
 pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
     std::thread::scope(|scope| {
-        let connect = |probe: &Probe| {
-            let connects =
-                |to: &SocketAddr| TcpStream::connect_timeout(to, CONNECT_TIMEOUT).is_ok();
-            probe
-                .destinations()
-                .iter()
-                .any(connects)
-                .then_some(probe.id)
-        };
         let tcp: Vec<_> = probes
             .iter()
             .filter(|it| it.tcp)
             .map(|it| scope.spawn(move || connect(it)))
             .collect();
+
         let v4 = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
         let v6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
         let udp = probes.iter().filter(|probe| !probe.tcp);
         let udp: Vec<_> = udp
-            .flat_map(|probe| probe.destinations().into_iter().map(|to| (probe.id, to)))
+            .flat_map(|probe| destinations(probe).into_iter().map(|to| (probe.id, to)))
             .collect();
         for _ in 0..REPEATS {
             for (id, to) in &udp {
@@ -125,8 +107,17 @@ pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
             }
             std::thread::sleep(REPEAT_INTERVAL);
         }
+
         tcp.into_iter()
             .filter_map(|thread| thread.join().ok().flatten())
             .collect()
     })
+}
+
+/// Returns the id of a TCP probe if it connects.
+fn connect(probe: &Probe) -> Option<u32> {
+    destinations(probe)
+        .iter()
+        .any(|to| TcpStream::connect_timeout(to, CONNECT_TIMEOUT).is_ok())
+        .then_some(probe.id)
 }

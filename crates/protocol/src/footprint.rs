@@ -1,8 +1,5 @@
 //! The requests of `hotspare drift` and `hotspare rehearse`, and their results.
 
-use super::{NodeReply, NodeRequest, call};
-use hotspare_daemon::{Exit, Failure};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,34 +42,6 @@ pub enum FootprintAction {
     Rehearsed {
         failure: Option<String>,
     },
-}
-
-impl FootprintAction {
-    pub fn call<T: DeserializeOwned>(self, node: &str, group: &str) -> Result<T, Failure> {
-        self.call_with(None, node, group)
-    }
-
-    /// Runs the step for a group of the configuration `draft`, or else of the installed one.
-    pub fn call_with<T: DeserializeOwned>(
-        self,
-        draft: Option<&str>,
-        node: &str,
-        group: &str,
-    ) -> Result<T, Failure> {
-        let request = NodeRequest::Footprint {
-            group: group.into(),
-            act: self,
-            draft: draft.map(String::from),
-        };
-        match call(node, &request).map_err(|it| it.into_failure(node))? {
-            NodeReply::Text { text } => serde_json::from_str(&text)
-                .map_err(Exit::Protocol.context(format!("{node}: invalid reply"))),
-            other => Err(Failure::new(
-                Exit::Protocol,
-                format!("{node}: unexpected reply {other:?}"),
-            )),
-        }
-    }
 }
 
 /// What one node knows about the files of a group's services.

@@ -1,27 +1,16 @@
 //! The steps on one node that prepare a quorum disk.
 
-use hotspare_checks::components::find_tool;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_node::process;
-use serde::{Deserialize, Serialize};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
+use hotspare_host::process;
+use hotspare_protocol::quorum_disk::DiskAction;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
 const ARBITER: &str = "hotspare-arbiter";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DiskAction {
-    /// Returns a [`hotspare_voter::quorum_disk::format::DiskState`] as JSON. Read-only.
-    Inspect,
-    /// Runs `hotspare-arbiter --format-disk`, and returns its `quorum-disk` line.
-    Format,
-    /// Runs `hotspare-arbiter --test-disk`, and returns its `quorum-disk` line.
-    Test,
-}
-
-pub fn handle(config: &Config, device: &str, action: DiskAction) -> Result<String, Failure> {
+pub fn handle(config: &Config, device: &str, action: DiskAction) -> Result<String> {
     ensure_no_other_use(
         config,
         &identity::this_node(config, None)?.name,
@@ -39,19 +28,13 @@ pub fn handle(config: &Config, device: &str, action: DiskAction) -> Result<Strin
     }
 }
 
-fn run_arbiter(arguments: &[&str]) -> Result<String, Failure> {
-    let sibling = std::env::current_exe()
-        .ok()
-        .map(|own| own.with_file_name(ARBITER))
-        .filter(|path| path.exists());
-    let program = sibling
-        .or_else(|| find_tool(ARBITER))
-        .unwrap_or_else(|| ARBITER.into());
-    process::run(&program.to_string_lossy(), arguments)
+fn run_arbiter(arguments: &[&str]) -> Result<String> {
+    let program = process::find_own(ARBITER).unwrap_or_else(|| ARBITER.into());
+    std::process::Command::new(program).args(arguments).run()
 }
 
 /// Refuses a device that `node` uses for data, under any of its names. Such a device may still be blank.
-fn ensure_no_other_use(config: &Config, node: &str, device: &Path) -> Result<(), Failure> {
+fn ensure_no_other_use(config: &Config, node: &str, device: &Path) -> Result {
     let number = |path: &Path| {
         path.metadata()
             .ok()
@@ -65,12 +48,13 @@ fn ensure_no_other_use(config: &Config, node: &str, device: &Path) -> Result<(),
         if backings.any(|(name, backing)| name.as_str() == node && is_same(&backing.path))
             || group.shared.iter().any(|shared| is_same(&shared.device))
         {
-            let message = format!(
-                "{} is also a data disk of group {}\nGive the quorum disk a device of its own.",
+            fail!(
+                No,
+                "{} is also a data disk of group {}",
                 device.display(),
-                group.name
+                group.name,
+                help = "Give the quorum disk a device of its own."
             );
-            return Err(Failure::new(Exit::No, message));
         }
     }
     Ok(())

@@ -1,9 +1,16 @@
 //! Facts about a host, gathered before it is changed.
 
+use hotspare_core::joining::JoinStage;
+use hotspare_daemon::{clock, clusters, identity};
+use hotspare_host::prelude::*;
+use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use ipnetwork::IpNetwork;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::sys::socket::SockaddrStorage;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::Path;
 
 /// The properties of a host that `setup` and `add-node` check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +58,28 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Gathers the facts that need no systemd, for the cluster in `file`. `registers` is the voter's state directory.
+    pub fn local(file: &Path, voter: Option<&ClusterStatus>, registers: &Path) -> Result<Facts> {
+        Ok(Facts {
+            host: identity::host_name()?,
+            version: env!("CARGO_PKG_VERSION").into(),
+            keywords: hotspare_config::KEYWORDS
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            clock: clock::unix_time(),
+            networks: local_networks()
+                .map(|(interface, net)| (interface, net.to_string()))
+                .collect(),
+            clusters: Some(clusters::texts()),
+            knows_no_primary: voter.map_or_else(
+                || !clusters::has_registers(file, registers),
+                knows_no_primary,
+            ),
+            ..Facts::default()
+        })
+    }
+
     pub fn knows(&self, keyword: &str) -> bool {
         self.keywords.iter().any(|known| known == keyword)
     }
@@ -76,4 +105,38 @@ pub fn interface_for<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
         .into_iter()
         .find(same)
         .map(|(interface, _)| interface)
+}
+
+fn knows_no_primary(voter: &ClusterStatus) -> bool {
+    voter.groups.iter().all(|group| match &group.state {
+        VotingState::Voting(record) => record.epoch == 0,
+        // A returning or refused voter has a register, but does not report its contents.
+        VotingState::Joining { joining, .. } => *joining != JoinStage::Returning,
+        VotingState::Refused { .. } => false,
+    })
+}
+
+/// Lists the interfaces, each with an address at which other nodes can reach this host.
+pub fn local_networks() -> impl Iterator<Item = (String, IpNetwork)> {
+    getifaddrs().into_iter().flatten().filter_map(network)
+}
+
+fn network(item: InterfaceAddress) -> Option<(String, IpNetwork)> {
+    let address = ip(item.address?)?;
+    let mut net = IpNetwork::with_netmask(address, ip(item.netmask?)?).ok()?;
+    // DHCPv6 assigns /128 addresses from a /64 network.
+    if net.prefix() == 128 {
+        net = IpNetwork::new(address, 64).ok()?;
+    }
+
+    let is_local =
+        address.is_loopback() || matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    (!is_local).then_some((item.interface_name, net))
+}
+
+fn ip(address: SockaddrStorage) -> Option<IpAddr> {
+    match address.as_sockaddr_in() {
+        Some(v4) => Some(v4.ip().into()),
+        None => Some(address.as_sockaddr_in6()?.ip().into()),
+    }
 }

@@ -1,7 +1,7 @@
 //! The requests with which a command runs its steps on a node, and what the node does if the command disappears.
 
-use super::protocol::NodeRequest;
-use hotspare_daemon::Failure;
+use crate::NodeRequest;
+use hotspare_host::prelude::*;
 use hotspare_local::data_change::STANDBY_DELAY;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -103,8 +103,8 @@ impl Recovery {
     pub fn run(
         &self,
         is_installed: impl Fn(&str) -> bool,
-        execute: impl Fn(&NodeRequest) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        execute: impl Fn(&NodeRequest) -> Result,
+    ) -> Result {
         let mut result = Ok(());
         if let Some(commit) = self
             .commit

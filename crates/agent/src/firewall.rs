@@ -3,16 +3,13 @@
 //! The rules accept any source, because a peer behind NAT has no fixed address. All traffic on these ports is
 //! authenticated.
 
-pub mod boot_file;
-
 use hotspare_checks::host::interface_of;
 use hotspare_config::Config;
 use hotspare_daemon::{clusters, identity};
-use hotspare_node::process::output;
+use hotspare_host::prelude::*;
+use hotspare_host::process::output;
+use hotspare_node::nftables::{self, MARK};
 use serde_json::Value;
-
-/// The comment that identifies hotspare's rules.
-const MARK: &str = "hotspare";
 
 /// The tool that manages a host's packet filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +73,7 @@ impl Firewall {
         if output("ufw", &["status"]).is_some_and(|status| status.contains("Status: active")) {
             return Some(Firewall::Ufw);
         }
+
         let uses_iptables = uses_iptables();
         let mut chains = filtering_chains(&ruleset());
         chains.retain(|chain| !uses_iptables || !chain.ends_with(" filter INPUT"));
@@ -96,7 +94,7 @@ impl Firewall {
     }
 
     /// Opens the ports of the daemons and volumes, and returns a message for the operator.
-    pub fn open(&self, config: &Config) -> Result<String, String> {
+    pub fn open(&self, config: &Config) -> Result<String> {
         let commands = self.commands(config, true);
         if matches!(self, Firewall::Nftables(_) | Firewall::Iptables) {
             self.remove_rules(config);
@@ -106,17 +104,18 @@ impl Firewall {
             .iter()
             .find(|command| !succeeds(command) && !command.starts_with("ip6tables"))
         {
-            return Err(format!("cannot open the cluster ports: `{failed}` failed"));
+            fail!(No, "cannot open the cluster ports: `{failed}` failed");
         }
+
         let mut message = format!("opened the cluster ports in {}", self.name());
         match self {
             Firewall::Nftables(_) => {
                 let rules: Vec<&str> = commands.iter().map(|line| &line["nft ".len()..]).collect();
-                let temporary = boot_file::store(&rules).join("; ");
+                let temporary = nftables::store(&rules).join("; ");
                 if !temporary.is_empty() {
                     message += &format!(
-                        "\nthese rules last until the next boot; if their chain blocks the ports, add them where that \
-                         chain is created: {temporary}"
+                        "\nthese rules last until the next boot; if their chain blocks the \
+                         ports, add them where that chain is created: {temporary}"
                     );
                 }
                 // A packet has to pass both, as when fail2ban uses nftables beside an iptables firewall.
@@ -125,8 +124,9 @@ impl Firewall {
                 }
             }
             Firewall::Iptables => {
-                message += " until the next boot; add them to the saved rules (`netfilter-persistent save` does, but \
-                            it also saves the temporary rules of programs such as fail2ban)";
+                message += " until the next boot; add them to the saved rules (`netfilter-persistent \
+                     save` does, but it also saves the temporary rules of programs such as \
+                     fail2ban)";
             }
             Firewall::Firewalld | Firewall::Ufw => {}
         }
@@ -136,7 +136,7 @@ impl Firewall {
     /// Removes the rules that [`Firewall::open`] has added.
     pub fn close(&self, config: &Config) {
         self.remove_rules(config);
-        boot_file::clear();
+        nftables::clear();
     }
 
     fn remove_rules(&self, config: &Config) {
@@ -146,9 +146,9 @@ impl Firewall {
             }
             remove_marked_rules();
         } else {
-            self.commands(config, false)
-                .iter()
-                .for_each(|command| _ = succeeds(command));
+            for command in self.commands(config, false) {
+                succeeds(&command);
+            }
         }
     }
 
@@ -168,25 +168,36 @@ impl Firewall {
                 .filter(|it| it.config.cluster != config.cluster);
             all.extend(others.flat_map(|it| Ports::all(&it.config)));
         }
+
         for ports in all {
-            let (protocol, dashed, colon) = (ports.protocol, ports.range('-'), ports.range(':'));
+            let protocol = ports.protocol;
+            let dashed = ports.range('-');
+            let colon = ports.range(':');
             match self {
                 Firewall::Firewalld => {
                     let verb = if add { "add" } else { "remove" };
                     for zone in &zones {
-                        commands.push(format!("firewall-cmd{zone} --{verb}-port={dashed}/{protocol}"));
+                        commands.push(format!(
+                            "firewall-cmd{zone} --{verb}-port={dashed}/{protocol}"
+                        ));
                     }
                 }
-                Firewall::Ufw if add => commands.push(format!("ufw allow {colon}/{protocol} comment {MARK}")),
+                Firewall::Ufw if add => {
+                    commands.push(format!("ufw allow {colon}/{protocol} comment {MARK}"))
+                }
                 Firewall::Ufw => commands.push(format!("ufw delete allow {colon}/{protocol}")),
                 Firewall::Iptables => commands.extend(["iptables", "ip6tables"].map(|tool| {
                     let verb = if add { "-I" } else { "-D" };
                     format!(
-                        "{tool} -w {verb} INPUT -p {protocol} --dport {colon} -m comment --comment {MARK} -j ACCEPT"
+                        "{tool} -w {verb} INPUT -p {protocol} --dport {colon} -m comment \
+                         --comment {MARK} -j ACCEPT"
                     )
                 })),
                 Firewall::Nftables(chains) => commands.extend(chains.iter().map(|chain| {
-                    format!("nft insert rule {chain} {protocol} dport {dashed} accept comment \"{MARK}\"")
+                    format!(
+                        "nft insert rule {chain} {protocol} dport {dashed} accept comment \
+                         \"{MARK}\""
+                    )
                 })),
             }
         }

@@ -2,24 +2,25 @@
 //!
 //! nft rejects the whole file if one rule names a missing chain, so a rule is stored only if the file creates its chain.
 
-use super::{MARK, succeeds};
-use hotspare_host::atomic_file;
-use hotspare_node::file;
-use hotspare_node::process::output;
+use crate::file;
+use hotspare_bus::Unit;
+use hotspare_host::prelude::*;
+use hotspare_host::{files, paths, systemctl};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+/// The comment that identifies hotspare's firewall rules.
+pub const MARK: &str = "hotspare";
+const UNIT: &str = "nftables.service";
 /// Debian's ruleset. Earlier releases wrote to it even if the service loaded another.
 const DEFAULT: &str = "/etc/nftables.conf";
 
 /// Returns the file that nftables.service loads, unless NixOS generates it.
 fn configured() -> Option<PathBuf> {
-    let command = output(
-        "systemctl",
-        &["show", "-P", "ExecStart", "nftables.service"],
-    )?;
-    let path = command
-        .split(' ')
+    let commands = Unit::read(UNIT).ok()?.commands(&["ExecStart"]);
+    let path = commands
+        .iter()
+        .flat_map(|command| &command.argv)
+        .flat_map(|argument| argument.split(' '))
         .skip_while(|word| !["-f", "--file", "include"].contains(word))
         .nth(1)?;
     let path = PathBuf::from(path.trim_matches(['"', ';']));
@@ -52,20 +53,12 @@ fn loads_at_boot(path: &Path, text: &str) -> bool {
         .split_inclusive('\n')
         .filter(|line| !is_gone_at_boot(line))
         .collect();
-    let draft = PathBuf::from(format!(
-        "/run/hotspare-nftables-{}.conf",
-        std::process::id()
-    ));
-    let mut nft = Command::new("nft");
-    nft.current_dir("/")
-        .args(["--check", "-I"])
-        .arg(path.parent().unwrap_or(path))
-        .arg("-f")
-        .arg(&draft);
-    let written = atomic_file::write(&draft, format!("flush ruleset\n{text}").as_bytes(), 0o600);
-    let loads = written
-        .and_then(|()| nft.output())
-        .is_ok_and(|result| result.status.success());
+
+    let draft = paths::scratch("nftables", "conf");
+    let directory = path.parent().unwrap_or(path);
+    let mut nft = cmd!("nft", "--check", "-I", directory, "-f", &draft);
+    let loads = files::write(&draft, format!("flush ruleset\n{text}"), 0o600).is_ok()
+        && nft.current_dir("/").run().is_ok();
     let _ = std::fs::remove_file(draft);
     loads
 }
@@ -82,7 +75,7 @@ fn with_rules(text: &str, rules: &[&str], loads: impl Fn(&str) -> bool) -> Optio
 
 /// Stores as many of `rules` as possible, and returns the others.
 pub fn store<'a>(rules: &[&'a str]) -> Vec<&'a str> {
-    let path = configured().filter(|_| succeeds("systemctl is-enabled -q nftables.service"));
+    let path = configured().filter(|_| systemctl::is_enabled(UNIT));
     let stored = path.and_then(|path| {
         let before = std::fs::read_to_string(&path).ok()?;
         let text = with_rules(&before, rules, |text| loads_at_boot(&path, text))?;
@@ -134,8 +127,8 @@ pub fn repair() {
             .is_some_and(|text| write(&path, &text))
         {
             say!(
-                "removed hotspare's rules for chains that {} does not create\nIf the firewall failed to load at boot, \
-                 run: systemctl start nftables.service",
+                "removed hotspare's rules for chains that {} does not create\nIf the firewall \
+                 failed to load at boot, run: systemctl start nftables.service",
                 path.display()
             );
         }

@@ -1,11 +1,10 @@
 //! The node and cluster for which a request is meant. An ssh destination can lead to another machine.
 
-use super::protocol::NodeRequest;
+use crate::NodeRequest;
 use hotspare_config::Config;
 use hotspare_daemon::clusters::ClusterSelector;
 use hotspare_daemon::identity::{self, format_public_key};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::{key, node};
+use hotspare_host::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -34,17 +33,9 @@ impl Recipient {
 
 /// The identity of the machine that has received a request.
 pub struct Machine {
-    host: String,
+    pub host: String,
     keys: BTreeSet<String>,
     cluster: BTreeSet<String>,
-}
-
-fn cluster_keys(config: &Config) -> BTreeSet<String> {
-    config
-        .nodes
-        .iter()
-        .map(|node| format_public_key(&node.key))
-        .collect()
 }
 
 pub fn is_host_name_of(host: &str, node: &str) -> bool {
@@ -53,32 +44,24 @@ pub fn is_host_name_of(host: &str, node: &str) -> bool {
 
 pub fn wrong_machine(name: &str, host: &str) -> String {
     format!(
-        "the ssh destination of {name} leads to another machine, {host}\nCorrect the `ssh` setting of {name} or your ssh configuration."
+        "the ssh destination of {name} leads to another machine, {host}\nCorrect the \
+         `ssh` setting of {name} or your ssh configuration."
     )
 }
 
 impl Machine {
-    pub fn local() -> Result<Machine, Failure> {
-        let config = node::config();
-        // The daemons may get their key from another path, as a credential.
-        let configured = || {
-            Some(format_public_key(
-                &identity::this_node(config.as_ref()?, None).ok()?.key,
-            ))
-        };
-        let active = key::public(identity::KEY).ok().or_else(configured);
+    /// Describes this machine, which has these public keys and takes part in the cluster `config`.
+    pub fn local(keys: impl Iterator<Item = String>, config: Option<&Config>) -> Result<Machine> {
+        let nodes = config.iter().flat_map(|config| &config.nodes);
         Ok(Machine {
             host: identity::host_name()?,
-            keys: active
-                .into_iter()
-                .chain(key::public(key::SPARE).ok())
-                .collect(),
-            cluster: config.as_ref().map(cluster_keys).unwrap_or_default(),
+            keys: keys.collect(),
+            cluster: nodes.map(|node| format_public_key(&node.key)).collect(),
         })
     }
 
-    /// Fails if `request` is meant for another machine.
-    pub fn accept(&self, recipient: &Recipient, request: &NodeRequest) -> Result<(), Failure> {
+    /// Fails if `request` is meant for another machine. `None` is a request that this release does not know.
+    pub fn accept(&self, recipient: &Recipient, request: Option<&NodeRequest>) -> Result {
         let Some(name) = &recipient.name else {
             return Ok(());
         };
@@ -88,8 +71,9 @@ impl Machine {
         if !is_host_name_of(&self.host, name) {
             return Err(Failure::new(Exit::No, wrong_machine(name, &self.host)));
         }
+
         let is_blank = self.keys.is_empty() && self.cluster.is_empty();
-        let needs_no_key = match request {
+        let needs_no_key = request.is_some_and(|request| match request {
             // A caller that has missed a change of this key must be able to catch up.
             NodeRequest::Lock | NodeRequest::ConfigState => {
                 is_blank || !self.cluster.is_disjoint(&recipient.cluster)
@@ -99,15 +83,16 @@ impl Machine {
                 is_blank
             }
             _ => false,
-        };
+        });
         if needs_no_key || recipient.keys.is_empty() {
             return Ok(());
         }
-        let message = format!(
-            "the machine at this ssh destination does not have the key of {name}\nIf it is another machine, correct the \
-             destination. If {name} was reinstalled, run: hotspare replace-node {name}"
-        );
-        Err(Failure::new(Exit::No, message))
+        Err(failure!(
+            No,
+            "the machine at this ssh destination does not have the key of {name}",
+            help = "If it is another machine, correct the destination. If {name} was \
+                    reinstalled, run: hotspare replace-node {name}"
+        ))
     }
 }
 
@@ -162,7 +147,7 @@ mod tests {
             assert_eq!(
                 requests
                     .each_ref()
-                    .map(|it| machine.accept(&recipient, it).is_ok()),
+                    .map(|it| machine.accept(&recipient, Some(it)).is_ok()),
                 accepted,
                 "{case}"
             );

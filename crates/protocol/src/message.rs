@@ -3,14 +3,12 @@
 use super::facts::Facts;
 use super::ports::Probe;
 use super::recipient::Recipient;
+use super::revisions::ConfigState;
 use super::session::{HostAction, SessionAction};
 use super::volume::{DiskIdentity, VolumeAction};
-use hotspare_node::revisions::ConfigState;
+use hotspare_host::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-/// The line with which a long-running request signals that it is active.
-pub const READY: &str = "ready";
 
 /// A request as it is sent. Earlier releases omit the recipient and ignore it.
 #[derive(Serialize, Deserialize)]
@@ -212,6 +210,29 @@ pub enum NodeReply {
     Done,
 }
 
+impl NodeReply {
+    /// Builds a text reply that contains `value` as JSON.
+    pub fn json(value: &impl Serialize) -> Self {
+        serde_json::to_string(value)
+            .expect("serialization cannot fail")
+            .into()
+    }
+}
+
+impl From<String> for NodeReply {
+    fn from(text: String) -> Self {
+        Self::Text { text }
+    }
+}
+
+impl From<Failure> for NodeReply {
+    fn from(failure: Failure) -> Self {
+        Self::Refused {
+            reason: failure.into(),
+        }
+    }
+}
+
 /// One step of a drill on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
@@ -240,62 +261,6 @@ pub enum DrillAction {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_standalone_witness_understands_the_requests_for_a_voter() {
-        use hotspare_arbiter::witness::node::{Request, facts};
-        let text = String::new;
-        for request in [
-            NodeRequest::Facts {
-                units: Vec::new(),
-                addresses: Vec::new(),
-                port: 1,
-            },
-            NodeRequest::Check { text: text() },
-            NodeRequest::Predict { text: text() },
-            NodeRequest::Key,
-            NodeRequest::SpareKey,
-            NodeRequest::PrimaryGroups,
-            NodeRequest::Lock,
-            NodeRequest::ConfigState,
-            NodeRequest::Install {
-                text: text(),
-                open: true,
-            },
-            NodeRequest::Apply,
-            NodeRequest::Start,
-            NodeRequest::Record {
-                number: 1,
-                text: text(),
-            },
-            NodeRequest::VoterStatus,
-            NodeRequest::Leave { keep: Vec::new() },
-            NodeRequest::Session {
-                id: 1,
-                act: SessionAction::Hold,
-            },
-            HostAction::Withdraw {
-                database: None,
-                units: Vec::new(),
-                text: None,
-            }
-            .into(),
-        ] {
-            let understood: Request = serde_json::from_value(serde_json::json!(request)).unwrap();
-            assert!(
-                !format!("{understood:?}").contains("Unsupported"),
-                "{request:?}"
-            );
-        }
-        let reply = serde_json::from_value(
-            facts(hotspare_config::PATH.as_ref())
-                .unwrap_or_else(|failure| panic!("{}", failure.message)),
-        )
-        .unwrap();
-        assert!(
-            matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
-        );
-    }
 
     #[test]
     fn releases_with_and_without_a_recipient_understand_each_other() {

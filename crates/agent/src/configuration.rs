@@ -1,0 +1,170 @@
+//! Checks and installs a configuration on this node.
+
+use crate::firewall::Firewall;
+use hotspare_checks::components;
+use hotspare_cluster::{apply, impact};
+use hotspare_config::{Config, PATH};
+use hotspare_daemon::{identity, permissions};
+use hotspare_host::paths::{CHANGE_LOCK, CONFIG_REPLACED};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, paths};
+use hotspare_node::control::call;
+use hotspare_node::edit::{self, parse};
+use hotspare_node::revisions::record_active;
+use hotspare_node::{active, file, key};
+use hotspare_storage::service;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Lists the problems that `text` would have on this node.
+pub fn check(text: &str) -> Result<Vec<String>> {
+    file::ensure_config_writable()?;
+    let config = parse(text)?;
+    identity::this_node(&config, None)?;
+    hotspare_checks::locations::ensure_safe(&config)?;
+    if active::text().is_empty() {
+        let _ = hotspare_checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
+    }
+
+    let lines = [
+        components::missing(&config),
+        hotspare_checks::notes(&config),
+        hotspare_checks::network_errors(&config),
+    ];
+    Ok(lines.concat())
+}
+
+/// Fails if applying `text` would disrupt a group.
+pub fn predict(text: &str) -> Result {
+    file::ensure_config_writable()?;
+    check_key(&parse(text)?)?;
+    with_draft(text, |draft| {
+        impact::predict_as(draft, "the configuration", call)
+    })
+    .map(drop)
+}
+
+/// Calls `action` with a temporary file that contains `text`.
+pub fn with_draft<T>(text: &str, action: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    let draft = &paths::scratch("draft", "kdl");
+    atomic_file::write(draft, text.as_bytes(), 0o600)
+        .context(Exit::CantCreate, "cannot write a draft")?;
+    let result = action(draft);
+    let _ = std::fs::remove_file(draft);
+    result
+}
+
+/// Replaces the configuration `before` with `text`, and restores it if that fails.
+pub fn configure(before: &str, text: &str) -> Result {
+    // A recovery repeats this, and must not depend on a lock that another command may hold.
+    if active::text() == text
+        && active::file_text().as_deref() == Some(text)
+        && service::ensure_units_match().is_ok()
+    {
+        return Ok(());
+    }
+
+    let _lock = lock_configuration()?;
+    let state = record_active()?;
+    if !state.runs(before)
+        && !state.runs(text)
+        && state
+            .edit
+            .as_ref()
+            .is_none_or(|edit| edit != before && edit != text)
+    {
+        fail!(
+            No,
+            "another command has changed the configuration meanwhile"
+        );
+    }
+    if state.edit.is_some_and(|edit| edit != before) {
+        save_edit(text)?;
+    }
+
+    let activate = |text| {
+        if Path::new(PATH).exists() {
+            edit::write(text)
+        } else {
+            install(text, false)
+        }?;
+        apply::apply(call).map(drop)
+    };
+    activate(text)
+        .and_then(|()| service::ensure_units_match())
+        .inspect_err(|_| drop(activate(before)))
+}
+
+pub fn lock_configuration() -> Result<std::fs::File> {
+    let file = std::fs::File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(CHANGE_LOCK)
+        .cannot(Exit::CantCreate, "open", CHANGE_LOCK)?;
+
+    file.try_lock()
+        .map_err(|_| Failure::new(Exit::TempFail, hotspare_protocol::transport::LOCK_IS_BUSY))?;
+    Ok(file)
+}
+
+/// Refuses a configuration that would lock this node out because it names another key.
+pub fn check_key(config: &Config) -> Result {
+    match identity::this_node(config, None) {
+        Ok(me) if !key::is_configured(config, paths::SPARE_KEY) => {
+            identity::load_key(config, me).map(drop)
+        }
+        _ => Ok(()),
+    }
+}
+
+pub fn open_ports(config: &Config) -> Result {
+    if let Some(firewall) = Firewall::active() {
+        say!("{}", firewall.open(config)?);
+    }
+    Ok(())
+}
+
+/// Saves an edit of the file that `text` would otherwise erase.
+fn save_edit(text: &str) -> Result {
+    let path = Path::new(PATH);
+    let Ok(bytes) = hotspare_config::read(path) else {
+        return Ok(());
+    };
+    let edit = active::decode(&bytes);
+    if edit != text
+        && edit != active::text()
+        && hotspare_config::read_as_standard_kdl(path).ok().as_deref() != Some(text)
+    {
+        files::write(CONFIG_REPLACED, &bytes, 0o600)?;
+        say!("{PATH} had changes that were not applied; they are saved in {CONFIG_REPLACED}");
+    }
+    Ok(())
+}
+
+pub fn install(text: &str, open: bool) -> Result {
+    let config = parse(text)?;
+    let path = Path::new(PATH);
+    file::ensure_config_writable()?;
+    if open {
+        open_ports(&config)?;
+    }
+    save_edit(text)?;
+
+    // Preserve the owner and mode, unless they make the file unreadable for the daemons.
+    let keeps_mode = path.is_file() && permissions::unreadable(path).is_none();
+    store(path, text, &config, keeps_mode)
+}
+
+/// Writes the configuration file, and activates the key that it names.
+pub fn store(path: &Path, text: &str, config: &Config, keeps_mode: bool) -> Result {
+    path.parent()
+        .map_or(Ok(()), atomic_file::create_directory)
+        .writing(path)?;
+    if keeps_mode {
+        file::replace(path, text).writing(path)?;
+    } else {
+        files::write(path, text, 0o644)?;
+    }
+    key::select(config).context(Exit::IoErr, "cannot activate the new key")
+}
