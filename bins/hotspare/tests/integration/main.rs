@@ -11,6 +11,7 @@ mod generator;
 mod lease;
 mod probe;
 mod programs;
+mod released;
 mod replicate;
 mod vip_claim;
 mod wrong_files;
