@@ -1,35 +1,34 @@
 //! The state of the lease client. The submodules add its handlers, one kind of input or output each.
 
 mod fencing;
-mod footprint;
 pub mod main_loop;
 mod network;
-mod observations;
 mod placement;
 mod quorum_disk;
 mod requests;
 mod status;
 mod sweep;
 
-use crate::bus::BusRequest;
-use crate::events::WatchedGroup;
-use crate::fence_actions::{FenceActions, pair_units};
 use crate::group::{self, GroupAction, GroupDriver};
-use crate::placement_state::Placement;
-use crate::{history, pause, round_trips};
+use crate::observers::bus::BusRequest;
+use crate::state_files::state_directory;
+use crate::time::uptime;
+use crate::{history, round_trips};
+use fencing::FenceActions;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
 use hotspare_core::message::PeerMessage;
 use hotspare_core::{GroupId, NodeId};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
-use hotspare_daemon::{Exit, Failure, clock, identity};
-use hotspare_host::atomic_file;
+use hotspare_daemon::{clock, identity};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, paths};
 use hotspare_local::status::voter_problems::VoterProblems;
 use hotspare_wire::{Endpoint, Frame, FrameBody, Key, Service};
+use placement::Placement;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The state of the daemon.
@@ -72,47 +71,40 @@ struct Outgoing {
 
 impl Daemon {
     /// Opens every group of this node. The receiver is for the D-Bus task.
-    pub fn open(
-        config: Config,
-        me: Node,
-        key: &Key,
-    ) -> Result<(Daemon, Receiver<BusRequest>), Failure> {
+    pub fn open(config: Config, me: Node, key: &Key) -> Result<(Self, Receiver<BusRequest>)> {
         let endpoint = |service| identity::endpoint(&config, key, service, config.shortest_step());
-        let (voters, peers) = (endpoint(Service::Vote), endpoint(Service::Lease));
-        let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
+        let voters = endpoint(Service::Vote);
+        let peers = endpoint(Service::Lease);
+
+        let boot = clock::boot_digest().context(Exit::OsErr, "cannot read the boot id")?;
         let running = group::RunningGroup::find_all(&config);
-        let groups = config.groups_of(&me.name).map(|group| {
-            Ok((
+        let mut groups = BTreeMap::new();
+        for group in config.groups_of(&me.name) {
+            groups.insert(
                 group.id,
                 GroupDriver::open(&config, &me, group, boot, &running)?,
-            ))
-        });
-        let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
-        let machine = hotspare_daemon::machine::MachineCheck::open(&pause::state_directory(), &me);
+            );
+        }
+
+        let machine = hotspare_daemon::machine::MachineCheck::open(&state_directory(), &me);
         groups
             .values_mut()
             .for_each(|run| run.eligibility.machine = machine.clone());
         machine.start()?;
+
         // The gate reads this to identify the active configuration.
-        let digest = std::path::Path::new(hotspare_local::page::DIRECTORY).join("digest");
-        if let Err(error) =
-            atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644)
-        {
-            tracing::warn!(
-                "cannot write {}: {error}; units may be older than the configuration",
-                digest.display()
-            );
+        let digest = format!("{:016x}", config.digest);
+        if let Err(failure) = files::write(format!("{}/digest", paths::RUNTIME), digest, 0o644) {
+            tracing::warn!("{failure}; units may be older than the configuration");
         }
-        let (to_voters, to_peers) = (
-            Routes::new(&config, &me, Port::Arbiter),
-            Routes::new(&config, &me, Port::Lease),
-        );
+
+        let to_voters = Routes::new(&config, &me, Port::Arbiter);
+        let to_peers = Routes::new(&config, &me, Port::Lease);
         let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
         let _ = hotspare_local::strays::prepare(); // errors are logged on first use
-        FenceActions::forget(config.nodes.iter().map(|node| node.name.clone()));
-        let (published, fencing) = (BTreeMap::new(), FenceActions::default());
-        let placement = Placement::new(&config, &me.name);
-        let node = Daemon {
+        let node = Self {
+            fencing: FenceActions::new(&config),
+            placement: Placement::new(&config, &me.name),
             config,
             me,
             voters,
@@ -121,9 +113,7 @@ impl Daemon {
             to_peers,
             groups,
             bus,
-            published,
-            fencing,
-            placement,
+            published: BTreeMap::new(),
             history: history::History::open(),
             round_trips: round_trips::RoundTrips::default(),
             recoveries: Default::default(),
@@ -134,74 +124,62 @@ impl Daemon {
         Ok((node, requests))
     }
 
-    fn watched(&self) -> Vec<WatchedGroup> {
-        let watched = |(id, run): (&GroupId, &GroupDriver)| {
-            let (name, standby) = (run.config.name.clone(), run.units_of_standby());
-            WatchedGroup {
-                group: *id,
-                name,
-                target: run.config.unit_name("cluster-primary", "target"),
-                followed_target: (run.config.follows.as_ref()).and_then(|name| {
-                    Some(
-                        self.config
-                            .group(name)?
-                            .unit_name("cluster-primary", "target"),
-                    )
-                }),
-                standby,
-                units: run.units_that_may_fail(),
-                replica: run
-                    .config
-                    .replica
-                    .as_ref()
-                    .map(|replica| replica.unit.clone()),
-                standby_units: run.config.standby_units.clone(),
-                fence_units: pair_units(&self.config, &self.me),
-                engines: (run.config.volumes.iter())
-                    .map(|volume| format!("hotspare-replicate@{}.service", volume.name))
-                    .collect(),
-                interfaces: run.interfaces(&self.me.name),
-            }
-        };
-        self.groups.iter().map(watched).collect()
+    /// Visits the groups in turn, and passes each the inputs that `update` returns for it.
+    fn update_all<I: IntoIterator<Item = Input>>(
+        &mut self,
+        out: &mut Outgoing,
+        update: impl Fn(&mut GroupDriver) -> I,
+    ) {
+        for group in Vec::from_iter(self.groups.keys().copied()) {
+            let inputs = update(self.groups.get_mut(&group).expect("its own key"));
+            self.inputs(group, inputs, out);
+        }
+    }
+
+    fn inputs(
+        &mut self,
+        group: GroupId,
+        inputs: impl IntoIterator<Item = Input>,
+        out: &mut Outgoing,
+    ) {
+        for input in inputs {
+            self.input(group, input, out);
+        }
     }
 
     fn input(&mut self, group: GroupId, input: Input, out: &mut Outgoing) {
         let Some(run) = self.groups.get_mut(&group) else {
             return;
         };
-        let mut commands = run.handle(&self.config, &self.me, clock::now(), input);
+        let mut actions = run.handle(&self.config, &self.me, clock::now(), input);
         if let Some(claimed) = run.claimed() {
-            commands.extend(run.handle(&self.config, &self.me, clock::now(), claimed));
+            actions.extend(run.handle(&self.config, &self.me, clock::now(), claimed));
         }
-        for command in commands {
-            match command {
+
+        for action in actions {
+            match action {
                 GroupAction::ToVoter { to, message } => {
-                    out.voters.entry(to).or_default().push(Frame {
-                        group,
-                        body: FrameBody::ToVoter(message),
-                    });
-                }
-                GroupAction::ToPeer {
-                    to,
-                    message: message @ PeerMessage::Pin { .. },
-                } => {
-                    let mut releases = self.peers.releases(Duration::from_nanos(clock::now().boot));
-                    if releases.any(|(node, release)| node == to && release.is_some()) {
-                        out.unbatched.push((
-                            to,
-                            Frame {
-                                group,
-                                body: FrameBody::Peer(message),
-                            },
-                        ));
-                    }
+                    let body = FrameBody::ToVoter(message);
+                    out.voters
+                        .entry(to)
+                        .or_default()
+                        .push(Frame { group, body });
                 }
                 GroupAction::ToPeer { to, message } => {
-                    out.peers.entry(to).or_default().push(Frame {
+                    let is_pin = matches!(message, PeerMessage::Pin { .. });
+                    let frame = Frame {
                         group,
                         body: FrameBody::Peer(message),
-                    });
+                    };
+                    if !is_pin {
+                        out.peers.entry(to).or_default().push(frame);
+                    } else if self
+                        .peers
+                        .releases(uptime())
+                        .any(|(node, release)| node == to && release.is_some())
+                    {
+                        out.unbatched.push((to, frame));
+                    }
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::CheckFailedUnits => {

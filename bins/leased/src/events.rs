@@ -1,12 +1,12 @@
-//! What the background tasks watch, and the observations that they send to the main loop.
+//! The observations that the observers send to the main loop.
 
 use crate::services::state::{Service, Stall};
+use hotspare_core::Timestamp;
 use hotspare_core::eligibility::Reason;
-use hotspare_core::{GroupId, Timestamp};
 use hotspare_wire::ConnectionRange;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An observation about a group, sent to the main loop by a background task.
+/// An observation about a group, sent to the main loop by an observer.
 pub enum GroupEvent {
     Prerequisites(MissingPrerequisites),
     Start(StartEvidence),
@@ -35,27 +35,6 @@ pub enum GroupEvent {
     /// The lossy and slow links to the group's other nodes.
     BadLinks(Vec<Reason>),
     Accounts(Accounts),
-}
-
-/// The units and interfaces to watch for one group.
-#[derive(Clone)]
-pub struct WatchedGroup {
-    pub group: GroupId,
-    pub name: String,
-    /// The target of the primary role.
-    pub target: String,
-    /// That of the group which this one follows.
-    pub followed_target: Option<String>,
-    pub standby: Vec<String>,
-    /// The configured `standby-unit`s.
-    pub standby_units: Vec<String>,
-    /// In a fence pair, the path unit and the service that fence the peer.
-    pub fence_units: Vec<String>,
-    pub units: Vec<String>,
-    pub replica: Option<String>,
-    /// The replication engines of the group's volumes.
-    pub engines: Vec<String>,
-    pub interfaces: Vec<String>,
 }
 
 /// The standby prerequisites that this node does not meet.

@@ -4,7 +4,8 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::VoterStatus;
 use hotspare_core::takeover::{DISK_TEST_INTERVAL, FenceEvidence, VoteEvidence};
 use hotspare_core::{NodeId, Timestamp};
-use hotspare_local::{FENCE_TESTS, FenceTest};
+use hotspare_host::{files, paths};
+use hotspare_local::FenceTest;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -53,7 +54,7 @@ impl EvidenceCollector {
 
 /// Reads the result of the last test of the fence devices of `node`.
 pub fn read_fence_test(node: &str) -> Option<FenceTest> {
-    serde_json::from_slice(&std::fs::read(Path::new(FENCE_TESTS).join(node)).ok()?).ok()
+    files::read_json(Path::new(paths::FENCE_TESTS).join(node)).ok()
 }
 
 /// Returns the other voter if this is a fence pair.

@@ -1,15 +1,14 @@
 //! Asks the device servers of a group's volumes to flush before a planned handover.
 
-use crate::control::Caller;
+use crate::control::{Caller, Client};
 use hotspare_core::lease::Input;
 use hotspare_local::ControlReply;
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::sync::mpsc::Sender;
 
 /// The connected device servers and the flush in progress.
 #[derive(Default)]
 pub struct Flushers {
-    servers: BTreeMap<Caller, Sender<ControlReply>>,
+    servers: BTreeMap<Caller, Client>,
     /// The servers that have not reported their result yet.
     busy: BTreeSet<Caller>,
     /// Set during a flush: whether every result so far was a success.
@@ -18,14 +17,9 @@ pub struct Flushers {
 
 impl Flushers {
     /// Registers a server as idle, with the result of its last flush.
-    pub fn on_idle(
-        &mut self,
-        caller: Caller,
-        answer: Sender<ControlReply>,
-        flushed: Option<bool>,
-    ) -> Input {
-        self.servers.insert(caller, answer);
-        if self.busy.remove(&caller) {
+    pub fn on_idle(&mut self, client: &Client, flushed: Option<bool>) -> Input {
+        self.servers.insert(client.id, client.clone());
+        if self.busy.remove(&client.id) {
             self.success = self.success.map(|success| success && flushed == Some(true));
         }
         Input::FlushRequired(true)
@@ -45,8 +39,8 @@ impl Flushers {
             self.success = None;
         } else if self.success.is_none() {
             self.success = Some(true);
-            for (caller, answer) in &self.servers {
-                if !self.busy.contains(caller) && answer.try_send(ControlReply::Flush).is_ok() {
+            for (caller, client) in &self.servers {
+                if !self.busy.contains(caller) && client.try_send(ControlReply::Flush) {
                     self.busy.insert(*caller);
                 }
             }

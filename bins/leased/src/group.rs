@@ -1,58 +1,58 @@
 //! Connects one group's lease state machine to its lease page, gate and control clients.
+//!
+//! [`GroupDriver`] owns the state machine and a set of parts, each of which keeps its state in its own module. The
+//! driver's methods make the decisions that involve several parts.
 
 mod addresses;
+mod admission;
 mod data_change;
 mod eligibility;
-mod footprint;
+mod fitness;
+pub mod footprint;
 mod gate_files;
 mod guard;
+mod peers;
 mod pin;
 mod reachability;
+mod readiness;
 mod recovery;
 mod replica_owner;
 mod replica_unit;
 mod report;
+mod requests;
 mod resources;
 mod start;
 mod status;
 mod strays;
 mod supervision;
+mod triggers;
 
 pub use resources::RunningGroup;
 pub use status::add_forecasts;
 
-use crate::connections::PeerConnections;
-use crate::control::Caller;
-use crate::events::MissingPrerequisites;
+use crate::control::{Caller, Client, invalid};
+use crate::events::GroupEvent;
 use crate::flush::Flushers;
 use crate::messages::{MessageContext, may_retry};
+use crate::observers::connections::PeerConnections;
+use crate::observers::timers::TimerRuns;
 use crate::replicas::VolumeClients;
 use crate::services::supervisor::Supervisor;
 use gate_files::{file, is_stale, read_job, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
-    Command, GuardAbsence, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName,
-    ReplicaState, Request,
+    Command, Event, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState,
+    Request, Verdict,
 };
 use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
-use hotspare_core::{Incarnation, NodeId, Timestamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, clock};
+use hotspare_host::paths;
+use hotspare_local::ControlReply;
 use hotspare_local::page::PageWriter;
-use hotspare_local::{ControlReply, Trigger};
-use std::collections::BTreeMap;
+use hotspare_wire::{Frame, FrameBody};
 use std::path::Path;
-use tokio::sync::mpsc::Sender;
-
-/// A trigger file that no unit watches. It tells a restarted daemon that a starting gate is not an operator's request.
-const PRESTART: &str = "prestart";
-
-/// A client that is waiting for a reply.
-struct PendingReply {
-    caller: Caller,
-    answer: Sender<ControlReply>,
-    /// The client is a gate, and a positive reply hands it the lease term.
-    gate: bool,
-}
+use std::time::Instant;
 
 /// An action that the main loop performs for a group.
 pub enum GroupAction {
@@ -69,97 +69,56 @@ pub struct GroupDriver {
     page: PageWriter,
     pin_file: pin::PinFile,
     lease_term: Option<LeaseTerm>,
-    gate: Option<(Caller, Sender<ControlReply>)>,
-    /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
-    /// due.
-    gate_gone: Option<(Incarnation, GuardAbsence)>,
-    /// The gate has not been told yet that it may open.
-    gate_awaits_grant: bool,
-    coverage: resources::Coverage,
-    /// The [`PRESTART`] file exists.
-    prestarted: bool,
-    waiting: BTreeMap<u64, PendingReply>,
-    /// Requests for a lock that wait for an earlier request, or for the term that this daemon found when it started.
-    deferred: Vec<Request>,
-    next_request: u64,
     /// Description of the last decision.
     why: String,
-    /// The service that failed last, if known.
-    failed: String,
-    /// `None` until systemd has been queried.
-    missing: Option<MissingPrerequisites>,
-    /// systemd has not yet generated the units for the active configuration.
-    stale: bool,
-    /// The node is out for maintenance.
-    out: bool,
-    /// Groups with higher priority use up this node's `room`.
-    full: bool,
-    /// The latest result of each uplink probe.
-    uplinks: BTreeMap<Caller, bool>,
-    /// The node's worst health problem; empty if it is healthy.
-    unhealthy: String,
-    /// Health was the only reason the last time this node was not ready.
-    only_unhealthy: bool,
-    pub(crate) replicas: VolumeClients,
+
+    // The use of the lease.
+    guard: guard::Guard,
+    requests: requests::PendingRequests,
+    triggers: triggers::Triggers,
+    pub coverage: resources::Coverage,
+
+    // Whether this node can be primary.
+    readiness: readiness::Readiness,
+    pub fitness: fitness::Fitness,
+    pub eligibility: eligibility::Eligibility,
+
+    // The group's data.
+    pub replicas: VolumeClients,
     replica_unit: replica_unit::ReplicaUnit,
-    pub(crate) eligibility: eligibility::Eligibility,
+    pub flushers: Flushers,
+
+    // The group's services.
+    pub starts: start::StartTracker,
     strays: strays::StrayTracker,
-    starts: start::StartTracker,
     recovery: recovery::FailureTracker,
-    addresses: addresses::AddressProblems,
+    pub supervisor: Supervisor,
+    pub addresses: addresses::AddressProblems,
+    pub outages: reachability::OutageTracker,
+
+    // What the nodes tell each other.
     reported: report::ReportState,
-    pub(crate) outages: reachability::OutageTracker,
-    /// Client connections announced by the primary.
-    pub(crate) connections: PeerConnections,
-    pub(crate) flushers: Flushers,
-    pub(crate) supervisor: Supervisor,
+    pub peers: peers::PeerReports,
+    pub connections: PeerConnections,
+    pub timers: TimerRuns,
+    pub footprint: footprint::FootprintRelay,
 }
 
 impl GroupDriver {
     /// Opens the lease page of `group` and resumes any lease that a previous instance of this daemon held.
-    ///
-    /// # Errors
-    /// Fails if the page cannot be opened.
     pub fn open(
         config: &Config,
         me: &Node,
         group: &Group,
         boot: u64,
         running: &[RunningGroup],
-    ) -> Result<GroupDriver, Failure> {
+    ) -> Result<Self, Failure> {
         let path = hotspare_local::page::path(&group.name);
         let (page, former) =
             PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
         let (pin_file, pin_record) = pin::PinFile::open(&group.name)?;
         let lease = Lease::new(
-            LeaseConfig {
-                me: me.id,
-                candidates: group
-                    .candidates
-                    .iter()
-                    .map(|name| NodeId::from_name(name))
-                    .collect(),
-                voters: config.voter_ids(),
-                timetable: group.timetable,
-                boot_grace: group.boot_grace,
-                hold_down: group.hold_down,
-                uplink_lag: group.uplink_lag(),
-                failback: group.failback,
-                automatic: !group.is_lock(),
-                prepares: group.standby_units.is_empty(),
-                moves_per_hour: group.moves_per_hour,
-                epoch_floor: config.epoch_floor(),
-                // Unusable until the volume daemons report otherwise.
-                data: group.has_data().then_some(ReplicaState {
-                    is_initial: false,
-                    promotable: false,
-                }),
-                abandoned: (group
-                    .abandoned()
-                    .map(|abandon| (abandon.generation, abandon.to == me.name)))
-                .or(group.removed_data.map(|generation| (generation, true))),
-                fence: crate::fence_config::fence_config(config, me, group),
-            },
+            lease_config(config, me, group),
             clock::now(),
             boot,
             clock::seed(),
@@ -167,7 +126,8 @@ impl GroupDriver {
         .with_pause(crate::pause::load(&group.name))
         .with_manual_failover(config.is_manual_pair())
         .with_pin(pin_record, config.unfinished_voter_change().is_some());
-        let former = former.filter(|lease_term| lease_term.value.incarnation.boot == boot);
+
+        let former = former.filter(|term| term.value.incarnation.boot == boot);
         let evidence = GuardEvidence {
             claimed: file(&group.name, "claim").exists(),
             proof: read_proof(group),
@@ -180,62 +140,45 @@ impl GroupDriver {
                 group.name
             );
         }
-        let prestarted = Trigger::new(&group.name, PRESTART).is_set();
-        if prestarted {
+        let triggers = triggers::Triggers::new(group);
+        if triggers.is_prestarted() {
             lease.cancel_previous_prestart();
         }
-        let mut run = GroupDriver {
+
+        let resumed = former.map(|term| term.value.epoch);
+        let mut run = Self {
             config: group.clone(),
             lease,
             page,
             pin_file,
             lease_term: former,
-            gate: None,
-            gate_gone: lock.map(|term| {
-                (
-                    term.value.incarnation,
-                    GuardAbsence::Reconnecting(clock::now()),
-                )
-            }),
-            gate_awaits_grant: false,
-            coverage: resources::Coverage::new(group, running),
-            prestarted,
-            waiting: BTreeMap::new(),
-            deferred: Vec::new(),
-            next_request: 1,
             why: String::new(),
-            failed: String::new(),
-            missing: None,
-            stale: is_stale(&group.name),
-            out: !group.is_lock() && Path::new(hotspare_local::OUT_FILE).exists(),
-            full: false,
-            uplinks: BTreeMap::new(),
-            unhealthy: String::new(),
-            only_unhealthy: false,
+            guard: guard::Guard::new(lock),
+            requests: Default::default(),
+            triggers,
+            coverage: resources::Coverage::new(group, running),
+            readiness: Default::default(),
+            fitness: fitness::Fitness::new(group.health_moves),
+            peers: Default::default(),
+            timers: Default::default(),
+            footprint: Default::default(),
             replicas: VolumeClients::new(group),
             replica_unit: replica_unit::ReplicaUnit::new(config, group),
-            eligibility: eligibility::Eligibility::default(),
-            strays: strays::StrayTracker::new(
-                group,
-                former.map(|lease_term| lease_term.value.epoch),
-            ),
-            starts: start::StartTracker::default(),
+            eligibility: Default::default(),
+            strays: strays::StrayTracker::new(group, resumed),
+            starts: Default::default(),
             recovery: recovery::FailureTracker::new(config),
-            addresses: addresses::AddressProblems::default(),
+            addresses: Default::default(),
             outages: reachability::OutageTracker::new(config, group, me),
-            reported: report::ReportState::after(former.map(|lease_term| lease_term.value.epoch)),
+            reported: report::ReportState::after(resumed),
             connections: PeerConnections::default(),
             flushers: Flushers::default(),
             supervisor: Supervisor::new(&group.name, group.fails_over_on_hang == Some(true)),
         };
-        if !group.is_lock() {
-            // Errors are retried and logged when the trigger is set.
-            ["take", "yield"]
-                .iter()
-                .for_each(|what| drop(Trigger::new(&group.name, what).prepare()));
-        }
-        run.set_trigger("take", false);
-        run.stale |= run.coverage.has_predecessor();
+
+        run.set_out(Path::new(paths::OUT_FILE).exists());
+        run.triggers.prepare();
+        run.update_stale();
         run.restart_if_regrouped(running);
         Ok(run)
     }
@@ -259,6 +202,7 @@ impl GroupDriver {
             }
             self.coverage.note_reply(from, now);
         }
+
         let mut inputs = vec![input];
         if self.lease.phase() == PhaseName::Lost
             && let Some((incarnation, how)) = read_proof(&self.config)
@@ -266,6 +210,7 @@ impl GroupDriver {
             // The proof message may have been lost while this daemon was down, but the file remains.
             inputs.push(Input::StopProof { incarnation, how });
         }
+
         // A gate sets the stale marker before it contacts this daemon, so timers and datagrams only need to check for
         // its removal. On a primary, each of them is followed by a repeated claim.
         let quiet = |input: &Input| match input {
@@ -275,14 +220,12 @@ impl GroupDriver {
                 Input::Tick | Input::Voter { .. } | Input::Peer { .. }
             ),
         };
-        if self.stale || !inputs.iter().all(quiet) {
-            let stale = is_stale(&self.config.name) || self.coverage.has_predecessor();
-            if std::mem::replace(&mut self.stale, stale) != stale {
-                inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
-                inputs.insert(0, self.standby_input());
-            }
+        if (self.readiness.is_stale() || !inputs.iter().all(quiet)) && self.update_stale() {
+            inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
+            inputs.insert(0, self.readiness.input());
         }
         inputs.extend(self.pin_file.poll(now));
+
         let mut actions = Vec::new();
         for input in self
             .evaluate_eligibility(config, now)
@@ -294,7 +237,8 @@ impl GroupDriver {
                 self.execute(config, me, command, &mut actions);
             }
         }
-        let deferred = self.deferred_requests();
+
+        let deferred = self.requests.resume(self.lease.phase());
         let flushed = self.flushers.poll(self.lease.is_flushing());
         for wanted in self
             .replicas
@@ -308,13 +252,22 @@ impl GroupDriver {
                 self.execute(config, me, command, &mut actions);
             }
         }
-        self.update_coverage(&actions);
+
+        let has_guard =
+            self.lease.is_claimed() || self.guard.is_attached() || self.requests.has_guard();
+        self.coverage
+            .update(&actions, self.lease.phase(), has_guard);
         self.replicas.send_updates(config, &self.lease);
-        if self.prestarted && !self.lease.has_prestart() {
-            self.prestarted = false;
-            self.set_trigger(PRESTART, false);
+        if !self.lease.has_prestart() {
+            self.triggers.end_prestart();
         }
         actions
+    }
+
+    /// Checks whether the group's units are outdated, and returns whether that has changed.
+    fn update_stale(&mut self) -> bool {
+        self.readiness
+            .set_stale(is_stale(&self.config.name) || self.coverage.has_predecessor())
     }
 
     fn execute(
@@ -325,52 +278,38 @@ impl GroupDriver {
         actions: &mut Vec<GroupAction>,
     ) {
         match command {
-            Command::Publish(lease_term) => {
-                self.page.publish(&lease_term);
-                self.starts.record_term(&lease_term, clock::now());
-                self.record_margin(lease_term);
-                self.lease_term = Some(lease_term);
+            Command::Publish(term) => {
+                self.page.publish(&term);
+                self.starts.record_term(&term, clock::now());
+                self.record_margin(term);
+                self.lease_term = Some(term);
                 self.grant_to_guard();
-                if !lease_term.held {
-                    self.set_trigger("take", false);
+                if !term.held {
+                    self.triggers.cancel_start();
                     if !self.config.is_lock() {
-                        self.notify_gate("the lease has ended"); // a script would treat this as a release request
+                        self.guard.notify("the lease has ended"); // a script would treat this as a release request
                     }
                 }
             }
+
             // If a gate is already waiting, the target is starting.
-            Command::StartPrimary if self.waiting.values().any(|waiting| waiting.gate) => {}
-            Command::StartPrimary => self.set_trigger("take", true),
-            Command::PrestartRole => {
-                self.prestarted = true;
-                self.set_trigger(PRESTART, true);
-                self.set_trigger("take", true);
-            }
-            Command::CancelPrestart => self.set_trigger("take", false),
+            Command::StartPrimary if self.requests.has_guard() => {}
+            Command::StartPrimary => self.triggers.start_primary(),
+            Command::PrestartRole => self.triggers.prestart(),
+            Command::CancelPrestart => self.triggers.cancel_start(),
             Command::StartStandby => {
-                self.set_trigger("yield", true);
+                self.triggers.start_standby();
                 if self.config.is_lock() {
-                    self.notify_gate("an operator requested a switchover");
+                    self.guard.notify("an operator requested a switchover");
                 }
             }
+
             Command::Answer { request, verdict } => self.answer(config, me, request, verdict),
             Command::PersistPause(pause) => crate::pause::save(&self.config.name, pause),
             Command::PersistPin(record) => self.pin_file.save(record),
             Command::Copies(_) => {} // volume daemons are updated after every input
-            Command::Journal(event) => {
-                let cut = &self.addresses.uplink_problem();
-                let restrictions = &self.eligibility.observed;
-                let unhealthy = self.only_unhealthy.then_some(self.unhealthy.as_str());
-                self.why = MessageContext {
-                    config,
-                    group: &self.config,
-                    failed: &self.failed,
-                    cut,
-                    unhealthy,
-                    restrictions,
-                }
-                .log(&me.name, event);
-            }
+            Command::Journal(event) => self.log(config, me, event),
+
             Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
             Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
             Command::CheckFailedUnits => actions.push(GroupAction::CheckFailedUnits),
@@ -378,140 +317,91 @@ impl GroupDriver {
         }
     }
 
-    /// Notifies the gate or script that guards the lease.
-    fn notify_gate(&self, reason: &str) {
-        if let Some((_, gate)) = &self.gate {
-            let _ = gate.try_send(ControlReply::Refused {
-                reason: reason.into(),
-                retry: true,
-            });
-        }
-    }
-
-    /// Sets or clears the trigger file that makes a path unit start a role. `take` is level-triggered. `yield` fires on
-    /// every change, so it is never removed.
-    fn set_trigger(&mut self, what: &str, on: bool) {
-        if self.config.is_lock() {
-            return;
-        }
-        let order = Trigger::new(&self.config.name, what);
-        if !on {
-            order.clear();
-        } else if let Err(error) = order.set() {
-            tracing::error!("{error}; this node cannot change its role");
-        }
-    }
-
-    fn answer(
-        &mut self,
-        config: &Config,
-        me: &Node,
-        request: u64,
-        verdict: hotspare_core::lease::Verdict,
-    ) {
-        use hotspare_core::lease::Verdict;
-        let Some(waiting) = self.waiting.remove(&request) else {
-            return;
-        };
-        let words = MessageContext {
+    fn messages<'a>(&'a self, config: &'a Config) -> MessageContext<'a> {
+        MessageContext {
             config,
             group: &self.config,
-            failed: &self.failed,
-            cut: "",
-            unhealthy: None,
-            restrictions: &[],
-        };
-        let text = self
-            .explain_refusal(config, me, verdict)
-            .unwrap_or_else(|| words.verdict(verdict));
-        let control_reply = match verdict {
-            Verdict::Held(_) if waiting.gate => {
-                return self.set_guard(waiting.caller, waiting.answer);
-            }
-            Verdict::Held(_) | Verdict::HandedTo(_) => ControlReply::Done { text },
-            _ => ControlReply::Refused {
-                reason: text,
-                retry: may_retry(verdict),
-            },
-        };
-        let _ = waiting.answer.try_send(control_reply);
+            failed: self.recovery.last_failure(),
+            uplink_problem: self.fitness.uplink_problem(),
+            unhealthy: self.fitness.sole_health_problem(),
+            restrictions: &self.eligibility.observed,
+        }
     }
 
-    /// Attaches a gate or `hotspare-lease hold` and returns the resulting inputs.
-    pub fn attach(
-        &mut self,
-        caller: Caller,
-        answer: Sender<ControlReply>,
-        ask: bool,
-        hold: bool,
-    ) -> Vec<Input> {
-        let refuse = |reason: &str| {
-            let _ = answer.try_send(ControlReply::Refused {
-                reason: reason.into(),
-                retry: false,
-            });
-            Vec::new()
+    fn log(&mut self, config: &Config, me: &Node, event: Event) {
+        self.why = self.messages(config).log(&me.name, event);
+    }
+
+    fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: Verdict) {
+        let Some(waiting) = self.requests.take(request) else {
+            return;
         };
-        if hold != self.config.is_lock() {
-            return refuse(if hold {
-                "this group has units and is not a lock; to move it, see `hotspare switchover --help`"
-            } else {
-                "this group is a lock without units; to acquire it, see `hotspare-lease hold --help`"
-            });
+
+        let text = self
+            .explain_refusal(config, me, verdict)
+            .unwrap_or_else(|| self.messages(config).verdict(verdict));
+        match verdict {
+            Verdict::Held(_) if waiting.is_guard => self.set_guard(&waiting.client),
+            Verdict::Held(_) | Verdict::HandedTo(_) => waiting.client.done(text),
+            _ => waiting.client.send(ControlReply::Refused {
+                reason: text,
+                retry: may_retry(verdict),
+            }),
         }
-        let has_old_term = self.lease.is_claimed() || self.lease.phase() == PhaseName::Lost;
-        let is_reconnecting =
-            has_old_term && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_)));
-        let has_waiter = self.gate.is_none() && self.waiting.values().any(|waiting| waiting.gate);
-        if hold && (is_reconnecting || has_waiter) {
-            let id = self.request(PendingReply {
-                caller,
-                answer,
-                gate: true,
-            });
-            self.deferred.push(Request { id, to: None, ask });
-            return Vec::new();
+    }
+
+    /// Passes an observation to the part that it concerns. Frames for the other candidates are added to `frames`.
+    pub fn observe(&mut self, event: GroupEvent, frames: &mut Vec<Frame>) -> Option<Input> {
+        match event {
+            GroupEvent::Failed(what) => return self.give_up(what),
+            GroupEvent::Prerequisites(missing) => {
+                return Some(self.readiness.set_missing(&self.config.name, missing));
+            }
+            GroupEvent::Start(evidence) => return Some(self.readiness.set_start(evidence)),
+            GroupEvent::NoCarrier(interfaces) => {
+                return Some(self.fitness.set_no_carrier(interfaces));
+            }
+            GroupEvent::Health(health) => return Some(self.fitness.set_health(health)),
+            GroupEvent::Accounts(accounts) => {
+                self.eligibility.accounts = accounts;
+                return Some(Input::Tick);
+            }
+            GroupEvent::IncompleteStops(state) => {
+                self.eligibility.incomplete_stops = state;
+                return Some(Input::Tick);
+            }
+            GroupEvent::OutdatedUnits(are_outdated) => {
+                self.eligibility.has_outdated_units = are_outdated;
+                return Some(Input::Tick);
+            }
+            GroupEvent::BadLinks(reasons) => {
+                self.eligibility.bad_links = reasons;
+                return Some(Input::Tick);
+            }
+
+            GroupEvent::UnitState { unit, active } => self.outages.note_unit(&unit, active),
+            GroupEvent::Services(services) => {
+                self.supervisor.set_services(services, Instant::now())
+            }
+            GroupEvent::Stalls(stalls) => self.supervisor.set_stalls(stalls),
+            GroupEvent::Strays(found) => {
+                self.timers.track(&found.timers);
+                self.strays.record(found);
+            }
+            GroupEvent::Connections(ranges) => {
+                frames.extend(ranges.into_iter().map(|range| Frame {
+                    group: self.config.id,
+                    body: FrameBody::Connections(range),
+                }))
+            }
         }
-        if self.gate.is_some() || self.lease.is_claimed() {
-            return refuse("the lease of this group is already in use on this node");
-        }
-        if !hold {
-            self.coverage.add_gate(&self.config.name);
-        }
-        let held = self
-            .lease_term
-            .filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
-        if let Some(lease_term) = held {
-            self.set_guard(caller, answer);
-            self.set_trigger("take", false);
-            return vec![Input::Claimed(lease_term.value.incarnation)];
-        }
-        self.set_trigger("take", false);
-        if self.stale {
-            let reason = "systemd has not yet generated the units for the active configuration (hotspare-refresh.service): try again";
-            return refuse(reason);
-        }
-        if self.out {
-            return refuse(hotspare_local::OUT);
-        }
-        if self.full {
-            return refuse("this node is at its `room` limit");
-        }
-        let id = self.request(PendingReply {
-            caller,
-            answer,
-            gate: true,
-        });
-        vec![
-            Input::GateWaiting(true),
-            Input::Request(Request { id, to: None, ask }),
-        ]
+        None
     }
 
     /// Counts the scripts that hold or wait for this lock.
     pub fn locks(&self) -> usize {
         if self.config.is_lock() {
-            self.waiting.len() + usize::from(self.gate.is_some())
+            self.requests.count() + usize::from(self.guard.is_attached())
         } else {
             0
         }
@@ -519,158 +409,69 @@ impl GroupDriver {
 
     /// Returns the input that reports that a waiting gate has received the lease.
     pub fn claimed(&self) -> Option<Input> {
-        let lease_term = self
+        let term = self
             .lease_term
-            .filter(|lease_term| lease_term.held && self.gate.is_some())?;
-        Some(Input::Claimed(lease_term.value.incarnation))
+            .filter(|term| term.held && self.guard.is_attached())?;
+        Some(Input::Claimed(term.value.incarnation))
     }
 
     pub fn switchover(
         &mut self,
-        caller: Caller,
-        answer: Sender<ControlReply>,
-        to: Option<NodeId>,
-    ) -> Input {
-        let id = self.request(PendingReply {
-            caller,
-            answer,
-            gate: false,
-        });
-        Input::Request(Request { id, to, ask: true })
+        client: &Client,
+        to: Option<String>,
+    ) -> Result<Input, ControlReply> {
+        self.check_candidates(to.as_slice())?;
+        let id = self.requests.add(client, false);
+        let to = to.as_deref().map(NodeId::from_name);
+        Ok(Input::Request(Request { id, to, ask: true }))
     }
 
-    fn request(&mut self, waiting: PendingReply) -> u64 {
-        // The id is unique across restarts, so that a late reply cannot match another request.
-        let id = clock::now().boot ^ (self.next_request << 56);
-        self.next_request += 1;
-        self.waiting.insert(id, waiting);
-        id
+    fn check_candidates(&self, nodes: &[String]) -> Result<(), ControlReply> {
+        let Group {
+            name, candidates, ..
+        } = &self.config;
+        match nodes.iter().find(|node| !candidates.contains(node)) {
+            Some(node) => Err(invalid(format!(
+                "\"{node}\" is not a candidate of {name} (candidates: {})",
+                candidates.join(", ")
+            ))),
+            None => Ok(()),
+        }
     }
 
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
-        self.reported
-            .failed
-            .take_if(|_| self.recovery.failed_units().next().is_none());
+        self.recovery.note_recovery();
         self.lease_term
-            .map(|lease_term| Input::RoleUp(lease_term.value.incarnation))
+            .map(|term| Input::RoleUp(term.value.incarnation))
     }
 
     /// Withdraws the requests of a disconnected client. A gate's disconnect is not a stop proof; its `ExecStopPost=`
     /// delivers that.
     pub fn hung_up(&mut self, caller: Caller) -> Vec<Input> {
-        let gone: Vec<u64> = self
-            .waiting
-            .iter()
-            .filter(|(_, waiting)| waiting.caller == caller)
-            .map(|(id, _)| *id)
-            .collect();
-        self.unfollow_start(caller);
+        self.starts.hung_up(caller);
         self.addresses.hung_up(caller);
         self.eligibility.hung_up(caller);
         self.replica_unit.hung_up(caller);
-        let mut inputs = Vec::new();
-        for id in gone {
+        self.guard.hung_up(caller, self.lease_term);
+
+        let mut inputs = self.requests.hung_up(caller, |id| {
             self.lease.withdraw(id);
-            if self.waiting.remove(&id).is_some_and(|waiting| waiting.gate) && !self.is_deferred(id)
-            {
-                inputs.push(Input::GateWaiting(false));
-            }
-        }
+        });
         inputs.extend(self.replicas.hung_up(caller));
         inputs.extend(self.flushers.on_disconnect(caller));
-        if self.uplinks.remove(&caller).is_some() {
-            inputs.push(self.uplink());
-        }
-        if self.gate.as_ref().is_some_and(|(gate, _)| *gate == caller) {
-            self.gate = None;
-            self.gate_gone = self.lease_term.map(|lease_term| {
-                (
-                    lease_term.value.incarnation,
-                    GuardAbsence::Exited(clock::now()),
-                )
-            });
-        }
+        inputs.extend(self.fitness.hung_up(caller));
         inputs
-    }
-
-    /// Records the result of one uplink probe.
-    pub fn note_uplink(&mut self, caller: Caller, good: bool) -> Input {
-        self.uplinks.insert(caller, good);
-        self.uplink()
-    }
-
-    pub fn set_health(&mut self, health: crate::events::NodeHealth) -> Input {
-        self.unhealthy = health.problem;
-        self.eligibility.health_monitor = health.monitor;
-        self.eligibility.is_unchecked = health.is_unchecked;
-        self.eligibility.start_problem = health.start_problem;
-        self.uplink()
-    }
-
-    /// The uplink is good if any probe passes or none reports. Bad health counts as a failed uplink if the group is
-    /// configured that way.
-    fn uplink(&mut self) -> Input {
-        let reaches = self.addresses.have_carrier()
-            && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
-        let fit = self.unhealthy.is_empty() || !self.config.health_moves;
-        if !reaches || !fit {
-            self.only_unhealthy = reaches;
-        }
-        Input::Uplink(reaches && fit)
-    }
-
-    /// Returns the units that must be active on a standby: its target, the path units and the shared disk checks.
-    pub fn units_of_standby(&self) -> Vec<String> {
-        let paths = self.config.path_units();
-        let target =
-            (!paths.is_empty()).then(|| self.config.unit_name("cluster-standby", "target"));
-        let disks = (0..self.config.shared.len()).map(|n| self.config.disk_free_unit(n));
-        target
-            .into_iter()
-            .chain(paths)
-            .chain(disks)
-            .chain(self.config.replica.clone().map(|it| it.unit))
-            .collect()
-    }
-
-    /// Returns the local interfaces of the group's addresses.
-    pub fn interfaces(&self, me: &str) -> Vec<String> {
-        let all = self
-            .config
-            .addresses
-            .iter()
-            .map(|address| address.interface_on(me).to_owned());
-        all.collect::<std::collections::BTreeSet<_>>()
-            .into_iter()
-            .collect()
-    }
-
-    pub fn set_prerequisites(&mut self, lacks: MissingPrerequisites) -> Input {
-        let known = self
-            .missing
-            .as_ref()
-            .map_or(&[][..], |known| &known.interfaces);
-        for interface in lacks
-            .interfaces
-            .iter()
-            .filter(|interface| !known.contains(interface))
-        {
-            tracing::warn!("{}: {}", self.config.name, status::no_interface(interface));
-        }
-        self.missing = Some(lacks);
-        self.standby_input()
     }
 
     /// Enters or leaves maintenance. Locks held by scripts are not affected.
     pub fn set_out(&mut self, out: bool) -> Input {
-        self.out = out && !self.config.is_lock();
-        self.standby_input()
+        self.readiness.set_out(out && !self.config.is_lock())
     }
 
     /// Records whether the node is at capacity. A group that no longer fits is handed over or stopped.
     pub fn set_full(&mut self, full: bool) -> Option<Input> {
-        if std::mem::replace(&mut self.full, full) == full {
+        if self.is_full() == full {
             return None;
         }
         if full && self.lease.phase() == PhaseName::Held {
@@ -678,43 +479,25 @@ impl GroupDriver {
                 "{}: stopping to make room for a group with a higher priority",
                 self.config.name
             );
-            self.set_trigger("yield", true);
+            self.triggers.start_standby();
         }
-        Some(self.standby_input())
+        Some(self.readiness.set_full(full))
     }
 
     pub fn is_full(&self) -> bool {
-        self.full
+        self.readiness.is_full()
     }
 
-    fn has_prerequisites(&self) -> bool {
-        self.missing
-            .as_ref()
-            .is_some_and(MissingPrerequisites::is_empty)
-            && self
-                .eligibility
-                .start
-                .as_ref()
-                .is_some_and(|start| !start.is_booting)
-    }
-
-    fn standby_input(&self) -> Input {
-        Input::Standby(!self.full && !self.stale && !self.out && self.has_prerequisites())
-    }
-
-    /// Returns the units whose failure fails the primary role.
-    pub fn units_that_may_fail(&self) -> Vec<String> {
-        strays::required_units(&self.config)
-    }
-
-    /// Returns the incarnation that is being fenced.
-    pub fn fence_target(&self) -> Option<FenceProof> {
-        self.lease.fence_target()
+    /// Returns the incarnation of `node` that is being fenced.
+    pub fn fence_target(&self, node: NodeId) -> Option<FenceProof> {
+        self.lease
+            .fence_target()
+            .filter(|target| target.node == node)
     }
 
     /// Returns whether this node holds the lease and is not handing it over.
     pub fn is_stable_primary(&self) -> bool {
-        self.lease_term.is_some_and(|lease_term| lease_term.held) && !self.is_handing_over()
+        self.lease_term.is_some_and(|term| term.held) && !self.is_handing_over()
     }
 
     pub fn paused(&self) -> bool {
@@ -728,5 +511,36 @@ impl GroupDriver {
             PhaseName::Yielding | PhaseName::HandingOver
         );
         ends || self.lease.yielding().is_some()
+    }
+}
+
+fn lease_config(config: &Config, me: &Node, group: &Group) -> LeaseConfig {
+    LeaseConfig {
+        me: me.id,
+        candidates: group
+            .candidates
+            .iter()
+            .map(|name| NodeId::from_name(name))
+            .collect(),
+        voters: config.voter_ids(),
+        timetable: group.timetable,
+        boot_grace: group.boot_grace,
+        hold_down: group.hold_down,
+        uplink_lag: group.uplink_lag(),
+        failback: group.failback,
+        automatic: !group.is_lock(),
+        prepares: group.standby_units.is_empty(),
+        moves_per_hour: group.moves_per_hour,
+        epoch_floor: config.epoch_floor(),
+        // Unusable until the volume daemons report otherwise.
+        data: group.has_data().then_some(ReplicaState {
+            is_initial: false,
+            promotable: false,
+        }),
+        abandoned: (group
+            .abandoned()
+            .map(|abandon| (abandon.generation, abandon.to == me.name)))
+        .or(group.removed_data.map(|generation| (generation, true))),
+        fence: crate::fence_config::fence_config(config, me, group),
     }
 }

@@ -1,6 +1,8 @@
 //! Records failovers to this node on a separate thread, so that leases never wait for the disk.
 
-use hotspare_host::atomic_file;
+use crate::background;
+use hotspare_host::prelude::*;
+use hotspare_host::{files, paths};
 use hotspare_local::moves::{self, FailoverRecord};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,41 +13,24 @@ use std::time::{Duration, SystemTime};
 /// Queue length. While the disk hangs, further records appear only in the journal.
 const WAITING: usize = 1024;
 
+type LastRecords = OnceLock<BTreeMap<String, FailoverRecord>>;
+
 /// The persistent log of failovers to this node.
 pub struct History {
     writer: SyncSender<FailoverRecord>,
     /// The last record of each group at startup, once the file has been read.
-    former: Arc<OnceLock<BTreeMap<String, FailoverRecord>>>,
+    former: Arc<LastRecords>,
 }
 
 impl History {
-    pub fn open() -> History {
+    pub fn open() -> Self {
         let (writer, records) = sync_channel(WAITING);
         let former = Arc::new(OnceLock::new());
         let recalled = former.clone();
-        let run = move || match moves::read(Path::new(moves::FILE)) {
-            Ok(all) => {
-                let _ = recalled.set(
-                    all.iter()
-                        .map(|one| (one.group.clone(), one.clone()))
-                        .collect(),
-                );
-                write(all, &records);
-            }
-            Err(error) => {
-                tracing::warn!(
-                    "cannot read {}: {error}; failovers are recorded only in the journal",
-                    moves::FILE
-                )
-            }
-        };
-        if let Err(error) = std::thread::Builder::new()
-            .name("history".into())
-            .spawn(run)
-        {
+        if let Err(error) = background::spawn("history", move || run(&recalled, &records)) {
             tracing::warn!("cannot start the failover history thread: {error}");
         }
-        History { writer, former }
+        Self { writer, former }
     }
 
     pub fn keep(&self, new: FailoverRecord) {
@@ -68,19 +53,25 @@ pub fn now() -> Duration {
         .unwrap_or_default()
 }
 
-/// Writes queued records. A failed write is retried with the next record.
-fn write(mut all: Vec<FailoverRecord>, records: &Receiver<FailoverRecord>) {
-    while let Ok(first) = records.recv() {
-        std::iter::once(first)
-            .chain(records.try_iter())
-            .for_each(|new| moves::add(&mut all, new));
-        if let Err(error) =
-            atomic_file::write(Path::new(moves::FILE), moves::text(&all).as_bytes(), 0o644)
-        {
-            tracing::warn!(
-                "cannot write {}: {error}; the last failover is recorded only in the journal",
-                moves::FILE
-            );
+/// Reads the file, and then writes queued records. A failed write is retried with the next record.
+fn run(former: &LastRecords, records: &Receiver<FailoverRecord>) {
+    let mut all = match moves::read(Path::new(paths::MOVES)).reading(paths::MOVES) {
+        Ok(all) => all,
+        Err(failure) => {
+            return tracing::warn!("{failure}; failovers are recorded only in the journal");
+        }
+    };
+    let _ = former.set(
+        all.iter()
+            .map(|one| (one.group.clone(), one.clone()))
+            .collect(),
+    );
+
+    for first in records {
+        moves::add(&mut all, first);
+        records.try_iter().for_each(|new| moves::add(&mut all, new));
+        if let Err(failure) = files::write(paths::MOVES, moves::text(&all), 0o644) {
+            tracing::warn!("{failure}; the last failover is recorded only in the journal");
         }
     }
 }

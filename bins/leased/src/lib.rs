@@ -6,82 +6,73 @@
 //!       '--------> GroupDriver::handle ---> datagrams out, page, path units, answers, journal
 //! ```
 //!
-//! Each iteration waits for datagrams, or for one control request, timer, signal or observation of a background task,
+//! Each iteration waits for datagrams, or for one control request, timer, signal or observation of an observer,
 //! and passes each to the group that it concerns. It then runs the timers that are due and sends all output in one
-//! batch. The background tasks watch systemd and the node, so that the loop never waits for D-Bus.
+//! batch. The observers watch systemd and the node, so that the loop never waits for D-Bus.
 
-mod accounts;
 mod args;
-mod bus;
-mod connections;
+mod background;
 mod control;
 mod daemon;
 mod events;
 mod evidence;
-mod failures;
-mod fence_actions;
 mod fence_config;
 mod flush;
 mod group;
-mod health;
 mod history;
-mod link_quality;
-mod links;
 mod messages;
 mod near_miss;
+mod observers;
 mod pause;
-mod placement_state;
 mod replicas;
-mod restarts;
 mod round_trips;
 mod services;
-mod standby;
-mod start_path;
-mod stop_commands;
-mod strays;
-mod timers;
-mod unit_sources;
+mod state_files;
+mod time;
 mod voter_budgets;
 
 use args::Args;
 use daemon::Daemon;
 use daemon::main_loop::{Shutdown, serve};
 use hotspare_daemon::reload::reexec;
-use hotspare_daemon::{Exit, identity, journal, run, say};
+use hotspare_daemon::{identity, journal, run, say};
+use hotspare_host::prelude::*;
 use std::process::ExitCode;
 
 /// Runs the daemon.
 #[must_use]
 pub fn main() -> ExitCode {
-    run(|args: Args| {
-        let load = if args.check {
-            hotspare_config::load
-        } else {
-            hotspare_daemon::active_config::load
-        };
-        let config = load(&args.config)?;
-        let me = identity::this_node(&config, args.node.as_deref())?.clone();
-        let key = identity::load_key(&config, &me)?;
-        if args.check {
-            say!(
-                "{}: node {} of cluster {}",
-                args.config.display(),
-                me.name,
-                config.cluster
-            );
-            return Ok(Exit::Done);
-        }
-        journal::init();
-        let (node, requests) = Daemon::open(config, me, &key)?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        match runtime
-            .map_err(Exit::OsErr.context("cannot start"))?
-            .block_on(serve(node, &args, requests))?
-        {
-            Shutdown::Exit => Ok(Exit::Done),
-            Shutdown::Reexec => Err(reexec()),
-        }
-    })
+    run(start)
+}
+
+fn start(args: Args) -> Result<Exit> {
+    let load = if args.check {
+        hotspare_config::load
+    } else {
+        hotspare_daemon::active_config::load
+    };
+    let config = load(&args.config)?;
+    let me = identity::this_node(&config, args.node.as_deref())?.clone();
+    let key = identity::load_key(&config, &me)?;
+
+    if args.check {
+        say!(
+            "{}: node {} of cluster {}",
+            args.config.display(),
+            me.name,
+            config.cluster
+        );
+        return Ok(Exit::Done);
+    }
+
+    journal::init();
+    let (node, requests) = Daemon::open(config, me, &key)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context(Exit::OsErr, "cannot start")?;
+    match runtime.block_on(serve(node, &args, requests))? {
+        Shutdown::Exit => Ok(Exit::Done),
+        Shutdown::Reexec => Err(reexec()),
+    }
 }

@@ -4,49 +4,8 @@ use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Reason, describe};
 use hotspare_core::lease::{Event, StopReason, Verdict};
 use hotspare_core::{Epoch, NodeId};
-use hotspare_daemon::{Priority, message_id, record};
+use hotspare_daemon::{Priority, record};
 use std::time::Duration;
-
-fn journal_fields(
-    event: Event,
-) -> (
-    Option<Epoch>,
-    Option<NodeId>,
-    Option<StopReason>,
-    Option<Duration>,
-) {
-    match event {
-        Event::Acquired { epoch, from, took } => (Some(epoch), from, None, Some(took)),
-        Event::Suspects { holder, epoch, .. } => (Some(epoch), Some(holder), None, None),
-        Event::RoleUp { epoch, took } => (Some(epoch), None, None, Some(took)),
-        Event::Readopted { epoch }
-        | Event::Refreshed { epoch }
-        | Event::NoSuccessor { epoch }
-        | Event::FailedWhilePaused { epoch } => (Some(epoch), None, None, None),
-        Event::Lost { epoch, why } | Event::Released { epoch, why } => {
-            (Some(epoch), None, Some(why), None)
-        }
-        Event::Yielding { epoch, to, why } => (Some(epoch), to, Some(why), None),
-        Event::HandedOver { epoch, to, why } => (Some(epoch), Some(to), Some(why), None),
-        Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => {
-            (None, Some(voter), None, None)
-        }
-        Event::FenceStarted { node, silent, .. } => (None, Some(node), None, Some(silent)),
-        Event::Fenced { node, .. } | Event::BackoffCancelled { successor: node } => {
-            (None, Some(node), None, None)
-        }
-        Event::BidLost { wait: span } | Event::BackoffStarted { span } => {
-            (None, None, None, Some(span))
-        }
-        Event::BidStarted { .. }
-        | Event::RequestRefused { .. }
-        | Event::TooManyMoves { .. }
-        | Event::UplinkLost
-        | Event::UplinkBack
-        | Event::Paused
-        | Event::Resumed => (None, None, None, None),
-    }
-}
 
 /// The context needed to format a group's messages.
 pub struct MessageContext<'a> {
@@ -55,7 +14,7 @@ pub struct MessageContext<'a> {
     /// The service that failed last, if known.
     pub failed: &'a str,
     /// Why this node cannot reach its clients.
-    pub cut: &'a str,
+    pub uplink_problem: String,
     /// The failing eligibility checks.
     pub restrictions: &'a [Reason],
     /// The health problem, if it is the only reason that this node is not ready.
@@ -65,22 +24,59 @@ pub struct MessageContext<'a> {
 impl MessageContext<'_> {
     /// Logs `event` to the journal and returns the message.
     pub fn log(&self, me: &str, event: Event) -> String {
-        let (id, priority, describe) = self.describe(event);
+        let (id, priority, message) = self.describe(event);
         let mut fields = vec![("GROUP", self.group.name.clone()), ("NODE", me.to_owned())];
-        let (epoch, peer, reason, span) = journal_fields(event);
-        fields.extend(epoch.map(|epoch| ("EPOCH", epoch.to_string())));
-        fields.extend(peer.map(|peer| ("PEER", self.name(peer).to_owned())));
-        fields.extend(reason.map(|why| ("REASON", self.why(why))));
-        let unhealthy = self.unhealthy.filter(|_| event == Event::UplinkLost);
-        fields.extend(unhealthy.map(|what| ("REASON", what.to_owned())));
-        fields.extend(span.map(|span| ("TOOK_USEC", span.as_micros().to_string())));
+        fields.extend(self.fields(event));
         record(
             id,
             priority,
-            format!("{}: {describe}", self.group.name),
+            format!("{}: {message}", self.group.name),
             &fields,
         );
-        describe
+        message
+    }
+
+    /// Returns the journal fields that are particular to `event`.
+    fn fields(&self, event: Event) -> Vec<(&'static str, String)> {
+        let term = |epoch: Epoch| ("EPOCH", epoch.to_string());
+        let peer = |node| ("PEER", self.name(node).to_owned());
+        let reason = |why| ("REASON", self.why(why));
+        let time = |span: Duration| ("TOOK_USEC", span.as_micros().to_string());
+
+        match event {
+            Event::Acquired {
+                epoch,
+                from: Some(from),
+                took,
+            } => vec![term(epoch), peer(from), time(took)],
+            Event::Acquired { epoch, took, .. } | Event::RoleUp { epoch, took } => {
+                vec![term(epoch), time(took)]
+            }
+            Event::Suspects { holder, epoch, .. } => vec![term(epoch), peer(holder)],
+            Event::Readopted { epoch }
+            | Event::Refreshed { epoch }
+            | Event::NoSuccessor { epoch }
+            | Event::FailedWhilePaused { epoch } => vec![term(epoch)],
+            Event::Yielding {
+                epoch,
+                to: Some(to),
+                why,
+            }
+            | Event::HandedOver { epoch, to, why } => vec![term(epoch), peer(to), reason(why)],
+            Event::Yielding { epoch, why, .. }
+            | Event::Lost { epoch, why }
+            | Event::Released { epoch, why } => vec![term(epoch), reason(why)],
+            Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => {
+                vec![peer(voter)]
+            }
+            Event::FenceStarted { node, silent, .. } => vec![peer(node), time(silent)],
+            Event::Fenced { node, .. } | Event::BackoffCancelled { successor: node } => {
+                vec![peer(node)]
+            }
+            Event::BidLost { wait: span } | Event::BackoffStarted { span } => vec![time(span)],
+            Event::UplinkLost if let Some(what) = self.unhealthy => vec![("REASON", what.into())],
+            _ => Vec::new(),
+        }
     }
 
     fn name(&self, node: NodeId) -> &str {
@@ -89,19 +85,19 @@ impl MessageContext<'_> {
 
     fn describe(&self, event: Event) -> (&'static str, Priority, String) {
         use Priority::{Info, Notice, Warning};
+        use hotspare_daemon::message_id::*;
+
         match event {
-            Event::BidStarted { .. } => (
-                message_id::BID_STARTED,
-                Info,
-                "the lease is free, requesting it".into(),
-            ),
+            Event::BidStarted { .. } => {
+                (BID_STARTED, Info, "the lease is free, requesting it".into())
+            }
             Event::BidLost { wait } => (
-                message_id::BID_LOST,
+                BID_LOST,
                 Info,
                 format!("failed to acquire the lease, retrying in {}", span(wait)),
             ),
             Event::Suspects { holder, left, .. } => (
-                message_id::HOLDER_NOT_RENEWING,
+                HOLDER_NOT_RENEWING,
                 Warning,
                 format!(
                     "{} stopped renewing its lease, which expires in {}",
@@ -110,7 +106,7 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::Acquired { epoch, took, .. } => (
-                message_id::ACQUIRED,
+                ACQUIRED,
                 Notice,
                 format!(
                     "holds the lease, epoch {epoch}, granted by a majority after {}",
@@ -118,12 +114,12 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::Readopted { epoch } => (
-                message_id::LEASE_RESUMED,
+                LEASE_RESUMED,
                 Notice,
                 format!("resumed the lease of epoch {epoch} after a restart"),
             ),
             Event::Lost { epoch, why } => (
-                message_id::LOST,
+                LOST,
                 Warning,
                 format!(
                     "lost the lease of epoch {epoch}: {}; stopping all services",
@@ -131,11 +127,9 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::Yielding { epoch, to, why } => {
-                let to = to.map_or("any eligible node".into(), |node| {
-                    self.name(node).to_owned()
-                });
+                let to = to.map_or("any eligible node", |node| self.name(node));
                 (
-                    message_id::SWITCHOVER_STARTED,
+                    SWITCHOVER_STARTED,
                     Notice,
                     format!(
                         "stopping the primary role of epoch {epoch} to hand over to {to}: {}",
@@ -146,7 +140,7 @@ impl MessageContext<'_> {
             Event::HandedOver { epoch, to, why } => {
                 let to = self.name(to);
                 (
-                    message_id::HANDED_OVER,
+                    HANDED_OVER,
                     Notice,
                     format!(
                         "handed over to {to}, which is primary in epoch {epoch}: {}",
@@ -155,17 +149,17 @@ impl MessageContext<'_> {
                 )
             }
             Event::Released { epoch, why } => (
-                message_id::RELEASED,
+                RELEASED,
                 Notice,
                 format!("released the lease of epoch {epoch}: {}", self.why(why)),
             ),
             Event::BackoffStarted { span: time } => (
-                message_id::BACKOFF_STARTED,
+                BACKOFF_STARTED,
                 Warning,
                 format!("backing off: no automatic takeover for {}", span(time)),
             ),
             Event::BackoffCancelled { successor } => (
-                message_id::BACKOFF_CANCELLED,
+                BACKOFF_CANCELLED,
                 Warning,
                 format!(
                     "ending the backoff early: {} took over and is now unreachable",
@@ -177,14 +171,14 @@ impl MessageContext<'_> {
                 answering,
                 voters,
             } => {
-                let (name, enough) = (self.name(voter), answering * 2 > voters);
-                let so = if enough {
+                let name = self.name(voter);
+                let so = if answering * 2 > voters {
                     "still a majority"
                 } else {
                     "no majority"
                 };
                 (
-                    message_id::VOTER_UNREACHABLE,
+                    VOTER_UNREACHABLE,
                     Warning,
                     format!(
                         "voter {name} is unreachable; {answering} of {voters} are reachable, {so}"
@@ -198,23 +192,23 @@ impl MessageContext<'_> {
             } => {
                 let name = self.name(voter);
                 (
-                    message_id::VOTER_BACK,
+                    VOTER_BACK,
                     Info,
                     format!("voter {name} is reachable again ({answering} of {voters})"),
                 )
             }
             Event::Refreshed { epoch } => (
-                message_id::REFRESHED,
+                REFRESHED,
                 Info,
                 format!("updated a lagging voter to epoch {epoch}"),
             ),
             Event::RequestRefused { verdict } => (
-                message_id::REQUEST_REFUSED,
+                REQUEST_REFUSED,
                 Warning,
                 format!("refused: {}", self.verdict(verdict)),
             ),
             Event::RoleUp { epoch, took } => (
-                message_id::ROLE_UP,
+                ROLE_UP,
                 Notice,
                 format!(
                     "primary in epoch {epoch}: everything is up after {}",
@@ -222,14 +216,14 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::TooManyMoves { moves } => (
-                message_id::FAILOVER_LIMIT,
+                FAILOVER_LIMIT,
                 Warning,
                 format!(
                     "reached the limit of automatic moves within an hour ({moves}): a working primary stays on this node"
                 ),
             ),
             Event::NoSuccessor { epoch } => (
-                message_id::NO_ELIGIBLE_CANDIDATE,
+                NO_ELIGIBLE_CANDIDATE,
                 Priority::Critical,
                 format!(
                     "{} in epoch {epoch} and no other candidate is ready: this node will try again",
@@ -237,7 +231,7 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::FailedWhilePaused { epoch } => (
-                message_id::FAILED_WHILE_PAUSED,
+                FAILED_WHILE_PAUSED,
                 Priority::Error,
                 format!(
                     "{} in epoch {epoch}; failover is paused, so it stays down",
@@ -245,43 +239,43 @@ impl MessageContext<'_> {
                 ),
             ),
             Event::Paused => (
-                message_id::PAUSED,
+                PAUSED,
                 Notice,
                 "automatic failover is paused on all candidates until `hotspare resume`".into(),
             ),
-            Event::Resumed => (
-                message_id::RESUMED,
-                Notice,
-                "automatic failover resumed".into(),
-            ),
+            Event::Resumed => (RESUMED, Notice, "automatic failover resumed".into()),
             Event::UplinkLost if let Some(what) = self.unhealthy => (
-                message_id::HEALTH_PROBLEM,
+                HEALTH_PROBLEM,
                 Warning,
                 format!("this node is not eligible while it is unhealthy: {what}"),
             ),
             Event::UplinkLost => (
-                message_id::UPLINK_LOST,
+                UPLINK_LOST,
                 Warning,
-                format!("this node cannot reach its clients: {}", self.cut),
+                format!(
+                    "this node cannot reach its clients: {}",
+                    self.uplink_problem
+                ),
             ),
             Event::UplinkBack if self.unhealthy.is_some() => (
-                message_id::HEALTH_RESTORED,
+                HEALTH_RESTORED,
                 Notice,
                 "this node is healthy and eligible again".into(),
             ),
             Event::UplinkBack => (
-                message_id::UPLINK_BACK,
+                UPLINK_BACK,
                 Notice,
                 "this node reaches its clients again".into(),
             ),
             Event::FenceStarted { node, silent, left } => {
-                let (name, silent) = (self.name(node), span(silent));
+                let name = self.name(node);
+                let silent = span(silent);
                 let why = match left {
                     Some(left) => format!("its lease would run for another {}", span(left)),
                     None => "there is no quorum without its vote".into(),
                 };
                 (
-                    message_id::FENCE_STARTED,
+                    FENCE_STARTED,
                     Warning,
                     format!("fencing {name}: unreachable for {silent}, and {why}"),
                 )
@@ -292,7 +286,7 @@ impl MessageContext<'_> {
                     None => "continuing without it".into(),
                 };
                 (
-                    message_id::LEASE_FENCED,
+                    LEASE_FENCED,
                     Warning,
                     format!("{} is fenced: {so}", self.name(node)),
                 )
@@ -301,48 +295,82 @@ impl MessageContext<'_> {
     }
 
     /// Describes why a lease term ends.
-    #[must_use]
     pub fn why(&self, why: StopReason) -> String {
         match why {
-            StopReason::NoMajority { answering, voters } if answering >= hotspare_core::id::majority(voters) => {
-                "no majority of the voters renewed it in time (the network or a node may have paused)".into()
+            StopReason::NoMajority { answering, voters }
+                if answering >= hotspare_core::id::majority(voters) =>
+            {
+                "no majority of the voters renewed it in time \
+                 (the network or a node may have paused)"
+                    .into()
             }
             StopReason::NoMajority { answering, voters } => {
-                format!("no majority of the voters renewed it in time ({answering} of {voters} were reachable)")
+                format!(
+                    "no majority of the voters renewed it in time \
+                     ({answering} of {voters} were reachable)"
+                )
             }
             StopReason::Deposed { by } => format!("{} holds a later epoch", self.name(by)),
-            StopReason::Asked { to } => format!("an operator requested a switchover to {}", self.name(to)),
+            StopReason::Asked { to } => {
+                format!("an operator requested a switchover to {}", self.name(to))
+            }
             StopReason::Stopped => "the primary target was stopped on this node".into(),
             StopReason::GateDied => "the gate exited unexpectedly".into(),
             StopReason::GateExpired => "the lease expired at the gate".into(),
             StopReason::Unclaimed => "the role did not start".into(),
             StopReason::ServiceFailed => {
-                format!("{} failed permanently", if self.failed.is_empty() { "a service" } else { self.failed })
+                format!(
+                    "{} failed permanently",
+                    if self.failed.is_empty() {
+                        "a service"
+                    } else {
+                        self.failed
+                    }
+                )
             }
-            StopReason::Failback { to } => format!("{} is preferred and has been ready for a while", self.name(to)),
+
+            StopReason::Failback { to } => format!(
+                "{} is preferred and has been ready for a while",
+                self.name(to)
+            ),
             StopReason::BetterPlacement { to } => {
-                format!("{} satisfies the placement rules better and has been ready for a while", self.name(to))
+                format!(
+                    "{} satisfies the placement rules better and has been ready for a while",
+                    self.name(to)
+                )
             }
             StopReason::UplinkLost { to } if let Some(what) = self.unhealthy => {
-                format!("this node is unhealthy ({what}), and {} is eligible", self.name(to))
+                format!(
+                    "this node is unhealthy ({what}), and {} is eligible",
+                    self.name(to)
+                )
             }
             StopReason::UplinkLost { to } => {
-                format!("this node cannot reach its clients, but {} can", self.name(to))
+                format!(
+                    "this node cannot reach its clients, but {} can",
+                    self.name(to)
+                )
             }
             StopReason::Restricted { to } => {
-                format!("{} is eligible and this node is not: {}", self.name(to), describe(self.restrictions))
+                format!(
+                    "{} is eligible and this node is not: {}",
+                    self.name(to),
+                    describe(self.restrictions)
+                )
             }
-            StopReason::NoLongerStandby => "this node was named as successor but is no longer a standby".into(),
+            StopReason::NoLongerStandby => "this node was named as successor \
+                 but is no longer a standby"
+                .into(),
         }
     }
 
     /// Describes the outcome of an operator's request.
-    #[must_use]
     pub fn verdict(&self, verdict: Verdict) -> String {
         let me_standby = match self.group.name.as_str() {
             "default" => "systemctl start cluster-standby.target".to_owned(),
             name => format!("systemctl start cluster-standby@{name}.target"),
         };
+
         match verdict {
             Verdict::Held(epoch) => format!("this node is primary in epoch {epoch}"),
             Verdict::HandedTo(node) => format!("{} is now primary", self.name(node)),
@@ -397,7 +425,6 @@ impl MessageContext<'_> {
 }
 
 /// Returns whether the same request may succeed later.
-#[must_use]
 pub fn may_retry(verdict: Verdict) -> bool {
     use Verdict::{NoSuccessor, NotReady, NotStandby, OtherVoters};
     !matches!(
@@ -407,7 +434,6 @@ pub fn may_retry(verdict: Verdict) -> bool {
 }
 
 /// Formats a duration.
-#[must_use]
 pub fn span(span: Duration) -> String {
     let ms = span.as_secs_f64() * 1000.0;
     if ms < 10.0 {
@@ -417,4 +443,9 @@ pub fn span(span: Duration) -> String {
     } else {
         format!("{:.0} s", ms / 1000.0)
     }
+}
+
+/// Joins names with commas.
+pub fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }

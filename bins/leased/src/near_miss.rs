@@ -83,6 +83,7 @@ impl LeaseMargins {
             }
             return None;
         }
+
         let renewed =
             previous.held && term.value.epoch == previous.value.epoch && term.sent != previous.sent;
         let resumed = std::mem::take(&mut self.expired)
@@ -92,6 +93,7 @@ impl LeaseMargins {
         if !(renewed || resumed) || term.lease != previous.lease {
             return None;
         }
+
         match self
             .hours
             .front_mut()

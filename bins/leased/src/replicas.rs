@@ -1,18 +1,16 @@
 //! Exchanges replica state and the in-sync set with a group's volume daemons.
 
-use crate::control::Caller;
+use crate::control::{Caller, Client};
 use hotspare_config::{Config, Group};
 use hotspare_core::lease::{Input, Lease, ReplicaState};
 use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
 use hotspare_local::{ControlReply, ResyncSummary};
 use hotspare_volume::InSyncRequests;
 use std::collections::BTreeMap;
-use tokio::sync::mpsc::Sender;
 
 /// A connected volume daemon and the last update sent to it.
 struct VolumeClient {
-    caller: Caller,
-    answer: Sender<ControlReply>,
+    client: Client,
     last_sent: Option<ControlReply>,
     catching_up: Option<ResyncSummary>,
 }
@@ -27,9 +25,9 @@ pub struct VolumeClients {
 }
 
 impl VolumeClients {
-    pub fn new(group: &Group) -> VolumeClients {
+    pub fn new(group: &Group) -> Self {
         let requests = InSyncRequests::new(group.volumes.iter().map(|volume| volume.name.as_str()));
-        VolumeClients {
+        Self {
             requests,
             connected: BTreeMap::new(),
             asked: None,
@@ -39,14 +37,8 @@ impl VolumeClients {
 
     /// Records the replica state of `volume` and subscribes its daemon to the in-sync set. Returns `None` for an
     /// unknown volume.
-    pub fn attach(
-        &mut self,
-        volume: &str,
-        caller: Caller,
-        answer: Sender<ControlReply>,
-        data: ReplicaState,
-    ) -> Option<Input> {
-        let known = if self.is_current(caller, volume) {
+    pub fn attach(&mut self, volume: &str, client: &Client, data: ReplicaState) -> Option<Input> {
+        let known = if self.is_current(client.id, volume) {
             self.requests.update_state(volume, data)
         } else {
             self.requests.attach(volume, data)
@@ -55,8 +47,7 @@ impl VolumeClients {
             self.connected.insert(
                 volume.to_owned(),
                 VolumeClient {
-                    caller,
-                    answer,
+                    client: client.clone(),
                     last_sent: None,
                     catching_up: None,
                 },
@@ -84,12 +75,12 @@ impl VolumeClients {
     }
 
     pub fn note_catching_up(&mut self, caller: Caller, volume: &str, copy: Option<ResyncSummary>) {
-        if let Some(client) = self
+        if let Some(daemon) = self
             .connected
             .get_mut(volume)
-            .filter(|client| client.caller == caller)
+            .filter(|daemon| daemon.client.id == caller)
         {
-            client.catching_up = copy;
+            daemon.catching_up = copy;
         }
     }
 
@@ -98,21 +89,21 @@ impl VolumeClients {
         let all = self
             .connected
             .values()
-            .filter_map(|client| client.catching_up.as_ref());
+            .filter_map(|daemon| daemon.catching_up.as_ref());
         all.max_by_key(|copy| copy.seconds_left.unwrap_or(u32::MAX))
     }
 
     fn is_current(&self, caller: Caller, volume: &str) -> bool {
         self.connected
             .get(volume)
-            .is_some_and(|client| client.caller == caller)
+            .is_some_and(|daemon| daemon.client.id == caller)
     }
 
     /// Handles a disconnect: that daemon's replica can no longer be promoted.
     pub fn hung_up(&mut self, caller: Caller) -> Option<Input> {
         let gone = self
             .connected
-            .extract_if(.., |_, client| client.caller == caller);
+            .extract_if(.., |_, daemon| daemon.client.id == caller);
         let gone: Vec<String> = gone.map(|(volume, _)| volume).collect();
         gone.iter().for_each(|volume| self.requests.detach(volume));
         (!gone.is_empty()).then(|| Input::Data(self.requests.data()))
@@ -120,15 +111,15 @@ impl VolumeClients {
 
     /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
-        let (chosen, epoch) = (lease.copies()?.insync, lease.status().lease_term?.epoch);
-        let wanted = (
-            epoch,
-            self.requests.wanted(epoch, chosen)?,
-            self.requests.checkpoint(epoch),
-        );
+        let chosen = lease.copies()?.insync;
+        let epoch = lease.status().lease_term?.epoch;
+        let set = self.requests.wanted(epoch, chosen)?;
+        let noted = self.requests.checkpoint(epoch);
+
+        let wanted = (epoch, set, noted);
         let due = std::mem::take(&mut self.again) || self.asked != Some(wanted);
         self.asked = Some(wanted);
-        due.then_some([Input::Noted(wanted.2), Input::InSync(wanted.1)])
+        due.then_some([Input::Noted(noted), Input::InSync(set)])
     }
 
     /// Sends the current in-sync set to each daemon that does not have it yet.
@@ -136,28 +127,28 @@ impl VolumeClients {
         let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else {
             return;
         };
-        let Some(lease_term) = lease.status().lease_term else {
+        let Some(term) = lease.status().lease_term else {
             return;
         };
+
         let names = |set: &NodeSet| {
             set.iter()
                 .map(|node| config.node_name(node).to_owned())
                 .collect()
         };
-        for (volume, client) in &mut self.connected {
-            let (set_request, acks) = self.requests.answer(volume, lease_term.epoch, acks);
+        for (volume, daemon) in &mut self.connected {
+            let (set_request, acks) = self.requests.answer(volume, term.epoch, acks);
             let update = ControlReply::Copies {
-                epoch: lease_term.epoch.0,
+                epoch: term.epoch.0,
                 set_request,
                 generation: copies.generation.to_string(),
                 acks: names(&acks),
                 chosen: names(&copies.insync),
                 noted: Some(copies.noted().to_bits()),
             };
-            if client.last_sent.as_ref() != Some(&update)
-                && client.answer.try_send(update.clone()).is_ok()
+            if daemon.last_sent.as_ref() != Some(&update) && daemon.client.try_send(update.clone())
             {
-                client.last_sent = Some(update);
+                daemon.last_sent = Some(update);
             }
         }
     }

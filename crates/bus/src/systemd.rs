@@ -1,138 +1,85 @@
 //! Read-only access to systemd's unit states. Units are started without the bus (see `docs/internals/design.md`).
 
+use crate::unit::{ExecCommand, UnitStatus};
+use serde::Deserialize;
 use std::collections::BTreeSet;
-use zbus::OwnedObjectPath;
-use zbus::proxy;
+use zbus::{OwnedObjectPath, Type, proxy};
 
-/// Name, description, load state, active state, sub-state, followed unit, path, job, its type, its path.
-type UnitLine = (
-    String,
-    String,
-    String,
-    String,
-    String,
-    String,
-    OwnedObjectPath,
-    u32,
-    String,
-    OwnedObjectPath,
-);
-
-/// ID, unit, type, state, path and the unit's path.
-type JobLine = (
-    u32,
-    String,
-    String,
-    String,
-    OwnedObjectPath,
-    OwnedObjectPath,
-);
-
-/// Path, arguments, whether failure is ignored, four timestamps, PID, exit code and exit status.
-type CommandLine = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+/// An entry in systemd's list of jobs.
+#[derive(Debug, Deserialize, Type)]
+pub struct Job {
+    pub id: u32,
+    pub unit: String,
+    pub job_type: String,
+    pub state: String,
+    pub path: OwnedObjectPath,
+    pub unit_path: OwnedObjectPath,
+}
 
 /// Returns the units among `names` that have failed and have no pending job.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
 pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let units = manager.list_units_by_names(&names).await?;
+    let units = manager.list_units_by_names(names).await?;
     let left = units
         .into_iter()
-        .filter(|unit| unit.3 == "failed" && unit.7 == 0);
-    Ok(left.map(|unit| unit.0).collect())
+        .filter(|unit| unit.active_state == "failed" && unit.job == 0);
+    Ok(left.map(|unit| unit.name).collect())
 }
 
-/// Returns the units among `names` that are active or in transition, then the activating and the deactivating ones.
-/// Each call costs
-/// systemd milliseconds, because it loads inactive units from disk.
+/// Returns the state of each unit under the requested name. systemd replies in request order but resolves aliases, such
+/// as `mysql.service` to `mariadb.service`.
 ///
-/// # Errors
-/// Fails if systemd cannot be queried.
-pub async fn active(
-    manager: &ManagerProxy<'_>,
-    names: &[String],
-) -> zbus::Result<[BTreeSet<String>; 3]> {
-    let units = states(manager, names).await?;
-    let of = |wanted: fn(&str) -> bool| {
-        units
-            .iter()
-            .filter(|unit| wanted(&unit.2))
-            .map(|unit| unit.0.clone())
-            .collect()
-    };
-    Ok([
-        of(|state| !matches!(state, "inactive" | "failed")),
-        of(|state| state == "activating"),
-        of(|state| state == "deactivating"),
-    ])
-}
-
-/// Returns the load state and active state of each name. systemd replies in request order but resolves aliases, such as
-/// `mysql.service` to `mariadb.service`.
-async fn states(
-    manager: &ManagerProxy<'_>,
-    names: &[String],
-) -> zbus::Result<Vec<(String, String, String)>> {
-    let asked: Vec<&str> = names.iter().map(String::as_str).collect();
-    let units = manager.list_units_by_names(&asked).await?;
-    let same = units.len() == names.len(); // systemd omits invalid names
-    let named = units.into_iter().enumerate();
-    Ok(named
-        .map(|(n, unit)| (if same { names[n].clone() } else { unit.0 }, unit.2, unit.3))
-        .collect())
+/// Each call costs systemd milliseconds, because it loads inactive units from disk.
+pub async fn states(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<UnitStatus>> {
+    let mut units = manager.list_units_by_names(names).await?;
+    // systemd omits invalid names.
+    if units.len() == names.len() {
+        for (unit, name) in units.iter_mut().zip(names) {
+            unit.name.clone_from(name);
+        }
+    }
+    Ok(units)
 }
 
 /// Returns the units among `names` that are masked, missing or invalid.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
 pub async fn unloadable(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
     Ok(units
         .into_iter()
-        .filter(|unit| unit.1 != "loaded")
-        .map(|unit| unit.0)
+        .filter(|unit| unit.load_state != "loaded")
+        .map(|unit| unit.name)
         .collect())
 }
 
 /// Returns the units among `names` that have failed, cannot be loaded, or wait for a restart after a failure.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
 pub async fn broken(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let mut broken = Vec::new();
     if names.is_empty() {
         return Ok(broken);
     }
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    for (name, _, load, active, sub, _, path, ..) in manager.list_units_by_names(&names).await? {
-        let crashed = sub.starts_with("auto-restart")
+
+    for unit in manager.list_units_by_names(names).await? {
+        let crashed = unit.sub_state.starts_with("auto-restart")
             && ServiceProxy::builder(manager.inner().connection())
-                .path(path)
+                .path(unit.path)
                 .build()
                 .await?
                 .result()
                 .await?
                 != "success";
-        if crashed || load != "loaded" || active == "failed" {
-            broken.push(name);
+        if crashed || unit.load_state != "loaded" || unit.active_state == "failed" {
+            broken.push(unit.name);
         }
     }
     Ok(broken)
 }
 
 /// Returns the units among `names` that are not active.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
 pub async fn inactive(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
     Ok(units
         .into_iter()
-        .filter(|unit| unit.2 != "active")
-        .map(|unit| unit.0)
+        .filter(|unit| unit.active_state != "active")
+        .map(|unit| unit.name)
         .collect())
 }
 
@@ -143,9 +90,10 @@ pub async fn blocking_unit(manager: &ManagerProxy<'_>, unit: &str, mut job: u32)
     // The call fails for a job that has just finished.
     while visited.insert(job)
         && let Ok(earlier) = manager.get_job_before(job).await
-        && let Some(oldest) = earlier.into_iter().min_by_key(|line| line.0)
+        && let Some(oldest) = earlier.into_iter().min_by_key(|job| job.id)
     {
-        (job, unit, ..) = oldest;
+        job = oldest.id;
+        unit = oldest.unit;
     }
     unit
 }
@@ -161,9 +109,9 @@ pub trait Manager {
     /// The object of a unit, loaded if need be.
     fn load_unit(&self, name: &str) -> zbus::Result<OwnedObjectPath>;
     /// The units of these names that are loaded, with their state.
-    fn list_units_by_names(&self, names: &[&str]) -> zbus::Result<Vec<UnitLine>>;
+    fn list_units_by_names(&self, names: &[String]) -> zbus::Result<Vec<UnitStatus>>;
     /// The jobs that must finish before this one can run.
-    fn get_job_before(&self, id: u32) -> zbus::Result<Vec<JobLine>>;
+    fn get_job_before(&self, id: u32) -> zbus::Result<Vec<Job>>;
     /// Emitted before and after a daemon reload.
     #[zbus(signal)]
     fn reloading(&self, active: bool) -> zbus::Result<()>;
@@ -221,9 +169,9 @@ pub trait Service {
     #[zbus(property(emits_changed_signal = "false"))]
     fn remain_after_exit(&self) -> zbus::Result<bool>;
     #[zbus(property(emits_changed_signal = "false"))]
-    fn exec_stop(&self) -> zbus::Result<Vec<CommandLine>>;
+    fn exec_stop(&self) -> zbus::Result<Vec<ExecCommand>>;
     #[zbus(property(emits_changed_signal = "false"))]
-    fn exec_stop_post(&self) -> zbus::Result<Vec<CommandLine>>;
+    fn exec_stop_post(&self) -> zbus::Result<Vec<ExecCommand>>;
     /// The current cgroup; empty if the service has no processes.
     #[zbus(property(emits_changed_signal = "false"))]
     fn control_group(&self) -> zbus::Result<String>;

@@ -6,18 +6,52 @@
 //! disconnect counts as failure.
 
 use super::{Daemon, Outgoing};
-use crate::control::Caller;
-use crate::fence_actions::FenceAction;
-use crate::group::GroupDriver;
-use hotspare_config::{FenceProofKind, Node};
+use crate::control::{Caller, Client, invalid};
+use crate::time::uptime;
+use hotspare_config::{Config, FenceProofKind, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::{NodeId, Timestamp};
+use hotspare_core::message::FenceProof;
+use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_local::{FenceStatus, Trigger};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A requested fence action fails if it has not started within this time.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A fence action in progress.
+struct FenceAction {
+    caller: Caller,
+    targets: Vec<(GroupId, FenceProof)>,
+}
+
+/// The fence actions that this node has requested or is running.
+#[derive(Default)]
+pub struct FenceActions {
+    /// Start deadlines of requested actions.
+    requested: BTreeMap<NodeId, Timestamp>,
+    running: Vec<FenceAction>,
+}
+
+impl FenceActions {
+    /// Clears the requests left by a previous instance of this daemon.
+    pub fn new(config: &Config) -> Self {
+        for node in &config.nodes {
+            Trigger::new(&node.name, "fence").clear();
+        }
+        Self::default()
+    }
+
+    /// Returns the boot-clock time at which the next request times out.
+    pub fn deadline(&self) -> u64 {
+        self.requested
+            .values()
+            .map(|until| until.boot)
+            .min()
+            .unwrap_or(u64::MAX)
+    }
+}
 
 impl Daemon {
     /// Requests that `node` be fenced.
@@ -30,19 +64,18 @@ impl Daemon {
             .insert(node, clock::now().plus(START_TIMEOUT));
     }
 
-    /// Records the start of a fence action against `name`, and describes the groups it affects.
-    pub(super) fn on_fence_started(
-        &mut self,
-        caller: Caller,
-        name: &str,
-        out: &mut Outgoing,
-    ) -> Result<String, String> {
+    /// Records the start of a fence action against `name`, and replies with the groups it affects.
+    pub(super) fn on_fence_started(&mut self, client: &Client, name: &str, out: &mut Outgoing) {
+        let caller = client.id;
         let node = NodeId::from_name(name);
         if self.config.node(name).is_none() {
-            return Err(format!("the active configuration has no node \"{name}\""));
+            return client.send(invalid(format!(
+                "the active configuration has no node \"{name}\""
+            )));
         }
         self.fencing.requested.remove(&node);
         Trigger::new(name, "fence").clear();
+
         let mut action = FenceAction {
             caller,
             targets: Vec::new(),
@@ -51,14 +84,15 @@ impl Daemon {
         for group in self.groups.keys().copied().collect::<Vec<_>>() {
             self.input(group, Input::FenceBegins { node }, out);
             let run = &self.groups[&group];
-            if let Some(target) = run.fence_target().filter(|target| target.node == node) {
+            if let Some(target) = run.fence_target(node) {
                 action.targets.push((group, target));
                 names.push(run.config.name.clone());
             }
         }
+
         self.fencing.running.retain(|other| other.caller != caller);
         self.fencing.running.push(action);
-        Ok(match names.is_empty() {
+        client.done(match names.is_empty() {
             true => format!("no group on this node is waiting for {name} to be fenced"),
             false => format!("fencing applies to {}", names.join(", ")),
         })
@@ -78,6 +112,7 @@ impl Daemon {
             .iter()
             .position(|action| action.caller == caller);
         let Some(place) = place else { return refused };
+
         for (group, target) in self.fencing.running.remove(place).targets {
             let config = &self.groups[&group].config;
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
@@ -99,41 +134,28 @@ impl Daemon {
 
     /// Fails the requests that did not start in time.
     pub(super) fn expire_fence_requests(&mut self, now: Timestamp, out: &mut Outgoing) {
-        let late: Vec<NodeId> = self
+        let late = self
             .fencing
             .requested
-            .iter()
-            .filter(|(_, until)| now.any_past(**until))
-            .map(|(node, _)| *node)
-            .collect();
-        for node in late {
-            self.fencing.requested.remove(&node);
+            .extract_if(.., |_, until| now.any_past(*until));
+        for (node, _) in Vec::from_iter(late) {
             let name = self.config.node_name(node).to_owned();
             Trigger::new(&name, "fence").clear();
             tracing::error!(
                 "hotspare-fence@{name}.service did not start within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
             );
-            for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                if let Some(target) = self.groups[&group]
-                    .fence_target()
-                    .filter(|target| target.node == node)
-                {
-                    self.input(
-                        group,
-                        Input::FenceEnded {
-                            target,
-                            proven: false,
-                        },
-                        out,
-                    );
-                }
-            }
+            self.update_all(out, |run| {
+                Some(Input::FenceEnded {
+                    target: run.fence_target(node)?,
+                    proven: false,
+                })
+            });
         }
     }
 
     /// Returns the state of the fence devices that this node can use.
     pub(super) fn fence_lines(&self) -> Vec<FenceStatus> {
-        let now = Duration::from_nanos(clock::now().boot).as_secs();
+        let now = uptime().as_secs();
         let mine = |node: &&Node| {
             node.id != self.me.id
                 && self
@@ -145,8 +167,7 @@ impl Daemon {
             let in_progress = self
                 .groups
                 .values()
-                .filter_map(GroupDriver::fence_target)
-                .any(|target| target.node == node.id);
+                .any(|run| run.fence_target(node.id).is_some());
             let test = crate::evidence::read_fence_test(&node.name);
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
             FenceStatus {
@@ -157,15 +178,5 @@ impl Daemon {
             }
         };
         self.config.fenceable().filter(mine).map(line).collect()
-    }
-
-    /// Returns the boot-clock time at which the next request times out.
-    pub(super) fn fence_deadline(&self) -> u64 {
-        self.fencing
-            .requested
-            .values()
-            .map(|until| until.boot)
-            .min()
-            .unwrap_or(u64::MAX)
     }
 }

@@ -2,13 +2,15 @@
 
 use super::{Daemon, Outgoing};
 use crate::group::GroupDriver;
+use crate::time::uptime;
 use futures_util::FutureExt;
 use hotspare_core::NodeId;
 use hotspare_core::lease::Input;
 use hotspare_core::message::FromVoter;
 use hotspare_daemon::datagrams::UdpSockets;
+use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{clock, identity};
-use hotspare_wire::{Frame, FrameBody, decode, encode};
+use hotspare_wire::{Frame, FrameBody, StartMessage, decode, encode};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -34,7 +36,7 @@ impl Daemon {
     }
 
     pub(super) fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
-        let now = Duration::from_nanos(clock::now().boot);
+        let now = uptime();
         let from_voter = self.voters.owns(datagram);
         let (endpoint, routes) = if from_voter {
             (&mut self.voters, &mut self.to_voters)
@@ -45,6 +47,7 @@ impl Daemon {
         for (node, bytes) in received.send {
             out.raw.push((bytes, routes.for_reply(node, source)));
         }
+
         let Some((from, bytes)) = received.message else {
             return;
         };
@@ -81,6 +84,7 @@ impl Daemon {
                 self.round_trips.record(now, from, sent);
                 continue;
             }
+
             // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
             let is_renewal = matches!(
                 body,
@@ -91,146 +95,125 @@ impl Daemon {
                     .groups
                     .get(&group)
                     .is_some_and(GroupDriver::is_stable_primary));
-            let input = match body {
+
+            if from_voter && let FrameBody::Candidate(report) = body {
+                self.voter_problems
+                    .record(from, clock::now(), report.reasons);
+                continue;
+            }
+            let Some(run) = self.groups.get_mut(&group) else {
+                continue;
+            };
+
+            match body {
+                FrameBody::Reachability(message) => {
+                    run.outages.monitor.receive(now, from, message);
+                }
                 FrameBody::FromVoter(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else {
-                        continue;
-                    };
-                    let round_trip = self.round_trips.median(from);
+                    let timetable = run.config.timetable;
                     let vote = disk_test
-                        .map(|disk| disk.with_round_trip(round_trip, run.config.timetable));
+                        .map(|disk| disk.with_round_trip(self.round_trips.median(from), timetable));
                     run.eligibility.evidence.record_reply(now, from, vote);
                     if let FromVoter::Renewed { lease, .. } = message {
                         run.eligibility.voter_budgets.record(
                             clock::now(),
                             from,
                             lease,
-                            run.config.timetable.lease,
+                            timetable.lease,
                         );
                     }
-                    Input::Voter { from, message }
+                    self.input(group, Input::Voter { from, message }, out);
                 }
-                FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
-                FrameBody::Start(word) if !from_voter => {
-                    self.on_start_message(group, from, &word, out);
-                    continue;
-                }
-                FrameBody::Candidate(report) if !from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else {
-                        continue;
-                    };
-                    run.eligibility.record_peer(from, *report);
-                    Input::Tick
-                }
+                FrameBody::Resources(message) if from_voter => out
+                    .voters
+                    .entry(from)
+                    .or_default()
+                    .extend(run.coverage.on_message(from, message)),
+                _ if from_voter => {}
+
+                FrameBody::Peer(message) => self.input(group, Input::Peer { from, message }, out),
                 FrameBody::Candidate(report) => {
-                    self.voter_problems
-                        .record(from, clock::now(), report.reasons);
-                    continue;
+                    run.timers.merge(&report.timers);
+                    run.peers.record(from, clock::now(), *report);
+                    self.input(group, Input::Tick, out);
                 }
-                FrameBody::Resources(message) if from_voter => {
-                    let Some(run) = self.groups.get_mut(&group) else {
-                        continue;
-                    };
-                    out.voters
-                        .entry(from)
-                        .or_default()
-                        .extend(run.on_resource_message(from, message));
-                    continue;
+                FrameBody::Start(StartMessage::Progress(start)) => {
+                    run.starts
+                        .on_report(&self.config, from, &start, clock::now())
                 }
-                FrameBody::Reachability(message) => {
-                    if let Some(run) = self.groups.get_mut(&group) {
-                        run.outages.monitor.receive(now, from, message);
+                FrameBody::Start(StartMessage::Query) => {
+                    if let Some(start) = run.start_here(clock::now()) {
+                        let body = FrameBody::Start(StartMessage::Progress(start));
+                        out.unbatched.push((from, Frame { group, body }));
                     }
-                    continue;
                 }
-                FrameBody::Footprint(message) if !from_voter => {
-                    self.on_footprint_message(group, from, message);
-                    continue;
+                FrameBody::Footprint(message) => {
+                    run.footprint.receive(self.config.node_name(from), message)
                 }
-                FrameBody::Connections(stretch) if !from_voter => {
-                    if let Some(run) = self.groups.get_mut(&group) {
-                        run.connections.update(stretch);
-                    }
-                    continue;
-                }
-                _ => continue,
-            };
-            self.input(group, input, out);
+                FrameBody::Connections(range) => run.connections.update(range),
+                _ => {}
+            }
         }
     }
 
-    pub(super) fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
-        let now = Duration::from_nanos(clock::now().boot);
+    pub(super) fn send(&mut self, out: Outgoing, socket: &mut UdpSockets) {
+        let now = uptime();
         self.to_voters.refresh();
         self.to_peers.refresh();
-        for (voter, frames) in &mut out.voters {
+        let mut send = |routes: &Routes, node, datagram: Vec<u8>| {
+            socket.send(&datagram, routes.get(&node).map_or(&[], Vec::as_slice));
+        };
+
+        let list = [Frame::voters(identity::voter_list(&self.config).digest())];
+        for (node, requests) in out.voters {
             // Datagrams hold an even number of frames, so each pair stays together.
-            *frames = frames
-                .drain(..)
-                .flat_map(|frame| [self.groups[&frame.group].covers(), frame])
+            let mut frames: Vec<Frame> = requests
+                .into_iter()
+                .flat_map(|frame| [self.groups[&frame.group].coverage.digest_frame(), frame])
                 .collect();
-            frames.extend(self.round_trips.request(now, *voter));
-        }
-        let list = Frame::voters(identity::voter_list(&self.config).digest());
-        for (frames, endpoint, routes, head) in [
-            (
-                out.voters,
-                &mut self.voters,
-                &self.to_voters,
-                std::slice::from_ref(&list),
-            ),
-            (out.peers, &mut self.peers, &self.to_peers, &[]),
-        ] {
-            for (node, frames) in frames {
-                for chunk in frames.chunks(if head.is_empty() { 6 } else { 12 }) {
-                    for datagram in endpoint.send(now, node, encode(&[head, chunk].concat())) {
-                        socket.send(&datagram, routes.get(&node).map_or(&[], Vec::as_slice));
-                    }
+            frames.extend(self.round_trips.request(now, node));
+            for chunk in frames.chunks(12) {
+                for datagram in self
+                    .voters
+                    .send(now, node, encode(&[&list[..], chunk].concat()))
+                {
+                    send(&self.to_voters, node, datagram);
                 }
             }
         }
-        for (node, frame) in out.unbatched {
-            for datagram in self.peers.send(now, node, encode(&[frame])) {
-                socket.send(
-                    &datagram,
-                    self.to_peers.get(&node).map_or(&[], Vec::as_slice),
-                );
+
+        let unbatched = out
+            .unbatched
+            .into_iter()
+            .map(|(node, frame)| (node, vec![frame]));
+        for (node, frames) in out.peers.into_iter().chain(unbatched) {
+            for chunk in frames.chunks(6) {
+                for datagram in self.peers.send(now, node, encode(chunk)) {
+                    send(&self.to_peers, node, datagram);
+                }
             }
         }
+
         for frame in out.reports {
+            let bytes = encode(&[frame]);
             for node in self.config.voter_ids() {
-                if let Some(datagram) =
-                    self.voters
-                        .send_one_way(now, node, &encode(std::slice::from_ref(&frame)))
-                {
-                    socket.send(
-                        &datagram,
-                        self.to_voters.get(&node).map_or(&[], Vec::as_slice),
-                    );
+                if let Some(datagram) = self.voters.send_one_way(now, node, &bytes) {
+                    send(&self.to_voters, node, datagram);
                 }
             }
         }
+
         for frame in out.candidates {
-            let candidates = self
-                .groups
-                .get(&frame.group)
-                .map_or(&[][..], |run| &run.config.candidates);
-            for node in candidates
-                .iter()
-                .filter(|name| **name != self.me.name)
-                .map(|name| NodeId::from_name(name))
-            {
-                if let Some(datagram) =
-                    self.peers
-                        .send_one_way(now, node, &encode(std::slice::from_ref(&frame)))
-                {
-                    socket.send(
-                        &datagram,
-                        self.to_peers.get(&node).map_or(&[], Vec::as_slice),
-                    );
+            let candidates = &self.groups[&frame.group].config.candidates;
+            let bytes = encode(&[frame]);
+            for name in candidates.iter().filter(|name| **name != self.me.name) {
+                let node = NodeId::from_name(name);
+                if let Some(datagram) = self.peers.send_one_way(now, node, &bytes) {
+                    send(&self.to_peers, node, datagram);
                 }
             }
         }
+
         for (datagram, to) in out.raw {
             socket.send(&datagram, &to);
         }

@@ -2,14 +2,49 @@
 
 use super::{Daemon, Outgoing};
 use crate::group::GroupDriver;
+use hotspare_config::Config;
 use hotspare_core::lease::Input;
 use hotspare_core::placement::{ObservedGroup, PlacementPlan, PlacementRules};
-use hotspare_core::{GroupId, Timestamp};
+use hotspare_core::{GroupId, NodeId, Timestamp};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lease periods that a group without room waits before it preempts another, multiplied by this node's rank.
 const PREEMPT_AFTER_LEASES: u32 = 2;
+
+type PlacedGroup = (GroupId, PlacementRules, ObservedGroup);
+
+/// The placement rules and the last observed state.
+#[derive(Default)]
+pub struct Placement {
+    rules: BTreeMap<GroupId, PlacementRules>,
+    rooms: BTreeMap<NodeId, usize>,
+    seen: Vec<PlacedGroup>,
+    /// Since when each group has been down for lack of room.
+    waits: BTreeMap<GroupId, Timestamp>,
+    preempting: Vec<GroupId>,
+    next_check: u64,
+}
+
+impl Placement {
+    /// Collects the rules. The result is empty if candidate order alone decides.
+    pub fn new(config: &Config, me: &str) -> Self {
+        let rooms = config.capacities();
+        let groups = || config.groups_of(me).filter(|group| !group.is_lock());
+        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some())
+            || !rooms.is_empty();
+        let rules = groups()
+            .filter(|_| rules)
+            .map(|group| (group.id, group.placement_rules()))
+            .collect();
+        Self {
+            rules,
+            rooms,
+            ..Self::default()
+        }
+    }
+}
 
 impl Daemon {
     /// Recomputes the placement and passes changes to each group.
@@ -26,42 +61,41 @@ impl Daemon {
         if self.groups.values().any(|run| run.paused()) {
             return;
         }
+
         // Keep configuration order.
         let known = self.config.groups.iter().filter_map(|group| {
             let rules = self.placement.rules.get(&group.id)?.clone();
             Some((group.id, rules, self.groups.get(&group.id)?.seen(&self.me)))
         });
-        let seen: Vec<(GroupId, PlacementRules, ObservedGroup)> = known.collect();
+        let seen: Vec<PlacedGroup> = known.collect();
         let preempting = self.preempting(&seen, now);
         if seen == self.placement.seen && preempting == self.placement.preempting {
             return;
         }
+
         let plan = PlacementPlan::new(&seen, &self.placement.rooms);
-        let (places, fits) = (plan.places(), plan.with_room(self.me.id, &preempting));
-        for (group, place) in places {
+        let fits = plan.with_room(self.me.id, &preempting);
+        for (group, place) in plan.places() {
             self.input(group, Input::Place(place), out);
             let run = self.groups.get_mut(&group).expect("it was seen");
             let full = run.set_full(!fits.contains(&group));
-            full.into_iter()
-                .for_each(|input| self.input(group, input, out));
+            self.inputs(group, full, out);
         }
-        (self.placement.seen, self.placement.preempting) = (seen, preempting);
+        self.placement.seen = seen;
+        self.placement.preempting = preempting;
     }
 
     /// Returns the groups that are down for lack of room and may now preempt others on this node.
-    fn preempting(
-        &mut self,
-        seen: &[(GroupId, PlacementRules, ObservedGroup)],
-        now: Timestamp,
-    ) -> Vec<GroupId> {
+    fn preempting(&mut self, seen: &[PlacedGroup], now: Timestamp) -> Vec<GroupId> {
         let me = self.me.id;
-        let down = |(id, _, seen): &&(GroupId, PlacementRules, ObservedGroup)| {
+        let down = |(id, _, seen): &&PlacedGroup| {
             seen.primary_node.is_none() && seen.ready == [me] && self.groups[id].is_full()
         };
         let down: Vec<_> = seen.iter().filter(down).collect();
         self.placement
             .waits
             .retain(|id, _| down.iter().any(|(other, ..)| other == id));
+
         let mut due = Vec::new();
         for (id, rules, _) in down {
             let since = *self.placement.waits.entry(*id).or_insert(now);

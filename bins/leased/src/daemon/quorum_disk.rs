@@ -1,20 +1,25 @@
 //! Sends requests to the voters of quorum disks, which run on this node.
 
 use super::{Daemon, Outgoing};
+use crate::time::uptime;
 use hotspare_daemon::disk_socket::{self, DiskDatagram, DiskSocket};
-use hotspare_daemon::{Exit, Failure, clock, identity};
+use hotspare_daemon::identity;
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
 use hotspare_wire::{Frame, FrameBody};
 use std::path::Path;
-use std::time::Duration;
 
 impl Daemon {
     /// Opens the socket for replies, if this node uses a quorum disk.
-    pub(super) fn open_disk_socket(&self) -> Result<Option<DiskSocket>, Failure> {
+    pub(super) fn open_disk_socket(&self) -> Result<Option<DiskSocket>> {
         let disk = self.config.quorum_disks_of(&self.me.name).next();
         let socket = disk
-            .map(|_| DiskSocket::bind(Path::new(disk_socket::LEASED)))
+            .map(|_| DiskSocket::bind(Path::new(paths::LEASED_DISK_SOCKET)))
             .transpose();
-        socket.map_err(Exit::CantCreate.context("cannot create the socket for the quorum disk"))
+        socket.context(
+            Exit::CantCreate,
+            "cannot create the socket for the quorum disk",
+        )
     }
 
     /// Handles the replies of a disk.
@@ -24,13 +29,7 @@ impl Daemon {
             .quorum_disks_of(&self.me.name)
             .any(|disk| disk.id == datagram.disk)
         {
-            self.handle_frames(
-                Duration::from_nanos(clock::now().boot),
-                datagram.disk,
-                true,
-                datagram.frames,
-                out,
-            );
+            self.handle_frames(uptime(), datagram.disk, true, datagram.frames, out);
         }
     }
 
@@ -44,12 +43,9 @@ impl Daemon {
                 .filter(|frame| matches!(frame.body, FrameBody::ToVoter(_)))
             {
                 let mut frames = vec![Frame::voters(identity::voter_list(&self.config).digest())];
-                frames.extend(self.groups[&request.group].covered_members());
+                frames.extend(self.groups[&request.group].coverage.member_frames());
                 frames.push(request);
-                frames.extend(
-                    self.round_trips
-                        .request(Duration::from_nanos(clock::now().boot), disk.id),
-                );
+                frames.extend(self.round_trips.request(uptime(), disk.id));
                 let datagram = DiskDatagram {
                     disk: disk.id,
                     node: self.me.id,

@@ -1,415 +1,265 @@
 //! Dispatches control socket requests to the node or to one of its groups.
 
 use super::{Daemon, Outgoing};
-use crate::control::{Call, Caller};
-use crate::group::GroupDriver;
+use crate::control::{Call, Client, invalid, refused};
+use crate::group::{GroupDriver, footprint};
+use crate::messages::list;
 use hotspare_config::{FenceProofKind, Node};
-use hotspare_core::eligibility::Reason;
 use hotspare_core::lease::{Input, ReplicaState};
 use hotspare_core::{Checkpoint, Epoch, GroupId, NodeId};
 use hotspare_daemon::clock;
-use hotspare_local::{ControlReply, ControlRequest, ResyncSummary};
-use tokio::sync::mpsc::Sender;
+use hotspare_local::{ControlReply, ControlRequest};
 
 /// Limit on concurrent `hotspare-lease hold` callers, so that connections remain for gates, replicas and commands.
 const LOCKS_MAX: usize = 384;
-
-/// A request addressed to one group.
-enum GroupRequest {
-    AwaitFlush {
-        flushed: Option<bool>,
-    },
-    Attach {
-        ask: bool,
-        wait: bool,
-    },
-    Reattach(hotspare_local::IncarnationJson),
-    Up,
-    Emptied {
-        proof: hotspare_local::StopProof,
-    },
-    GiveUp {
-        what: String,
-    },
-    Uplink {
-        good: bool,
-    },
-    Check {
-        number: usize,
-        failure: Option<String>,
-    },
-    Reasons(Vec<Reason>),
-    Unclaimed {
-        what: Vec<String>,
-        conflicts: Vec<String>,
-    },
-    Connections,
-    Volume {
-        volume: String,
-        state: ReplicaState,
-    },
-    InSync {
-        volume: String,
-        epoch: Epoch,
-        sequence: u64,
-        noted: Checkpoint,
-        set: Vec<String>,
-    },
-    CatchingUp {
-        volume: String,
-        copy: Option<ResyncSummary>,
-    },
-    Replica(hotspare_local::replica::ReplicaAction),
-    Start {
-        node: Option<String>,
-    },
-    Switchover {
-        to: Option<String>,
-    },
-    Takeover {
-        from: String,
-    },
-}
 
 impl Daemon {
     pub(super) fn call(&mut self, call: Call, out: &mut Outgoing) {
         match call {
             Call::HungUp { caller } => {
                 self.on_fence_finished(caller, None, out);
-                for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                    let inputs = self
-                        .groups
-                        .get_mut(&group)
-                        .expect("its own key")
-                        .hung_up(caller);
-                    inputs
-                        .into_iter()
-                        .for_each(|input| self.input(group, input, out));
-                }
-            }
-            Call::Request {
-                root: false,
-                ask,
-                answer,
-                ..
-            } if !matches!(ask, ControlRequest::Status) => {
-                let reason = "only root can run this command".into();
-                let _ = answer.try_send(ControlReply::Error {
-                    reason,
-                    denied: true,
-                });
+                self.update_all(out, |run| run.hung_up(caller));
             }
             Call::Request {
                 caller,
+                root,
                 ask,
                 answer,
                 ..
-            } => self.ask(caller, ask, answer, out),
+            } => {
+                let client = Client {
+                    id: caller,
+                    replies: answer,
+                };
+                if root || ask == ControlRequest::Status {
+                    self.dispatch(ask, &client, out);
+                } else {
+                    client.send(ControlReply::Error {
+                        reason: "only root can run this command".into(),
+                        denied: true,
+                    });
+                }
+            }
         }
     }
 
-    fn ask(
-        &mut self,
-        caller: Caller,
-        ask: ControlRequest,
-        answer: Sender<ControlReply>,
-        out: &mut Outgoing,
-    ) {
-        let error = |reason: String| ControlReply::Error {
-            reason,
-            denied: false,
-        };
-        let (group, asked) = match ask {
-            ControlRequest::Status => {
-                let _ = answer.try_send(ControlReply::Status(Box::new(self.status())));
-                return;
+    fn dispatch(&mut self, request: ControlRequest, client: &Client, out: &mut Outgoing) {
+        use ControlRequest as Request;
+
+        match request {
+            Request::Status => client.send(ControlReply::Status(Box::new(self.status()))),
+            Request::Listen => client.send(invalid(
+                "hotspare-leased does not stream; use `hotspare events --follow`",
+            )),
+            Request::Pause { on } => {
+                self.update_all(out, |_| [Input::Pause(on)]);
+                client.done(if on { "paused" } else { "resumed" });
             }
-            ControlRequest::Pause { on } => {
-                for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                    self.input(group, Input::Pause(on), out);
-                }
-                return done(&answer, if on { "paused" } else { "resumed" });
+            Request::Pin => {
+                self.update_all(out, |_| [Input::Pin]);
+                client.done("paused");
             }
-            ControlRequest::Pin => {
-                for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                    self.input(group, Input::Pin, out);
-                }
-                return done(&answer, "paused");
+            Request::Out { on } => {
+                self.update_all(out, |run| [run.set_out(on)]);
+                client.done(if on {
+                    "out"
+                } else {
+                    "maintenance ended: this node is a standby again"
+                });
             }
-            ControlRequest::Out { on } => {
-                for group in self.groups.keys().copied().collect::<Vec<_>>() {
-                    let input = self
-                        .groups
-                        .get_mut(&group)
-                        .expect("its own key")
-                        .set_out(on);
-                    self.input(group, input, out);
-                }
-                return done(
-                    &answer,
-                    if on {
-                        "out"
-                    } else {
-                        "maintenance ended: this node is a standby again"
-                    },
-                );
+            Request::Fence { node } => self.on_fence_started(client, &node, out),
+            Request::Fenced { proof } => {
+                let proof = proof.as_deref().and_then(FenceProofKind::from_name);
+                let refused = self.on_fence_finished(client.id, proof, out);
+                client.done(if refused.is_empty() {
+                    "noted".into()
+                } else {
+                    refused.join("; ")
+                });
             }
-            ControlRequest::Fence { node } => {
-                let begun = self.on_fence_started(caller, &node, out);
-                let _ =
-                    answer.try_send(begun.map_or_else(error, |text| ControlReply::Done { text }));
-                return;
-            }
-            ControlRequest::Fenced { proof } => {
-                let refused = self.on_fence_finished(
-                    caller,
-                    proof.as_deref().and_then(FenceProofKind::from_name),
-                    out,
-                );
-                return done(
-                    &answer,
-                    &if refused.is_empty() {
-                        "noted".into()
-                    } else {
-                        refused.join("; ")
-                    },
-                );
-            }
-            ControlRequest::Footprint {
+            Request::Footprint {
                 group,
                 notices,
                 faults,
                 send,
-            } => {
-                let _ =
-                    answer.try_send(self.on_footprint_request(&group, notices, faults, send, out));
-                return;
+            } => client.send(match self.groups.get_mut(&GroupId::from_name(&group)) {
+                Some(run) => {
+                    out.candidates
+                        .extend(footprint::frames(run.config.id, send));
+                    run.footprint.exchange(notices, faults)
+                }
+                None => invalid(format!("this node is not a candidate of group {group}")),
+            }),
+
+            // Requests of a guard.
+            Request::Attach { group, ask, wait } => self.attach(&group, client, ask, wait, out),
+            Request::Reattach { group, incarnation } => self.ask(&group, client, out, |run, _| {
+                run.reattach(client, &incarnation);
+                Ok(None)
+            }),
+            Request::Up { group } => {
+                // A group that is up stays even if it exceeds the room, and the next sweep may be too late.
+                self.update_placement(clock::now(), out);
+                self.note(&group, client, out, GroupDriver::role_up);
             }
-            ControlRequest::Listen => {
-                let reason =
-                    "hotspare-leased does not stream; use `hotspare events --follow`".into();
-                let _ = answer.try_send(error(reason));
-                return;
+            Request::Emptied { group, proof } => {
+                self.note(&group, client, out, |run| run.emptied(&proof))
             }
-            ControlRequest::Attach { group, ask, wait } => {
-                (group, GroupRequest::Attach { ask, wait })
+            Request::GiveUp { group, what } => {
+                self.note(&group, client, out, |run| run.give_up(what))
             }
-            ControlRequest::AwaitFlush { group, flushed } => {
-                (group, GroupRequest::AwaitFlush { flushed })
-            }
-            ControlRequest::Reattach { group, incarnation } => {
-                (group, GroupRequest::Reattach(incarnation))
-            }
-            ControlRequest::Up { group } => (group, GroupRequest::Up),
-            ControlRequest::Emptied { group, proof } => (group, GroupRequest::Emptied { proof }),
-            ControlRequest::GiveUp { group, what } => (group, GroupRequest::GiveUp { what }),
-            ControlRequest::Uplink { group, good } => (group, GroupRequest::Uplink { good }),
-            ControlRequest::Check {
+
+            // Requests of checks and addresses.
+            Request::Uplink { group, good } => self.note(&group, client, out, |run| {
+                Some(run.fitness.record_probe(client.id, good))
+            }),
+            Request::Check {
                 group,
                 number,
                 failure,
-            } => (group, GroupRequest::Check { number, failure }),
-            ControlRequest::Reasons { group, reasons } => (group, GroupRequest::Reasons(reasons)),
-            ControlRequest::Unclaimed {
+            } => self.note(&group, client, out, |run| {
+                run.eligibility.record_check(client.id, number, failure);
+                Some(Input::Tick)
+            }),
+            Request::Reasons { group, reasons } => self.note(&group, client, out, |run| {
+                run.eligibility.reported.insert(client.id, reasons);
+                Some(Input::Tick)
+            }),
+            Request::Unclaimed {
                 group,
                 what,
                 conflicts,
-            } => (group, GroupRequest::Unclaimed { what, conflicts }),
-            ControlRequest::Connections { group } => (group, GroupRequest::Connections),
-            ControlRequest::Volume {
+            } => self.note(&group, client, out, |run| {
+                run.addresses
+                    .record(&run.config.name, client.id, what, conflicts);
+                None
+            }),
+            Request::Connections { group } => self.ask(&group, client, out, |run, _| {
+                client.send(ControlReply::Connections {
+                    all: run.connections.all(),
+                });
+                Ok(None)
+            }),
+
+            // Requests of volumes and replicas.
+            Request::AwaitFlush { group, flushed } => self.ask(&group, client, out, |run, _| {
+                Ok([run.flushers.on_idle(client, flushed)])
+            }),
+            Request::Volume {
                 group,
                 volume,
                 born,
                 fit,
-            } => (
-                group,
-                GroupRequest::Volume {
-                    volume,
-                    state: ReplicaState {
-                        is_initial: born,
-                        promotable: fit,
-                    },
-                },
-            ),
-            ControlRequest::InSync {
+            } => self.ask(&group, client, out, |run, _| {
+                let state = ReplicaState {
+                    is_initial: born,
+                    promotable: fit,
+                };
+                let input = run.replicas.attach(&volume, client, state).ok_or_else(|| {
+                    invalid(format!(
+                        "the group {group} has no volume \"{volume}\" in this node's configuration"
+                    ))
+                })?;
+                Ok([input])
+            }),
+            Request::InSync {
                 group,
                 volume,
                 epoch,
                 set_request,
                 set,
                 noted,
-            } => {
+            } => self.ask(&group, client, out, |run, _| {
                 let noted = noted.map(Checkpoint::from_bits).unwrap_or_default();
-                (
-                    group,
-                    GroupRequest::InSync {
-                        volume,
-                        epoch: Epoch(epoch),
-                        sequence: set_request,
-                        noted,
-                        set,
-                    },
-                )
-            }
-            ControlRequest::CatchingUp {
+                run.replicas.request_set(
+                    client.id,
+                    &volume,
+                    Epoch(epoch),
+                    set_request,
+                    noted,
+                    &set,
+                );
+                Ok([Input::Tick]) // every input re-evaluates the requested set
+            }),
+            Request::CatchingUp {
                 group,
                 volume,
                 copy,
-            } => (group, GroupRequest::CatchingUp { volume, copy }),
-            ControlRequest::Replica { group, action } => (group, GroupRequest::Replica(action)),
-            ControlRequest::Start { group, node } => (group, GroupRequest::Start { node }),
-            ControlRequest::Switchover { group, to } => (group, GroupRequest::Switchover { to }),
-            ControlRequest::Takeover { group, from } => (group, GroupRequest::Takeover { from }),
-        };
-        if matches!(asked, GroupRequest::Up) {
-            // A group that is up stays even if it exceeds the room, and the next sweep may be too late.
-            self.update_placement(hotspare_daemon::clock::now(), out);
+            } => self.ask(&group, client, out, |run, _| {
+                run.replicas.note_catching_up(client.id, &volume, copy);
+                Ok(None)
+            }),
+            Request::Replica { group, action } => self.ask(&group, client, out, |run, me| {
+                run.ask_replica(action, me, client)
+            }),
+
+            // Requests of an operator.
+            Request::Start { group, node } => self.ask(&group, client, out, |run, me| {
+                run.follow_start(
+                    client,
+                    node.as_deref().map(NodeId::from_name),
+                    me,
+                    clock::now(),
+                );
+                Ok(None)
+            }),
+            Request::Switchover { group, to } => self.ask(&group, client, out, |run, _| {
+                Ok([run.switchover(client, to)?])
+            }),
+            Request::Takeover { group, from } => self.ask(&group, client, out, |run, _| {
+                Ok([run.take_over(client, &from).map_err(refused)?])
+            }),
         }
-        let id = GroupId::from_name(&group);
+    }
+
+    fn attach(&mut self, name: &str, client: &Client, ask: bool, wait: bool, out: &mut Outgoing) {
         let locks: usize = self.groups.values().map(GroupDriver::locks).sum();
-        let known: Vec<_> = self
-            .groups
-            .values()
-            .map(|run| run.config.name.as_str())
-            .collect();
-        let known = known.join(", ");
-        let inputs = match self.groups.get_mut(&id) {
-            None => Err(error(format!(
-                "this node is not a candidate of group \"{group}\" (its groups: {known})"
-            ))),
-            Some(_)
-                if locks >= LOCKS_MAX
-                    && matches!(asked, GroupRequest::Attach { wait: true, .. }) =>
-            {
+        self.ask(name, client, out, |run, _| {
+            if wait && locks >= LOCKS_MAX {
                 let reason =
                     format!("too many lock requests on this node ({locks}); try again later");
-                Err(ControlReply::Refused {
+                return Err(ControlReply::Refused {
                     reason,
                     retry: true,
-                })
+                });
             }
-            Some(run) => run.ask(asked, &self.me, caller, &answer),
+            run.attach(client, ask, wait).map_err(refused)
+        });
+    }
+
+    /// Acknowledges a report, and then passes it to the named group.
+    fn note(
+        &mut self,
+        name: &str,
+        client: &Client,
+        out: &mut Outgoing,
+        record: impl FnOnce(&mut GroupDriver) -> Option<Input>,
+    ) {
+        self.ask(name, client, out, |run, _| {
+            client.done("noted");
+            Ok(record(run))
+        });
+    }
+
+    /// Has the named group translate a request into inputs for its state machine, or into an error reply.
+    fn ask<I: IntoIterator<Item = Input>>(
+        &mut self,
+        name: &str,
+        client: &Client,
+        out: &mut Outgoing,
+        translate: impl FnOnce(&mut GroupDriver, &Node) -> Result<I, ControlReply>,
+    ) {
+        let id = GroupId::from_name(name);
+        let Some(run) = self.groups.get_mut(&id) else {
+            let known = list(self.groups.values().map(|run| &run.config.name));
+            return client.send(invalid(format!(
+                "this node is not a candidate of group \"{name}\" (its groups: {known})"
+            )));
         };
-        match inputs {
-            Ok(inputs) => inputs
-                .into_iter()
-                .for_each(|input| self.input(id, input, out)),
-            Err(refused) => drop(answer.try_send(refused)),
+
+        match translate(run, &self.me) {
+            Ok(inputs) => self.inputs(id, inputs, out),
+            Err(reply) => client.send(reply),
         }
     }
-}
-
-impl GroupDriver {
-    /// Translates a request into inputs for the lease state machine, or into an error reply.
-    fn ask(
-        &mut self,
-        asked: GroupRequest,
-        me: &Node,
-        caller: Caller,
-        answer: &Sender<ControlReply>,
-    ) -> Result<Vec<Input>, ControlReply> {
-        let error = |reason: String| ControlReply::Error {
-            reason,
-            denied: false,
-        };
-        Ok(match asked {
-            GroupRequest::Attach { ask, wait } => self.attach(caller, answer.clone(), ask, wait),
-            GroupRequest::AwaitFlush { flushed } => {
-                vec![self.flushers.on_idle(caller, answer.clone(), flushed)]
-            }
-            GroupRequest::Reattach(term) if self.reattach(caller, answer.clone(), &term) => {
-                Vec::new()
-            }
-            GroupRequest::Reattach(_) => return Err(error("that lease term has ended".into())),
-            GroupRequest::Up => {
-                done(answer, "noted");
-                self.role_up().into_iter().collect()
-            }
-            GroupRequest::Emptied { proof } => {
-                done(answer, "noted");
-                self.emptied(&proof).into_iter().collect()
-            }
-            GroupRequest::GiveUp { what } => {
-                done(answer, "noted");
-                self.give_up(what).into_iter().collect()
-            }
-            GroupRequest::Uplink { good } => {
-                done(answer, "noted");
-                vec![self.note_uplink(caller, good)]
-            }
-            GroupRequest::Check { number, failure } => {
-                done(answer, "noted");
-                self.eligibility.record_check(caller, number, failure);
-                vec![Input::Tick]
-            }
-            GroupRequest::Reasons(reasons) => {
-                done(answer, "noted");
-                self.eligibility.reported.insert(caller, reasons);
-                vec![Input::Tick]
-            }
-            GroupRequest::Unclaimed { what, conflicts } => {
-                done(answer, "noted");
-                self.note_unclaimed(caller, what, conflicts);
-                Vec::new()
-            }
-            GroupRequest::Connections => {
-                let _ = answer.try_send(ControlReply::Connections {
-                    all: self.connections.all(),
-                });
-                Vec::new()
-            }
-            GroupRequest::Volume { volume, state } => {
-                let input = self.replicas.attach(&volume, caller, answer.clone(), state);
-                let name = &self.config.name;
-                let unknown = || {
-                    format!(
-                        "the group {name} has no volume \"{volume}\" in this node's configuration"
-                    )
-                };
-                vec![input.ok_or_else(|| error(unknown()))?]
-            }
-            GroupRequest::InSync {
-                volume,
-                epoch,
-                sequence,
-                noted,
-                set,
-            } => {
-                self.replicas
-                    .request_set(caller, &volume, epoch, sequence, noted, &set);
-                vec![Input::Tick] // every input re-evaluates the requested set
-            }
-            GroupRequest::CatchingUp { volume, copy } => {
-                self.replicas.note_catching_up(caller, &volume, copy);
-                Vec::new()
-            }
-            GroupRequest::Replica(action) => self.ask_replica(action, me, caller, answer)?,
-            GroupRequest::Start { node } => {
-                let node = node.map(|node| NodeId::from_name(&node));
-                self.follow_start(caller, answer.clone(), node, me, clock::now());
-                Vec::new()
-            }
-            GroupRequest::Takeover { from } => {
-                let input = self.take_over(caller, answer, &from);
-                vec![input.map_err(|reason| ControlReply::Refused {
-                    reason,
-                    retry: false,
-                })?]
-            }
-            GroupRequest::Switchover { to } => {
-                let (name, candidates) = (&self.config.name, &self.config.candidates);
-                if let Some(to) = to.as_ref().filter(|to| !candidates.contains(to)) {
-                    let these = candidates.join(", ");
-                    return Err(error(format!(
-                        "\"{to}\" is not a candidate of {name} (candidates: {these})"
-                    )));
-                }
-                vec![self.switchover(caller, answer.clone(), to.map(|to| NodeId::from_name(&to)))]
-            }
-        })
-    }
-}
-
-fn done(answer: &Sender<ControlReply>, text: &str) {
-    let _ = answer.try_send(ControlReply::Done { text: text.into() });
 }

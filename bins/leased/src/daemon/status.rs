@@ -1,8 +1,8 @@
 //! Provides the state of all groups to the control socket, D-Bus and systemd.
 
 use super::Daemon;
-use crate::bus::BusRequest;
 use crate::group::{self, GroupDriver};
+use crate::observers::bus::BusRequest;
 use hotspare_core::GroupId;
 use hotspare_daemon::{clock, identity, notify};
 use hotspare_local::NodeStatus;
@@ -48,6 +48,7 @@ impl Daemon {
                 changed = true;
             }
         }
+
         if changed {
             let line = |(id, state): (&GroupId, &hotspare_bus::lease1::Lease1)| {
                 let name = &self.groups[id].config.name;

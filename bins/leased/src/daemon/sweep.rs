@@ -1,8 +1,10 @@
 //! Runs the timers that are due, and the periodic checks of all groups.
 
 use super::{Daemon, Outgoing};
+use crate::group::GroupDriver;
+use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::{GroupId, NodeId, Timestamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_wire::{Frame, FrameBody, StartMessage};
 use std::time::Duration;
@@ -15,16 +17,10 @@ const SWEEP_DELAY_PER_GROUP: Duration = Duration::from_millis(1);
 impl Daemon {
     pub(super) fn tick(&mut self, out: &mut Outgoing) {
         let now = clock::now().boot;
-        let due: Vec<GroupId> = self
-            .groups
-            .iter()
-            .filter(|(_, run)| run.wake_at() <= now)
-            .map(|(id, _)| *id)
-            .collect();
-        self.sweep_pending |= !due.is_empty();
-        for group in due {
-            self.input(group, Input::Tick, out);
-        }
+        self.sweep_pending |= self.poll_all(out, |run, _, _| {
+            (run.wake_at() <= now).then_some(Input::Tick)
+        });
+
         let stamp = clock::now();
         self.expire_fence_requests(stamp, out);
         if self.sweep_pending && stamp.boot >= self.next_sweep {
@@ -37,16 +33,35 @@ impl Daemon {
         }
     }
 
+    /// Polls all groups, and only then passes them the resulting inputs. Returns whether there were any.
+    fn poll_all(
+        &mut self,
+        out: &mut Outgoing,
+        poll: impl Fn(&mut GroupDriver, &Config, &Node) -> Option<Input>,
+    ) -> bool {
+        let inputs: Vec<_> = self
+            .groups
+            .iter_mut()
+            .filter_map(|(id, run)| Some((*id, poll(run, &self.config, &self.me)?)))
+            .collect();
+        let any = !inputs.is_empty();
+        for (group, input) in inputs {
+            self.input(group, input, out);
+        }
+        any
+    }
+
     /// Runs the periodic checks of every group.
     fn sweep_groups(&mut self, stamp: Timestamp, out: &mut Outgoing) {
         self.groups
             .values_mut()
             .for_each(|run| run.notice_gate(stamp));
-        self.supervise_services(out);
+        self.poll_all(out, |run, _, _| run.supervise());
         self.check_reachability(stamp, out);
         self.request_stray_cleanup(stamp);
         self.poll_starts(stamp, out);
         self.update_placement(stamp, out);
+
         for (group, run) in &mut self.groups {
             if let Some(report) = run.candidate_report(&self.config, &self.me, stamp) {
                 let frame = Frame {
@@ -64,44 +79,13 @@ impl Daemon {
                 body: FrameBody::Report(report),
             }));
         }
-        let overdue = self.groups.iter_mut();
-        let overdue = overdue.filter_map(|(id, run)| {
-            Some((
-                *id,
-                run.overdue(stamp)
-                    .or_else(|| run.fail_over_for_addresses())
-                    .or_else(|| run.recover(&self.config, &self.me, stamp))?,
-            ))
-        });
-        for (group, input) in overdue.collect::<Vec<_>>() {
-            self.input(group, input, out);
-        }
-        self.publish();
-    }
 
-    /// Handles a peer's query or report about the start of a role.
-    pub(super) fn on_start_message(
-        &mut self,
-        group: GroupId,
-        from: NodeId,
-        word: &StartMessage,
-        out: &mut Outgoing,
-    ) {
-        let Some(run) = self.groups.get_mut(&group) else {
-            return;
-        };
-        match word {
-            StartMessage::Progress(start) => {
-                run.on_start_report(&self.config, from, start, clock::now())
-            }
-            StartMessage::Query => {
-                let reported = run.start_here(clock::now()).map(|start| Frame {
-                    group,
-                    body: FrameBody::Start(StartMessage::Progress(start)),
-                });
-                out.unbatched.extend(reported.map(|frame| (from, frame)));
-            }
-        }
+        self.poll_all(out, |run, config, me| {
+            run.overdue(stamp)
+                .or_else(|| run.fail_over_for_addresses())
+                .or_else(|| run.recover(config, me, stamp))
+        });
+        self.publish();
     }
 
     fn check_reachability(&mut self, now: Timestamp, out: &mut Outgoing) {
@@ -130,27 +114,16 @@ impl Daemon {
 
     fn poll_starts(&mut self, now: Timestamp, out: &mut Outgoing) {
         for (group, run) in &mut self.groups {
-            let ask = run.poll_starts(&self.config, &self.me, now).into_iter();
-            out.unbatched.extend(ask.map(|node| {
-                (
+            for node in run.poll_starts(&self.config, &self.me, now) {
+                let body = FrameBody::Start(StartMessage::Query);
+                out.unbatched.push((
                     node,
                     Frame {
                         group: *group,
-                        body: FrameBody::Start(StartMessage::Query),
+                        body,
                     },
-                )
-            }));
-        }
-    }
-
-    fn supervise_services(&mut self, out: &mut Outgoing) {
-        let failed: Vec<_> = self
-            .groups
-            .iter_mut()
-            .filter_map(|(id, run)| Some((*id, run.supervise()?)))
-            .collect();
-        for (group, input) in failed {
-            self.input(group, input, out);
+                ));
+            }
         }
     }
 
@@ -171,6 +144,7 @@ impl Daemon {
                     .chain(run.restart_requests())
             })
             .collect();
+
         if (self.recoveries.publish(recoveries) || !groups.is_empty())
             && let Err(error) = hotspare_local::strays::name(&groups)
         {

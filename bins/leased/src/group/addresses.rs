@@ -6,11 +6,9 @@ use crate::control::Caller;
 use hotspare_core::lease::{Input, PhaseName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Problems with the group's addresses and their interfaces.
+/// Problems with the group's addresses.
 #[derive(Default)]
 pub struct AddressProblems {
-    /// Interfaces without a carrier.
-    no_carrier: BTreeSet<String>,
     /// Addresses that cannot be added, with the cause, by reporting client.
     unclaimed: BTreeMap<Caller, Vec<String>>,
     /// Addresses that another host also uses.
@@ -20,27 +18,42 @@ pub struct AddressProblems {
 }
 
 impl AddressProblems {
+    pub fn record(
+        &mut self,
+        group: &str,
+        caller: Caller,
+        what: Vec<String>,
+        conflicts: Vec<String>,
+    ) {
+        for line in what
+            .iter()
+            .filter(|line| !self.unclaimed().contains(line.as_str()))
+        {
+            tracing::warn!("{group}: cannot add an address: {line}");
+        }
+        self.unclaimed.insert(caller, what);
+        self.conflicts.insert(caller, conflicts);
+    }
+
+    /// Describes address problems for `status`.
+    pub fn problems(&self) -> Vec<String> {
+        let missing = self
+            .unclaimed()
+            .into_iter()
+            .map(|line| format!("cannot add an address: {line}"));
+        let conflicts: BTreeSet<&String> = self.conflicts.values().flatten().collect();
+        missing
+            .chain(
+                conflicts
+                    .into_iter()
+                    .map(|line| format!("address conflict with another host: {line}")),
+            )
+            .collect()
+    }
+
     pub fn hung_up(&mut self, caller: Caller) {
         self.unclaimed.remove(&caller);
         self.conflicts.remove(&caller);
-    }
-
-    pub fn have_carrier(&self) -> bool {
-        self.no_carrier.is_empty()
-    }
-
-    /// Describes why this node cannot reach its clients.
-    pub fn uplink_problem(&self) -> String {
-        if self.no_carrier.is_empty() {
-            return "all `uplink` checks fail".into();
-        }
-        let no_carrier = self
-            .no_carrier
-            .iter()
-            .map(String::as_str)
-            .collect::<Vec<_>>()
-            .join(", ");
-        format!("{no_carrier} is down or has no carrier (check the cable and the switch port)")
     }
 
     /// Returns the missing addresses without duplicates, which occur while a client reconnects.
@@ -54,54 +67,21 @@ impl AddressProblems {
 }
 
 impl GroupDriver {
-    pub fn set_no_carrier(&mut self, interfaces: BTreeSet<String>) -> Input {
-        self.addresses.no_carrier = interfaces;
-        self.uplink()
-    }
-
-    pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, conflicts: Vec<String>) {
-        for line in what
-            .iter()
-            .filter(|line| !self.addresses.unclaimed().contains(line.as_str()))
-        {
-            tracing::warn!("{}: cannot add an address: {line}", self.config.name);
-        }
-        self.addresses.unclaimed.insert(caller, what);
-        self.addresses.conflicts.insert(caller, conflicts);
-    }
-
     /// Fails over if all addresses are missing, or more than before. A stable partial set stays, because the other node
     /// may do no better and the group would flap.
     pub fn fail_over_for_addresses(&mut self) -> Option<Input> {
         let unclaimed = self.addresses.unclaimed();
-        let (missing, first) = (
-            unclaimed.len(),
-            unclaimed.first().map(|line| format!("an address ({line})")),
-        );
+        let missing = unclaimed.len();
+        let first = unclaimed.first().map(|line| format!("an address ({line})"));
+
         let status = self.lease.status();
         let another = status.peers.iter().any(|peer| is_peer_ready(&status, peer));
         if status.phase != PhaseName::Held || status.paused || !another {
             self.addresses.considered = self.addresses.considered.min(missing); // reconsider once failover is possible
             return None;
         }
+
         let fewer = missing > std::mem::replace(&mut self.addresses.considered, missing);
         self.give_up(first.filter(|_| fewer || missing >= self.config.addresses.len())?)
-    }
-
-    /// Describes address problems for `status`.
-    pub(super) fn address_problems(&self) -> Vec<String> {
-        let missing = self
-            .addresses
-            .unclaimed()
-            .into_iter()
-            .map(|line| format!("cannot add an address: {line}"));
-        let conflicts: BTreeSet<&String> = self.addresses.conflicts.values().flatten().collect();
-        missing
-            .chain(
-                conflicts
-                    .into_iter()
-                    .map(|line| format!("address conflict with another host: {line}")),
-            )
-            .collect()
     }
 }

@@ -4,6 +4,7 @@
 
 use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_host::files;
 use hotspare_local::data_change::STANDBY_DELAY;
 use std::path::PathBuf;
 
@@ -16,11 +17,9 @@ pub struct DataChange {
 }
 
 impl DataChange {
-    pub fn read(marker: PathBuf) -> DataChange {
-        let epoch = std::fs::read_to_string(&marker)
-            .ok()
-            .and_then(|text| text.trim().parse().ok());
-        DataChange {
+    pub fn read(marker: PathBuf) -> Self {
+        let epoch = files::value(&marker);
+        Self {
             epoch: marker.exists().then_some(epoch.unwrap_or(u64::MAX)),
             marker,
             served_since: None,
@@ -56,12 +55,13 @@ impl DataChange {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_daemon::clock;
 
     #[test]
     fn a_restarted_standby_waits_for_the_primary() {
         let directory = tempfile::tempdir().unwrap();
         let marker = directory.path().join("marker");
-        let now = hotspare_daemon::clock::now();
+        let now = clock::now();
         assert!(
             DataChange::read(marker.clone())
                 .reason(now, || None)

@@ -2,17 +2,17 @@
 
 use super::GroupDriver;
 use super::data_change::DataChange;
+use super::gate_files::{maintenance, ungated};
+use super::peers::Peer;
 use crate::control::Caller;
-use crate::events::{Accounts, StartEvidence, StopState};
+use crate::events::{Accounts, StopState};
 use crate::evidence::EvidenceCollector;
 use crate::messages;
 use crate::near_miss::LeaseMargins;
-use crate::timers::TimerRuns;
 use crate::voter_budgets::VoterBudgets;
 use hotspare_config::{Config, Node};
-use hotspare_core::eligibility::{
-    Cause, EligibilityImpact, Reason, describe, is_eligible, lease_causes, restriction,
-};
+use hotspare_core::eligibility::EligibilityImpact::{Ineligible, LastResort, Warning};
+use hotspare_core::eligibility::{Cause, Reason, describe, is_eligible, lease_causes, restriction};
 use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterStatus};
 use hotspare_core::takeover::{Evidence, FenceEvidence};
 use hotspare_core::{NodeId, Timestamp};
@@ -36,18 +36,9 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 pub struct Eligibility {
     pub accounts: Accounts,
     pub machine: MachineCheck,
-    pub timers: TimerRuns,
-    pub footprint: super::footprint::FootprintRelay,
     pub bad_links: Vec<Reason>,
-    /// The health monitor is stopped or hung.
-    pub health_monitor: Option<Reason>,
-    /// The start check has not finished since the boot.
-    pub is_unchecked: bool,
-    pub start_problem: Option<String>,
     /// The loaded units come from a configuration other than the active one.
     pub has_outdated_units: bool,
-    /// `None` until systemd has answered, which a standby also needs for its prerequisites.
-    pub(super) start: Option<StartEvidence>,
     pub margins: LeaseMargins,
     pub evidence: EvidenceCollector,
     pub voter_budgets: VoterBudgets,
@@ -57,7 +48,6 @@ pub struct Eligibility {
     pub incomplete_stops: StopState,
     /// The reporting client and current failure of each `check`, by its number.
     checks: BTreeMap<usize, (Caller, Option<String>)>,
-    peers: BTreeMap<NodeId, (Timestamp, CandidateReport)>,
     config_differs_since: Option<Timestamp>,
     data_change: Option<DataChange>,
     standby_failed_since: Option<Timestamp>,
@@ -66,8 +56,6 @@ pub struct Eligibility {
     /// The result of the last evaluation, which the state machine has received as its restriction.
     pub(super) observed: Vec<Reason>,
     sent: Option<(Timestamp, CandidateReport)>,
-    /// When another node last reported that it was primary but served no clients.
-    pub(super) peer_hung_at: Option<std::time::Instant>,
 }
 
 impl Eligibility {
@@ -81,58 +69,10 @@ impl Eligibility {
             .is_some_and(|(_, failure)| failure.is_some())
     }
 
-    pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
-        self.timers.merge(&report.timers);
-        if report
-            .reasons
-            .iter()
-            .any(|reason| reason.cause == Cause::NotServing)
-        {
-            self.peer_hung_at = Some(std::time::Instant::now());
-        }
-        self.peers.insert(node, (clock::now(), report));
-    }
-
-    pub fn peer_report(&self, node: NodeId) -> Option<&CandidateReport> {
-        self.peers.get(&node).map(|(_, report)| report)
-    }
-
-    /// Returns whether a peer has reported the same settings as `config`.
-    pub fn has_config(&self, node: NodeId, config: &Config) -> bool {
-        self.peers
-            .get(&node)
-            .is_some_and(|(_, report)| report.has_config(config.digest, config.settings))
-    }
-
-    pub fn has_reported_since(&self, node: NodeId, time: Timestamp) -> bool {
-        self.peers
-            .get(&node)
-            .is_some_and(|(at, _)| at.boot > time.boot)
-    }
-
     pub fn hung_up(&mut self, caller: Caller) {
         self.checks.retain(|_, (reporter, _)| *reporter != caller);
         self.reported.remove(&caller);
     }
-
-    /// Returns the latest report of a peer that holds the lease.
-    fn primary(&self) -> Option<(NodeId, Timestamp, &CandidateReport)> {
-        let reports = self
-            .peers
-            .iter()
-            .map(|(node, (at, report))| (*node, *at, report));
-        reports
-            .filter(|(.., report)| report.primary)
-            .max_by_key(|(_, at, _)| at.boot)
-    }
-}
-
-fn is_serving(report: &CandidateReport) -> bool {
-    report.serving
-        && report
-            .reasons
-            .iter()
-            .all(|reason| reason.cause != Cause::UnitStopped)
 }
 
 fn is_standby(phase: PhaseName) -> bool {
@@ -149,7 +89,7 @@ impl GroupDriver {
     /// confirm its lease (P1), and a shutdown stops that voter right after this daemon.
     pub fn delays_exit(&self, config: &Config) -> bool {
         let granted_to = self.lease.status().live.map(|live| live.holder);
-        let primary = self.eligibility.primary().map(|(node, ..)| node);
+        let primary = self.peers.primary().map(|peer| peer.node);
         let needs_vote = config.is_manual_pair()
             && !self.config.is_lock()
             && is_unconfirmed(granted_to, primary);
@@ -158,100 +98,26 @@ impl GroupDriver {
 
     /// Returns all problems of this node, most severe first. A healthy primary or standby has none.
     pub(super) fn reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
-        let mut reasons = Vec::new();
-        let mut add =
-            |cause, text: Option<String>| reasons.extend(text.map(|text| Reason::new(cause, text)));
-        let has = |cause| lease_causes(status).any(|it| it == cause);
-        add(
-            Cause::NoQuorum,
-            has(Cause::NoQuorum).then(|| quorum_problem(status)),
-        );
-        add(Cause::Out, self.out.then(|| hotspare_local::OUT.into()));
-        if is_standby(status.phase) {
-            add(
-                Cause::Paused,
-                has(Cause::Paused).then(|| "automatic failover is paused".into()),
-            );
-            let stale = "systemd has not yet generated the units for the active configuration";
-            add(
-                Cause::StaleUnits,
-                self.stale
-                    .then(|| format!("{stale} (systemctl start hotspare-refresh.service)")),
-            );
-            add(
-                Cause::Full,
-                self.full
-                    .then(|| "no room: already primary for as many groups as `room` allows".into()),
-            );
-            let prepared = self.config.is_lock() || status.expects || self.has_prerequisites();
-            add(
-                Cause::NotStandby,
-                (!prepared).then(|| self.standby_problem()),
-            );
-            add(
-                Cause::Backoff,
-                status
-                    .backoff_left
-                    .filter(|_| has(Cause::Backoff))
-                    .map(|left| format!("backing off for another {} s", left.as_secs() + 1)),
-            );
-            add(Cause::Replica, self.replica_problem(status, me));
-        }
-        if has(Cause::TooManyFailovers) {
-            let text = "reached the hourly failover limit, so it keeps the group while it works (hotspare timeline)";
-            add(Cause::TooManyFailovers, Some(text.into()));
-        }
-        let uplink = has(Cause::Uplink) && !self.only_unhealthy;
-        add(
-            Cause::Uplink,
-            uplink.then(|| {
-                format!(
-                    "it cannot reach its clients: {}",
-                    self.addresses.uplink_problem()
-                )
-            }),
-        );
-        add(
-            Cause::UnitStopped,
-            self.maintenance().or_else(|| {
-                self.stopped_units()
-                    .filter(|_| status.phase == PhaseName::Held)
-            }),
-        );
-        let awaited = self
-            .eligibility
-            .start
-            .as_ref()
-            .and_then(|start| start.delays_primary.as_deref());
-        add(
-            Cause::StartBlocked,
-            awaited
-                .filter(|_| self.is_starting())
-                .map(super::status::waits_for_job),
-        );
-        add(Cause::Ungated, self.ungated());
-        add(Cause::Strays, self.strays());
-        reasons.extend(
-            self.address_problems()
-                .into_iter()
-                .map(|text| Reason::new(Cause::Address, text)),
-        );
-        reasons.extend(self.eligibility.observed.iter().cloned());
-        if !self.unhealthy.is_empty() {
+        let mut reasons = self.role_reasons(status, me);
+        reasons.extend_from_slice(&self.eligibility.observed);
+
+        let health = self.fitness.health();
+        if !health.problem.is_empty() {
             let effect = if self.config.health_moves {
-                EligibilityImpact::LastResort
+                LastResort
             } else {
-                EligibilityImpact::Warning
+                Warning
             };
             reasons.push(Reason {
                 effect,
-                ..Reason::new(Cause::Unhealthy, &self.unhealthy)
+                ..Reason::new(Cause::Unhealthy, &health.problem)
             });
-        } else if let Some(text) = &self.eligibility.start_problem {
+        } else if let Some(text) = &health.start_problem {
             // Only the primary sees the files on the group's storage, which its successor needs too.
             reasons.push(Reason::new(Cause::StartBlocked, text));
         }
-        if self.eligibility.is_unchecked
+
+        if health.is_unchecked
             && status.standby
             && is_standby(status.phase)
             && restriction(&reasons).is_none()
@@ -264,16 +130,104 @@ impl GroupDriver {
             let text = "its loaded units do not match the active configuration; undo any edit of its cluster.kdl, or \
                         run `hotspare apply` there";
             reasons.push(Reason {
-                effect: EligibilityImpact::Warning,
+                effect: Warning,
                 ..Reason::new(Cause::StaleUnits, text)
             });
         }
-        reasons.extend(self.eligibility.health_monitor.clone());
+
+        reasons.extend(health.monitor.clone());
         reasons.extend(self.recovery.reason());
         reasons.extend(self.pin_reason(me));
         reasons.extend(self.eligibility.margins.warning());
-        reasons.extend(self.eligibility.footprint.reasons());
+        reasons.extend(self.footprint.reasons());
         reasons.sort_by_key(|reason| std::cmp::Reverse(reason.effect));
+        reasons
+    }
+
+    /// Returns the problems of the lease and of the current role.
+    fn role_reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
+        let mut reasons = Vec::new();
+        let mut add = |cause, text: &str| reasons.push(Reason::new(cause, text));
+        let has = |cause| lease_causes(status).any(|it| it == cause);
+
+        if has(Cause::NoQuorum) {
+            add(Cause::NoQuorum, &quorum_problem(status));
+        }
+        if self.readiness.is_out() {
+            add(Cause::Out, hotspare_local::OUT);
+        }
+
+        if is_standby(status.phase) {
+            if has(Cause::Paused) {
+                add(Cause::Paused, "automatic failover is paused");
+            }
+            if self.readiness.is_stale() {
+                add(
+                    Cause::StaleUnits,
+                    "systemd has not yet generated the units for the active configuration \
+                     (systemctl start hotspare-refresh.service)",
+                );
+            }
+            if self.is_full() {
+                add(
+                    Cause::Full,
+                    "no room: already primary for as many groups as `room` allows",
+                );
+            }
+            if !(self.config.is_lock() || status.expects || self.readiness.has_prerequisites()) {
+                add(Cause::NotStandby, &self.readiness.problem(&self.config));
+            }
+            if let Some(left) = status.backoff_left
+                && has(Cause::Backoff)
+            {
+                add(
+                    Cause::Backoff,
+                    &format!("backing off for another {} s", left.as_secs() + 1),
+                );
+            }
+            if let Some(text) = self.replica_problem(status, me) {
+                add(Cause::Replica, &text);
+            }
+        }
+
+        if has(Cause::TooManyFailovers) {
+            add(
+                Cause::TooManyFailovers,
+                "reached the hourly failover limit, so it keeps the group while it works \
+                 (hotspare timeline)",
+            );
+        }
+        if has(Cause::Uplink) && self.fitness.sole_health_problem().is_none() {
+            add(
+                Cause::Uplink,
+                &format!(
+                    "it cannot reach its clients: {}",
+                    self.fitness.uplink_problem()
+                ),
+            );
+        }
+
+        let name = &self.config.name;
+        let stopped = || {
+            self.stopped_units()
+                .filter(|_| status.phase == PhaseName::Held)
+        };
+        for (cause, text) in [
+            (Cause::UnitStopped, maintenance(name).or_else(stopped)),
+            (
+                Cause::StartBlocked,
+                self.readiness.awaited_job().filter(|_| self.is_starting()),
+            ),
+            (Cause::Ungated, ungated(name)),
+            (Cause::Strays, self.strays.problem(name)),
+        ] {
+            if let Some(text) = text {
+                add(cause, &text);
+            }
+        }
+        for text in self.addresses.problems() {
+            add(Cause::Address, &text);
+        }
         reasons
     }
 
@@ -282,30 +236,21 @@ impl GroupDriver {
         is_eligible(status, &self.reasons(status, me))
     }
 
-    pub fn set_start_evidence(&mut self, evidence: StartEvidence) -> Input {
-        self.eligibility.start = Some(evidence);
-        self.standby_input()
-    }
-
     /// Re-evaluates the observations, and returns an input for the state machine if they changed.
     pub(super) fn evaluate_eligibility(
         &mut self,
         config: &Config,
         now: Timestamp,
     ) -> Option<Input> {
-        let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
-        self.eligibility
-            .peers
-            .retain(|_, (at, _)| now.longest_since(*at) < lifetime);
+        self.peers
+            .expire(now, REPORT_LIFETIME + self.config.timetable.lease);
         self.eligibility.margins.expire(now);
-        let primary = self
-            .eligibility
-            .primary()
-            .map(|(.., report)| report)
-            .filter(|report| is_serving(report));
         self.lease.note_served(
-            primary.is_some_and(|it| it.reasons.iter().all(|it| it.cause != Cause::NotServing)),
+            self.peers
+                .primary()
+                .is_some_and(|peer| peer.is_serving() && !peer.reports(Cause::NotServing)),
         );
+
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
@@ -313,6 +258,7 @@ impl GroupDriver {
         observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.resource_in_use(config, now));
+
         // A job that starts before the network waits for its lock, and is not refused.
         let difference = self
             .eligibility
@@ -326,16 +272,13 @@ impl GroupDriver {
                     .incomplete_stops
                     .reasons(self.lease_term.is_some()),
             );
-            let start = self
-                .eligibility
-                .start
-                .as_ref()
-                .filter(|start| !start.is_booting);
+            let start = self.readiness.start().filter(|start| !start.is_booting);
             observed.extend(start.and_then(|start| start.reason(now)));
         }
         observed.extend(self.differences_from_primary(config, now));
         observed.extend(self.other_budgets(config, now));
         observed.extend_from_slice(&self.eligibility.bad_links);
+
         if observed == self.eligibility.observed {
             return None;
         }
@@ -366,9 +309,9 @@ impl GroupDriver {
             None => {
                 // Checks restart with this daemon, which must not cause a handover.
                 let effect = if is_standby(self.lease.phase()) {
-                    EligibilityImpact::Ineligible
+                    Ineligible
                 } else {
-                    EligibilityImpact::Warning
+                    Warning
                 };
                 let text = format!("{} has not passed yet", self.config.check_unit(index));
                 Some(Reason {
@@ -383,10 +326,10 @@ impl GroupDriver {
 
     fn unfinished_data_change(&mut self, now: Timestamp) -> Option<Reason> {
         let serving = self
-            .eligibility
+            .peers
             .primary()
-            .filter(|(.., report)| report.serving)
-            .map(|(node, ..)| node);
+            .filter(|peer| peer.report.serving)
+            .map(|peer| peer.node);
         let read = || DataChange::read(hotspare_local::data_change::marker(&self.config.name));
         self.eligibility
             .data_change
@@ -404,26 +347,27 @@ impl GroupDriver {
     /// fail because the primary died or stopped, and that must not prevent the failover.
     fn failed_standby_units(&mut self, now: Timestamp) -> Option<Reason> {
         let state = &mut self.eligibility;
-        let failed = self
-            .missing
-            .as_ref()
-            .map_or(&[][..], |missing| &missing.failed_standby_units);
+        let failed = self.readiness.failed_standby_units();
         if failed.is_empty() || !is_standby(self.lease.phase()) {
-            (state.standby_failed_since, state.standby_fell_behind) = (None, false);
+            state.standby_failed_since = None;
+            state.standby_fell_behind = false;
             return None;
         }
+
         let confirmed_at = state
             .standby_failed_since
             .get_or_insert(now)
             .plus(STANDBY_FAILURE_GRACE);
-        state.standby_fell_behind |= state
+        state.standby_fell_behind |= self
+            .peers
             .primary()
-            .is_some_and(|(_, at, report)| is_serving(report) && at.any_past(confirmed_at));
-        let effect = match state.primary() {
-            _ if state.standby_fell_behind => EligibilityImpact::Ineligible,
-            Some((.., report)) if report.stopping.is_some() => EligibilityImpact::Warning,
-            _ => EligibilityImpact::LastResort,
+            .is_some_and(|peer| peer.is_serving() && peer.received.any_past(confirmed_at));
+        let effect = match self.peers.primary() {
+            _ if state.standby_fell_behind => Ineligible,
+            Some(peer) if peer.report.stopping.is_some() => Warning,
+            _ => LastResort,
         };
+
         let text = format!(
             "standby unit {} has failed (systemctl status {})",
             failed.join(", "),
@@ -453,7 +397,7 @@ impl GroupDriver {
             );
             Reason {
                 cause: Cause::ConfigDiffers,
-                effect: EligibilityImpact::Warning,
+                effect: Warning,
                 text,
             }
         };
@@ -468,11 +412,15 @@ impl GroupDriver {
     fn differences_from_primary(&mut self, config: &Config, now: Timestamp) -> Vec<Reason> {
         let state = &mut self.eligibility;
         let since = state.config_differs_since.take().unwrap_or(now);
-        let Some((node, _, report)) = state.primary().filter(|_| is_standby(self.lease.phase()))
+        let Some(Peer { node, report, .. }) = self
+            .peers
+            .primary()
+            .filter(|_| is_standby(self.lease.phase()))
         else {
             return Vec::new();
         };
-        let primary = config.node_name(node);
+
+        let primary = config.node_name(*node);
         let volume = self
             .config
             .volumes
@@ -482,15 +430,12 @@ impl GroupDriver {
             state
                 .accounts
                 .mismatches(primary, &report.uids, &self.config.name, volume);
+
         if !report.has_config(config.digest, config.settings) {
             if now.longest_since(since) >= ROLLOUT_GRACE {
                 // A primary that has to leave, for example for its own update, may hand over to an updated node.
                 let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
-                let effect = if leaving {
-                    EligibilityImpact::Warning
-                } else {
-                    EligibilityImpact::LastResort
-                };
+                let effect = if leaving { Warning } else { LastResort };
                 let text = format!("its configuration differs from that of {primary}");
                 reasons.push(Reason {
                     cause: Cause::ConfigDiffers,
@@ -515,12 +460,9 @@ impl GroupDriver {
                 }),
             )
         };
+
         // Units are not monitored for a lock.
-        let can_start = self.config.is_lock()
-            || self
-                .missing
-                .as_ref()
-                .is_some_and(|missing| !missing.cannot_fence);
+        let can_start = self.config.is_lock() || self.readiness.can_fence();
         let fence = devices.map(|devices| {
             if can_start {
                 devices
@@ -544,6 +486,7 @@ impl GroupDriver {
         if self.config.is_lock() {
             return None;
         }
+
         let status = self.lease.status();
         let devices = self
             .eligibility
@@ -555,12 +498,13 @@ impl GroupDriver {
             evidence: Some(self.evidence(&status, devices)),
             primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
-            stopping: self.is_handing_over().then(|| self.stopping()),
-            timers: self.eligibility.timers.report(now),
+            stopping: self.is_handing_over().then(|| self.strays.stopping()),
+            timers: self.timers.report(now),
             has_managed_data: self.replica_unit.has_managed_data(),
             uids: self.eligibility.accounts.in_use.clone(),
             reasons: self.reasons(&status, me),
         };
+
         let is_current = |(at, sent): &(Timestamp, CandidateReport)| {
             *sent == report && now.longest_since(*at) < REPEAT_INTERVAL
         };
@@ -574,8 +518,8 @@ impl GroupDriver {
     /// Returns the units that a handover in progress on any node is waiting for.
     pub(super) fn handover_progress(&self) -> Option<String> {
         self.is_handing_over()
-            .then(|| self.stopping())
-            .or_else(|| self.eligibility.primary()?.2.stopping.clone())
+            .then(|| self.strays.stopping())
+            .or_else(|| self.peers.primary()?.report.stopping.clone())
     }
 
     /// Returns the reasons of any candidate, or `None` if it is unreachable or runs an older release.
@@ -588,10 +532,32 @@ impl GroupDriver {
         if node == me.id {
             return Some(self.reasons(status, me));
         }
-        self.eligibility
-            .peers
-            .get(&node)
-            .map(|(_, report)| report.reasons.clone())
+        self.peers.get(node).map(|report| report.reasons.clone())
+    }
+
+    fn explain_ineligibility(
+        &self,
+        config: &Config,
+        me: &Node,
+        status: &Status,
+        node: NodeId,
+    ) -> Option<String> {
+        let mut reasons = self.reasons_of(node, status, me).unwrap_or_default();
+        reasons.retain(|reason| reason.restricts() && reason.cause != Cause::Paused);
+        let peer = status.peers.iter().find(|peer| peer.node == node);
+        let text = match peer.map(|peer| peer.silent_for) {
+            Some(None) => "it is unreachable".into(),
+            Some(Some(age)) if age > self.config.timetable.lease => {
+                format!("it is unreachable (last seen {} ago)", messages::span(age))
+            }
+            _ if !reasons.is_empty() => describe(&reasons),
+            _ if !self.lease.has_current_data(node) => "its replica is not in sync".into(),
+            _ => return None,
+        };
+        Some(format!(
+            "{} is not eligible: {text}",
+            config.node_name(node)
+        ))
     }
 
     /// Explains a refused switchover with the reasons of the nodes concerned.
@@ -602,24 +568,7 @@ impl GroupDriver {
         verdict: Verdict,
     ) -> Option<String> {
         let status = self.lease.status();
-        let explain = |node: NodeId| {
-            let mut reasons = self.reasons_of(node, &status, me).unwrap_or_default();
-            reasons.retain(|reason| reason.restricts() && reason.cause != Cause::Paused);
-            let peer = status.peers.iter().find(|peer| peer.node == node);
-            let text = match peer.map(|peer| peer.silent_for) {
-                Some(None) => "it is unreachable".into(),
-                Some(Some(age)) if age > self.config.timetable.lease => {
-                    format!("it is unreachable (last seen {} ago)", messages::span(age))
-                }
-                _ if !reasons.is_empty() => describe(&reasons),
-                _ if !self.lease.has_current_data(node) => "its replica is not in sync".into(),
-                _ => return None,
-            };
-            Some(format!(
-                "{} is not eligible: {text}",
-                config.node_name(node)
-            ))
-        };
+        let explain = |node| self.explain_ineligibility(config, me, &status, node);
         match verdict {
             Verdict::NotReady(node) => explain(node),
             Verdict::NotStandby => explain(me.id),

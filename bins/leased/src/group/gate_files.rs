@@ -3,7 +3,8 @@
 use hotspare_config::Group;
 use hotspare_core::Incarnation;
 use hotspare_core::lease::GateOutcome;
-use hotspare_local::{GATES, GateExit, IncarnationJson, StopProof};
+use hotspare_host::{files, paths};
+use hotspare_local::{GateExit, IncarnationJson, StopProof};
 use std::path::{Path, PathBuf};
 
 /// Converts an incarnation to its JSON form.
@@ -23,7 +24,7 @@ pub fn decode_incarnation(incarnation_id: &IncarnationJson) -> Option<Incarnatio
 
 /// Returns whether the gate has marked the group's units as older than the active configuration.
 pub fn is_stale(group: &str) -> bool {
-    Path::new(hotspare_local::STALE).join(group).exists()
+    Path::new(paths::STALE).join(group).exists()
 }
 
 pub fn ended(how: GateExit) -> GateOutcome {
@@ -35,7 +36,7 @@ pub fn ended(how: GateExit) -> GateOutcome {
 }
 
 pub fn file(group: &str, what: &str) -> PathBuf {
-    Path::new(GATES).join(format!("{group}.{what}"))
+    Path::new(paths::GATES).join(format!("{group}.{what}"))
 }
 
 /// The gate writes its own proof. That of a lock is saved by this daemon, beside the lease page.
@@ -68,7 +69,7 @@ pub fn save_job(group: &Group, term: Incarnation) {
 
 /// Returns the term under which a job may still run.
 pub fn read_job(group: &Group) -> Option<Incarnation> {
-    decode_incarnation(&serde_json::from_slice(&std::fs::read(job_file(group)).ok()?).ok()?)
+    decode_incarnation(&files::read_json(job_file(group)).ok()?)
 }
 
 /// Records that the job has stopped.
@@ -82,6 +83,25 @@ pub fn save_lock_proof(group: &Group, proof: &StopProof) {
 }
 
 pub fn read_proof(group: &Group) -> Option<(Incarnation, GateOutcome)> {
-    let proof: StopProof = serde_json::from_slice(&std::fs::read(proof_file(group)).ok()?).ok()?;
+    let proof: StopProof = files::read_json(proof_file(group)).ok()?;
     Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
+}
+
+pub fn is_open(group: &str) -> bool {
+    file(group, "open").exists()
+}
+
+/// Returns the first problem that hotspare-reconcile.service has reported.
+pub fn ungated(group: &str) -> Option<String> {
+    files::read_or_empty(file(group, "ungated"))
+        .lines()
+        .next()
+        .map(str::to_owned)
+}
+
+/// Describes maintenance mode, if the group is in it on this node.
+pub fn maintenance(group: &str) -> Option<String> {
+    file(group, "maintenance")
+        .exists()
+        .then(|| format!("in storage maintenance mode (hotspare volume repair --done {group})"))
 }

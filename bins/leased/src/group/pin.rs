@@ -1,48 +1,45 @@
 //! Stores a group's pin without blocking the lease on the disk, and reports pins and takeovers (P1 to P9).
 
-use super::{GroupDriver, PendingReply};
-use crate::control::Caller;
+use super::GroupDriver;
+use crate::background;
+use crate::control::Client;
+use crate::state_files::state_file;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::{Input, PhaseName, PinRecord, TakeoverRefusal};
-use hotspare_core::message::Pin;
-use hotspare_core::{Epoch, NodeId, Timestamp};
-use hotspare_daemon::{Exit, Failure, clock};
-use hotspare_host::atomic_file;
+use hotspare_core::{NodeId, Timestamp};
+use hotspare_daemon::clock;
+use hotspare_host::files;
+use hotspare_host::prelude::*;
+use hotspare_local::PinSummary;
 use hotspare_local::pin_file::{encode, read};
-use hotspare_local::{ControlReply, PinSummary};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CONSEQUENCE: &str = "; the pin cannot change until this succeeds";
 
 /// The file `GROUP.pin` and the write that is in progress.
 pub struct PinFile {
     path: PathBuf,
-    write: Option<io::Result<JoinHandle<io::Result<()>>>>,
+    write: Option<io::Result<JoinHandle<bool>>>,
     next_poll: u64,
 }
 
 impl PinFile {
     /// Reads the group's record.
     ///
-    /// # Errors
     /// Fails if the file exists but cannot be read, because it may hold a promise.
-    pub fn open(group: &str) -> Result<(PinFile, PinRecord), Failure> {
-        let path = crate::pause::state_directory().join(format!("{group}.pin"));
-        let record = read(&path).map_err(|error| {
-            let message = format!(
-                "cannot read {}: {error}\nIt may hold a promise to a pinned primary. Run `hotspare resume` on the \
-                 primary, wait until `hotspare status` shows no pin there, and then delete the file.",
-                path.display()
-            );
-            Failure::new(Exit::IoErr, message)
-        })?;
+    pub fn open(group: &str) -> Result<(Self, PinRecord)> {
+        let path = state_file(group, "pin");
+        let record = read(&path).reading(&path).help(
+            "It may hold a promise to a pinned primary. Run `hotspare resume` on the primary, \
+             wait until `hotspare status` shows no pin there, and then delete the file.",
+        )?;
         Ok((
-            PinFile {
+            Self {
                 path,
                 write: None,
                 next_poll: 0,
@@ -54,8 +51,9 @@ impl PinFile {
     /// Starts a write. The state machine waits for its result before it asks for another.
     pub fn save(&mut self, record: PinRecord) {
         let path = self.path.clone();
-        let write = move || atomic_file::write(&path, encode(record).as_bytes(), 0o644);
-        self.write = Some(std::thread::Builder::new().name("pin".into()).spawn(write));
+        self.write = Some(background::write("pin", CONSEQUENCE, move || {
+            files::write(path, encode(record), 0o644)
+        }));
         self.next_poll = clock::now().plus(POLL_INTERVAL).boot;
     }
 
@@ -65,18 +63,12 @@ impl PinFile {
         let write = self
             .write
             .take_if(|write| write.as_ref().map_or(true, JoinHandle::is_finished))?;
-        let result = write.and_then(|thread| {
-            thread
-                .join()
-                .unwrap_or_else(|_| Err(ErrorKind::Other.into()))
-        });
-        if let Err(error) = &result {
-            tracing::error!(
-                "cannot write {}: {error}; the pin cannot change until this succeeds",
-                self.path.display()
-            );
-        }
-        Some(Input::PinStored(result.is_ok()))
+        let thread = write
+            .writing(&self.path)
+            .inspect_err(|failure| tracing::error!("{failure}{CONSEQUENCE}"));
+        Some(Input::PinStored(
+            thread.is_ok_and(|thread| thread.join().unwrap_or(false)),
+        ))
     }
 
     pub fn wake_at(&self) -> u64 {
@@ -117,6 +109,7 @@ impl GroupDriver {
             .iter()
             .find(|name| NodeId::from_name(name) == node);
         let name = name.map_or("a former candidate", String::as_str);
+
         Some(if node != me.id {
             Reason::new(
                 Cause::Promised,
@@ -138,34 +131,36 @@ impl GroupDriver {
     }
 
     /// Translates `hotspare force --takeover-from` into an input, or into the reason for its refusal.
-    pub fn take_over(
-        &mut self,
-        caller: Caller,
-        answer: &Sender<ControlReply>,
-        from: &str,
-    ) -> Result<Input, String> {
+    pub fn take_over(&mut self, client: &Client, from: &str) -> Result<Input, String> {
         let node = NodeId::from_name(from);
         let group = &self.config.name;
-        self.lease.check_takeover(node).map_err(|refusal| match refusal {
-            TakeoverRefusal::NotNeeded => format!("{group} does not wait for {from} on this node"),
-            TakeoverRefusal::Heard => {
-                format!("{from} may still be running\nPower it off, wait for the outage budget, and try again.")
-            }
-            TakeoverRefusal::NoQuorum => format!("too few voters of {group} answer (see `hotspare status`)"),
-            TakeoverRefusal::NotInSync => format!("the replica of {group} on this node is unusable or not in sync\nBring {from} back, which loses nothing."),
-        })?;
+        self.lease
+            .check_takeover(node)
+            .map_err(|refusal| match refusal {
+                TakeoverRefusal::NotNeeded => {
+                    format!("{group} does not wait for {from} on this node")
+                }
+                TakeoverRefusal::Heard => {
+                    format!(
+                        "{from} may still be running\n\
+                     Power it off, wait for the outage budget, and try again."
+                    )
+                }
+                TakeoverRefusal::NoQuorum => {
+                    format!("too few voters of {group} answer (see `hotspare status`)")
+                }
+                TakeoverRefusal::NotInSync => format!(
+                    "the replica of {group} on this node is unusable or not in sync\n\
+                     Bring {from} back, which loses nothing."
+                ),
+            })?;
+
         tracing::warn!("{group}: an operator has confirmed that {from} is off");
         let request = if self.config.is_lock() {
-            let _ = answer.try_send(ControlReply::Done {
-                text: format!("the next job does not wait for {from}"),
-            });
+            client.done(format!("the next job does not wait for {from}"));
             0
         } else {
-            self.request(PendingReply {
-                caller,
-                answer: answer.clone(),
-                gate: false,
-            })
+            self.requests.add(client, false)
         };
         Ok(Input::Takeover {
             request,
@@ -177,6 +172,8 @@ impl GroupDriver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_core::Epoch;
+    use hotspare_core::message::Pin;
 
     #[test]
     fn only_a_missing_file_means_no_promise() {

@@ -24,9 +24,9 @@ pub struct OutageTracker {
 }
 
 impl OutageTracker {
-    pub fn new(config: &Config, group: &Group, me: &Node) -> OutageTracker {
+    pub fn new(config: &Config, group: &Group, me: &Node) -> Self {
         let monitor = Monitor::new(config, group, me.id, HostNetwork::default());
-        OutageTracker {
+        Self {
             monitor,
             is_primary: false,
             takeover: None,
@@ -80,6 +80,7 @@ impl GroupDriver {
             false => Role::Observer,
         };
         let detection_time = self.failed_check_detection_time();
+
         let tracker = &mut self.outages;
         tracker.monitor.set_unhealthy(now, detection_time);
         if !std::mem::replace(&mut tracker.is_primary, is_primary) && is_primary {
@@ -91,6 +92,7 @@ impl GroupDriver {
         }
         tracker.monitor.set_role(now, role);
         tracker.monitor.tick(now);
+
         match (
             tracker.unreachable_since,
             tracker.monitor.unreachable_since(),
@@ -119,8 +121,9 @@ impl GroupDriver {
     /// If a unit, probe, uplink or check has failed, returns the longest time that can have passed since its last success.
     fn failed_check_detection_time(&self) -> Option<Duration> {
         let group = &self.config;
-        let has_failed =
-            |unit: &str| self.reported.failed.is_some() && self.failed.starts_with(unit);
+        let has_failed = |unit: &str| {
+            self.recovery.failed_at().is_some() && self.recovery.last_failure().starts_with(unit)
+        };
         let units = self
             .outages
             .inactive_since
@@ -128,6 +131,7 @@ impl GroupDriver {
             .filter(|(unit, _)| has_failed(unit));
         let units = units.map(|(_, since)| clock::now().longest_since(*since));
         let units = units.chain(self.supervisor.unanswered_for());
+
         let probes = group
             .probes
             .iter()
@@ -138,8 +142,11 @@ impl GroupDriver {
             .iter()
             .enumerate()
             .filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
-        let uplinks_failed = !self.uplinks.is_empty() && self.uplinks.values().all(|good| !good);
-        let uplinks = group.uplinks.iter().enumerate().filter(|_| uplinks_failed);
+        let uplinks = group
+            .uplinks
+            .iter()
+            .enumerate()
+            .filter(|_| self.fitness.all_probes_fail());
         let failed = probes.chain(checks).chain(uplinks);
         failed
             .map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout)
@@ -163,7 +170,7 @@ impl GroupDriver {
         Some(outage)
     }
 
-    /// Returns whether a takeover is waiting for [`GroupDriver::finish_takeover`].
+    /// Returns whether a takeover is waiting for [`Self::finish_takeover`].
     pub(super) fn has_taken_over(&self) -> bool {
         self.outages.takeover.is_some()
     }

@@ -3,7 +3,7 @@
 use super::GroupDriver;
 use hotspare_config::{Config, Group, Node, is_own_unit};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, restriction};
-use hotspare_core::lease::{BACKOFF_MIN, Command, Event, Input, PeerStatus, PhaseName, Status};
+use hotspare_core::lease::{BACKOFF_MIN, Event, Input, PeerStatus, PhaseName, Status};
 use hotspare_core::{Timestamp, majority};
 use hotspare_daemon::clock;
 use hotspare_local::strays::{Recovery, RecoveryAction};
@@ -27,8 +27,13 @@ struct PendingFailure {
     restart_at: Option<Timestamp>,
 }
 
-/// The failures of the current lease term.
+/// The last failure, and the restarts of the current lease term.
+#[derive(Default)]
 pub struct FailureTracker {
+    /// The service that failed last, if known.
+    last_failure: String,
+    /// When that was, until the role has recovered.
+    failed_at: Option<Timestamp>,
     is_manual_pair: bool,
     started: Timestamp,
     pending: Option<PendingFailure>,
@@ -39,14 +44,26 @@ pub struct FailureTracker {
 }
 
 impl FailureTracker {
-    pub fn new(config: &Config) -> FailureTracker {
-        let is_manual_pair = config.is_manual_pair();
-        FailureTracker {
-            is_manual_pair,
+    pub fn new(config: &Config) -> Self {
+        Self {
+            is_manual_pair: config.is_manual_pair(),
             started: clock::now(),
-            pending: None,
-            last_restart: None,
-            restarting: FailedUnits::new(),
+            ..Self::default()
+        }
+    }
+
+    pub fn last_failure(&self) -> &str {
+        &self.last_failure
+    }
+
+    pub fn failed_at(&self) -> Option<Timestamp> {
+        self.failed_at
+    }
+
+    /// Ends the last failure, unless a unit is still down.
+    pub fn note_recovery(&mut self) {
+        if self.failed_units().next().is_none() {
+            self.failed_at = None;
         }
     }
 
@@ -83,8 +100,8 @@ impl GroupDriver {
         if !self.is_handing_over() {
             self.supervisor.note_failure(std::time::Instant::now());
             self.starts.has_failed(&what, now);
-            self.failed = what; // keep the first failure, not its consequences
-            self.reported.failed = Some(now);
+            self.recovery.last_failure = what; // keep the first failure, not its consequences
+            self.recovery.failed_at = Some(now);
         }
         let Some(units) = units.filter(|_| self.may_restart() && !self.has_successor_since(now))
         else {
@@ -148,7 +165,7 @@ impl GroupDriver {
             .recovery
             .restarting
             .iter()
-            .filter(|(unit, _)| self.transition(unit).is_none());
+            .filter(|(unit, _)| self.strays.transition(unit).is_none());
         waiting.map(|(unit, failure)| Recovery {
             group: self.config.name.clone(),
             unit: unit.clone(),
@@ -171,11 +188,11 @@ impl GroupDriver {
         let is_current = self.may_restart() && !now.any_past(at.plus(BACKOFF_MIN));
         let mut units = std::mem::take(&mut self.recovery.restarting);
         units.retain(|unit, _| {
-            is_current && (!now.any_past(at.plus(SCAN_LAG)) || self.is_inactive(unit))
+            is_current && (!now.any_past(at.plus(SCAN_LAG)) || self.strays.is_inactive(unit))
         });
         self.recovery.restarting = units;
-        if self.may_restart() && self.recovery.failed_units().next().is_none() {
-            self.reported.failed = None;
+        if self.may_restart() {
+            self.recovery.note_recovery();
         }
     }
 
@@ -205,7 +222,7 @@ impl GroupDriver {
             status.voters.iter().filter(|it| it.answering).count() >= majority(status.voters.len());
         // A manual pair cannot regain the lease, so its standby must have outlived the failure.
         let is_alive = |peer: &&PeerStatus| {
-            !self.recovery.is_manual_pair || self.eligibility.has_reported_since(peer.node, failure)
+            !self.recovery.is_manual_pair || self.peers.has_reported_since(peer.node, failure)
         };
         has_majority
             && !status.paused
@@ -218,8 +235,8 @@ impl GroupDriver {
 
     pub(super) fn would_bid(&self, status: &Status, peer: &PeerStatus) -> bool {
         let effect = self
-            .eligibility
-            .peer_report(peer.node)
+            .peers
+            .get(peer.node)
             .and_then(|report| restriction(&report.reasons));
         let is_last_resort =
             effect == Some(EligibilityImpact::LastResort) && self.lease.has_current_data(peer.node);
@@ -239,7 +256,7 @@ impl GroupDriver {
             let event = Event::NoSuccessor {
                 epoch: self.lease.status().epoch,
             };
-            self.execute(config, me, Command::Journal(event), &mut Vec::new());
+            self.log(config, me, event);
         }
 
         let delay = recent.map_or(DELAY_MIN, |(_, delay)| DELAY_MAX.min(delay * 2));
@@ -261,7 +278,7 @@ fn restartable_units(group: &Group, what: &str) -> Option<Vec<String>> {
         let is_data = group.data_units().contains(unit)
             || group.replica.as_ref().is_some_and(|it| it.unit == *unit);
         let is_service = unit.contains('.') && !is_own_unit(unit);
-        !is_data && (is_service || super::strays::required_units(group).contains(unit))
+        !is_data && (is_service || crate::observers::required_units(group).contains(unit))
     };
     units.iter().all(is_restartable).then_some(units)
 }

@@ -3,9 +3,9 @@
 //! The file `GROUP.begun` exists once the group's data has moved on from its first node, and contains the name of the
 //! unit. Releases up to 0.3.0 leave it empty. A volume needs no such record, because its metadata names its set.
 
+use crate::background;
 use hotspare_config::{Config, Group};
-use hotspare_host::atomic_file;
-use std::io::ErrorKind;
+use hotspare_host::files;
 use std::path::{Path, PathBuf};
 
 /// The contents of the file after the group's unit has left the configuration.
@@ -25,35 +25,26 @@ pub struct ReplicaOwner {
 
 /// Returns the unit in the file. It is empty if it is unknown.
 fn read(path: &Path) -> Option<String> {
-    match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        text => Some(text.unwrap_or_default()),
-    }
+    files::if_exists(std::fs::read_to_string(path)).unwrap_or(Some(String::new()))
 }
 
 impl ReplicaOwner {
     /// Reads the records beside `path`, which is the file of `group`. Also returns its new contents, if it is outdated.
-    pub fn read<'a>(
-        path: PathBuf,
-        config: &Config,
-        group: &'a Group,
-    ) -> (ReplicaOwner, Option<&'a str>) {
+    pub fn read<'a>(path: PathBuf, config: &Config, group: &'a Group) -> (Self, Option<&'a str>) {
         let own = read(&path);
         let unit = group.replica.as_ref().map(|replica| replica.unit.as_str());
-        let mut found = ReplicaOwner {
+        let mut found = Self {
             begun: own.is_some(),
-            ..ReplicaOwner::default()
+            ..Self::default()
         };
-        let directory = path
+
+        let others = path
             .parent()
             .filter(|_| unit.is_some())
-            .and_then(|it| std::fs::read_dir(it).ok());
-        let files = directory
             .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
-        for other in files.filter(|other| other.extension() == path.extension() && *other != path) {
+            .flat_map(files::list);
+        for other in others.filter(|other| other.extension() == path.extension() && *other != path)
+        {
             let name = other.file_stem().and_then(|name| name.to_str());
             let has_replica = name
                 .and_then(|name| config.group(name))
@@ -64,6 +55,7 @@ impl ReplicaOwner {
                 _ => {}
             }
         }
+
         let is_replicated = |unit: &str| {
             config
                 .groups
@@ -77,22 +69,15 @@ impl ReplicaOwner {
             Some("" | NO_UNIT) => unit,
             Some(_) => unit.or(Some(NO_UNIT)),
         };
-        (ReplicaOwner { path, ..found }, update)
+        (Self { path, ..found }, update)
     }
 
     /// Writes the file without waiting for the disk.
     pub fn save(&mut self, unit: &str) {
         let path = self.path.clone();
         let text = unit.to_owned();
-        let write = move || {
-            if let Err(error) = atomic_file::write(&path, text.as_bytes(), 0o644) {
-                tracing::error!("cannot write {}: {error}", path.display());
-            }
-        };
-        self.begun |= std::thread::Builder::new()
-            .name("begun".into())
-            .spawn(write)
-            .is_ok();
+        self.begun |=
+            background::write("begun", "", move || files::write(path, text, 0o644)).is_ok();
     }
 
     /// Returns the other group's file that forbids a promotion. Without certainty, it only forbids a new generation.

@@ -2,8 +2,8 @@
 
 use super::replica_owner::ReplicaOwner;
 use super::{GroupDriver, file};
-use crate::control::Caller;
-use crate::pause::state_file;
+use crate::control::{Caller, Client, invalid, refused};
+use crate::state_files::state_file;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{DataStatus, Input, PhaseName, ReplicaState};
 use hotspare_core::{Checkpoint, InSyncSet, NodeId, NodeSet};
@@ -12,7 +12,6 @@ use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaRecord, STAMP_
 use hotspare_local::{ControlReply, ResyncSummary};
 use hotspare_wire::CandidateReport;
 use std::path::{Path, PathBuf};
-use tokio::sync::mpsc::Sender;
 
 const SET_IS_LOST: &str = "see \"The in-sync set is lost\" in troubleshooting.md";
 
@@ -35,18 +34,15 @@ pub struct ReplicaUnit {
 }
 
 impl ReplicaUnit {
-    pub fn new(config: &Config, group: &Group) -> ReplicaUnit {
-        let (mut record, update) = ReplicaOwner::read(
-            state_file(&group.name).with_extension("begun"),
-            config,
-            group,
-        );
+    pub fn new(config: &Config, group: &Group) -> Self {
+        let (mut record, update) =
+            ReplicaOwner::read(state_file(&group.name, "begun"), config, group);
         if let Some(unit) = update {
             record.save(unit);
         }
-        ReplicaUnit {
+        Self {
             record,
-            ..ReplicaUnit::default()
+            ..Self::default()
         }
     }
 
@@ -90,9 +86,11 @@ impl GroupDriver {
     /// Returns the state of the replica unit for the state machine, or `None` if the group has none.
     pub(super) fn poll_replica(&mut self, me: &Node) -> Option<Input> {
         let replica = self.config.replica.as_ref()?;
-        let (recorded, name) = (self.recorded(), &self.config.name);
+        let recorded = self.recorded();
+        let name = &self.config.name;
         let state = &mut self.replica_unit;
         state.running = cgroup::populated(&cgroup::slice_directory(&Group::replica_slice(name)));
+
         let first = replica.first.as_deref().map(NodeId::from_name);
         let moved_on = |set: InSyncSet| {
             set.noted().to_bits() > 0 || set.insync.iter().any(|node| Some(node) != first)
@@ -104,15 +102,15 @@ impl GroupDriver {
         if !state.record.begun && state.conflict.is_none() && recorded.is_some_and(moved_on) {
             state.record.save(&replica.unit);
         }
+
         let is_first = recorded.is_none() && first == Some(me.id) && !state.record.begun;
         let mut others = self
             .config
             .candidates
             .iter()
             .filter(|name| is_first && **name != me.name);
-        state.objection = others.find_map(|name| {
-            objection(name, self.eligibility.peer_report(NodeId::from_name(name)))
-        });
+        state.objection =
+            others.find_map(|name| objection(name, self.peers.get(NodeId::from_name(name))));
         state.initial = match recorded {
             Some(set) => replica
                 .abandon
@@ -120,6 +118,7 @@ impl GroupDriver {
                 .is_some_and(|it| it.generation == set.generation && it.to == me.name),
             None => is_first && state.objection.is_none(),
         };
+
         let fit = replica.adapter.is_none() || matches!(state.fitness, Some((_, None)));
         let promotable = state.running && fit && state.conflict.is_none();
         Some(Input::Data(ReplicaState {
@@ -144,16 +143,10 @@ impl GroupDriver {
         stopped.then(|| replica.unit.clone())
     }
 
-    /// Describes a replica unit that systemd does not report as active.
-    pub(super) fn inactive_replica(&self) -> Option<String> {
-        let unit = &self.config.replica.as_ref()?.unit;
-        let inactive = self.missing.as_ref()?.inactive.contains(unit);
-        inactive.then(|| format!("{unit} is not running (systemctl status {unit})"))
-    }
-
     /// Describes why the replica unit cannot be promoted.
     pub(super) fn replica_unit_problem(&self, data: DataStatus) -> Option<String> {
-        let (replica, state) = (self.config.replica.as_ref()?, &self.replica_unit);
+        let replica = self.config.replica.as_ref()?;
+        let state = &self.replica_unit;
         let unit = &replica.unit;
         if let Some(file) = &state.conflict {
             return Some(format!(
@@ -168,6 +161,7 @@ impl GroupDriver {
                 file.display()
             ));
         }
+
         let stale = data.copies.filter(|_| !data.counts).map(|set| {
             let names: Vec<&str> = self.names_in(set.insync).map(String::as_str).collect();
             let nodes = if names.is_empty() {
@@ -177,9 +171,10 @@ impl GroupDriver {
             };
             format!("its replica is not in sync (the latest writes are on {nodes})")
         });
+
         let local = match &state.fitness {
             Some((_, Some(problem))) => Some(problem.clone()),
-            _ if !state.running && self.inactive_replica().is_some() => None,
+            _ if !state.running && self.readiness.inactive_replica(&self.config).is_some() => None,
             _ if !state.running => Some(format!(
                 "{unit} does not run in {} (systemctl restart {unit})",
                 Group::replica_slice(&self.config.name)
@@ -192,6 +187,7 @@ impl GroupDriver {
             }
             _ => None,
         };
+
         let unrecorded = (data.copies.is_none() && !data.counts).then(|| match &replica.first {
             _ if state.record.begun => {
                 format!("the in-sync set is unknown (if the voters were replaced, {SET_IS_LOST})")
@@ -200,6 +196,7 @@ impl GroupDriver {
             None => "the group has no data yet (set `first` on `replica` to the node that has it)"
                 .into(),
         });
+
         stale
             .or(state.objection.clone())
             .or(unrecorded)
@@ -220,8 +217,7 @@ impl GroupDriver {
         &mut self,
         action: ReplicaAction,
         me: &Node,
-        caller: Caller,
-        answer: &Sender<ControlReply>,
+        client: &Client,
     ) -> Result<Vec<Input>, ControlReply> {
         if self.config.replica.is_none() {
             return Err(invalid(format!(
@@ -229,14 +225,15 @@ impl GroupDriver {
                 self.config.name
             )));
         }
+
         let mut inputs: Vec<Input> = self.poll_replica(me).into_iter().collect();
         match action {
             ReplicaAction::Read => inputs.clear(),
             ReplicaAction::Fitness { problem } => {
-                self.replica_unit.fitness = Some((caller, problem));
+                self.replica_unit.fitness = Some((client.id, problem));
                 inputs = vec![Input::Tick];
             }
-            ReplicaAction::Progress { peers } => self.replica_unit.peers = Some((caller, peers)),
+            ReplicaAction::Progress { peers } => self.replica_unit.peers = Some((client.id, peers)),
             ReplicaAction::Propose {
                 epoch,
                 revision,
@@ -250,14 +247,14 @@ impl GroupDriver {
                     Input::InSync(set),
                 ]);
                 // The state machine has not seen the proposal yet.
-                let _ = answer.try_send(ControlReply::Replica(Box::new(ReplicaRecord {
+                client.send(ControlReply::Replica(Box::new(ReplicaRecord {
                     settled: false,
                     ..self.record(me)
                 })));
                 return Ok(inputs);
             }
         }
-        let _ = answer.try_send(ControlReply::Replica(Box::new(self.record(me))));
+        client.send(ControlReply::Replica(Box::new(self.record(me))));
         Ok(inputs)
     }
 
@@ -269,24 +266,15 @@ impl GroupDriver {
         set: &[String],
         stamp: u64,
     ) -> Result<NodeSet, ControlReply> {
-        let (name, candidates) = (&self.config.name, &self.config.candidates);
-        if let Some(unknown) = set.iter().find(|node| !candidates.contains(node)) {
-            let these = candidates.join(", ");
-            return Err(invalid(format!(
-                "\"{unknown}\" is not a candidate of {name} (candidates: {these})"
-            )));
-        }
+        self.check_candidates(set)?;
         if stamp > STAMP_MAX {
             return Err(invalid(format!(
                 "the stamp {stamp} is too large; the limit is {STAMP_MAX}"
             )));
         }
-        let refuse = |reason: String| {
-            Err(ControlReply::Refused {
-                reason,
-                retry: false,
-            })
-        };
+
+        let name = &self.config.name;
+        let refuse = |reason: String| Err(refused(reason));
         let record = self.record(me);
         if !record.primary {
             return refuse(format!(
@@ -315,18 +303,21 @@ impl GroupDriver {
                 Group::replica_slice(name)
             ));
         }
+
         NodeSet::from_nodes(set.iter().map(|node| NodeId::from_name(node)))
-            .ok_or_else(|| invalid("the set is too large".into()))
+            .ok_or_else(|| invalid("the set is too large"))
     }
 
     fn record(&self, me: &Node) -> ReplicaRecord {
-        let (status, recorded) = (self.lease.status(), self.recorded());
+        let status = self.lease.status();
+        let recorded = self.recorded();
         let holds = matches!(status.phase, PhaseName::Held | PhaseName::Yielding);
         let holder = if holds {
             Some(me.id)
         } else {
             status.live.map(|live| live.holder)
         };
+
         ReplicaRecord {
             node: me.name.clone(),
             holder: holder.and_then(|holder| self.names_in(NodeSet::only(holder)).next().cloned()),
@@ -362,11 +353,4 @@ fn objection(peer: &str, report: Option<&CandidateReport>) -> Option<String> {
     report
         .has_managed_data
         .then(|| format!("{peer} has data, and the in-sync set is unknown ({SET_IS_LOST})"))
-}
-
-fn invalid(reason: String) -> ControlReply {
-    ControlReply::Error {
-        reason,
-        denied: false,
-    }
 }

@@ -2,8 +2,9 @@
 
 use super::GroupDriver;
 use crate::history::{self, History};
+use crate::time::millis;
 use hotspare_config::{Config, Node};
-use hotspare_core::lease::{PeerStatus, PhaseName};
+use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::{Epoch, NodeId, Timestamp};
 use hotspare_local::moves::FailoverRecord;
 use hotspare_wire::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
@@ -13,26 +14,48 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The facts whose change is reported at once.
+#[derive(PartialEq)]
+struct Summary {
+    condition: CandidateCondition,
+    paused: bool,
+    backs_off: bool,
+    voters: u64,
+}
+
+/// A primary, and for how long it had been silent at some time.
+#[derive(Clone, Copy)]
+struct Sighting {
+    node: NodeId,
+    at: Timestamp,
+    silent: Duration,
+}
+
+impl Sighting {
+    fn age(self, now: Timestamp) -> Duration {
+        now.longest_since(self.at) + self.silent
+    }
+}
+
 /// The last report and the events seen since this daemon started.
 #[derive(Default)]
 pub struct ReportState {
-    last: Option<(CandidateCondition, bool, bool, u64)>,
+    last: Option<Summary>,
     next_check: u64,
     next_repeat: u64,
-    /// The last known primary, the time of that check, and the age of the observation then.
-    last_primary: Option<(NodeId, Timestamp, Duration)>,
-    moved: Option<(NodeId, Timestamp, Duration)>,
+    last_primary: Option<Sighting>,
+    /// The previous primary at the time of the takeover. Its silence is the outage.
+    moved: Option<Sighting>,
     /// The last local epoch recorded in the history.
     recorded_epoch: Option<Epoch>,
-    pub failed: Option<Timestamp>,
 }
 
 impl ReportState {
     /// Creates the state. Resuming the `former` epoch after a restart is not a failover.
-    pub fn after(former: Option<Epoch>) -> ReportState {
-        ReportState {
+    pub fn after(former: Option<Epoch>) -> Self {
+        Self {
             recorded_epoch: former,
-            ..ReportState::default()
+            ..Self::default()
         }
     }
 }
@@ -51,23 +74,11 @@ impl GroupDriver {
             return None;
         }
         self.reported.next_check = now.plus(POLL_INTERVAL).boot;
+
         let holds = |peer: &&PeerStatus| peer.holding.is_some();
         let last_seen = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
         let status = self.lease.status();
-        let condition = match status.phase {
-            PhaseName::Held if status.role_up && !self.stopped().is_empty() => {
-                CandidateCondition::Incomplete
-            }
-            PhaseName::Held if status.role_up => CandidateCondition::Primary,
-            PhaseName::Held | PhaseName::Confirming => CandidateCondition::Starting,
-            PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => {
-                CandidateCondition::Stopping
-            }
-            PhaseName::Watching | PhaseName::Bidding if self.is_eligible(&status, me) => {
-                CandidateCondition::Ready
-            }
-            PhaseName::Watching | PhaseName::Bidding => CandidateCondition::Unready,
-        };
+        let condition = self.condition(&status, me);
         if is_primary(condition) {
             self.record_primary(config, me, now, status.epoch, history);
         } else if let Some((silent, node)) = status
@@ -76,15 +87,18 @@ impl GroupDriver {
             .filter(holds)
             .filter_map(last_seen)
             .min()
-        {
-            let known = self
+            && self
                 .reported
                 .last_primary
-                .map(|(_, at, age)| now.longest_since(at) + age);
-            if known.is_none_or(|known| silent < known) {
-                self.reported.last_primary = Some((node, now, silent));
-            }
+                .is_none_or(|last| silent < last.age(now))
+        {
+            self.reported.last_primary = Some(Sighting {
+                node,
+                at: now,
+                silent,
+            });
         }
+
         let answering = config
             .voter_ids()
             .into_iter()
@@ -96,26 +110,31 @@ impl GroupDriver {
                     .any(|voter| voter.node == *id && voter.answering && !voter.refuses)
             });
         let voters = answering.fold(0, |bits, (n, _)| bits | 1 << n);
-        let backs_off = status.backoff_left.is_some();
-        let new = (condition, status.paused, backs_off, voters);
-        if self.reported.last == Some(new) && now.boot < self.reported.next_repeat {
+        let new = Some(Summary {
+            condition,
+            paused: status.paused,
+            backs_off: status.backoff_left.is_some(),
+            voters,
+        });
+        if self.reported.last == new && now.boot < self.reported.next_repeat {
             return None;
         }
-        (self.reported.last, self.reported.next_repeat) =
-            (Some(new), now.plus(REPEAT_INTERVAL).boot);
+        self.reported.last = new;
+        self.reported.next_repeat = now.plus(REPEAT_INTERVAL).boot;
+
         let failed = self
-            .reported
-            .failed
+            .recovery
+            .failed_at()
             .zip(status.backoff_left.or(self.recovery.retry_in(now)))
             .map(|(at, retry)| FailureReport {
-                what: self.failed.clone(),
+                what: self.recovery.last_failure().into(),
                 ago: now.longest_since(at),
                 retry,
             });
-        let moved = self.reported.moved.map(|(from, at, out)| TakeoverReport {
-            from,
-            ago: now.longest_since(at),
-            out,
+        let moved = self.reported.moved.map(|last| TakeoverReport {
+            from: last.node,
+            ago: now.longest_since(last.at),
+            out: last.silent,
         });
         let moved = moved.or_else(|| recalled(history.recall(&self.config.name, status.epoch.0)?));
         Some(GroupReport {
@@ -140,6 +159,23 @@ impl GroupDriver {
         })
     }
 
+    fn condition(&self, status: &Status, me: &Node) -> CandidateCondition {
+        match status.phase {
+            PhaseName::Held if status.role_up && !self.stopped().is_empty() => {
+                CandidateCondition::Incomplete
+            }
+            PhaseName::Held if status.role_up => CandidateCondition::Primary,
+            PhaseName::Held | PhaseName::Confirming => CandidateCondition::Starting,
+            PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => {
+                CandidateCondition::Stopping
+            }
+            PhaseName::Watching | PhaseName::Bidding if self.is_eligible(status, me) => {
+                CandidateCondition::Ready
+            }
+            PhaseName::Watching | PhaseName::Bidding => CandidateCondition::Unready,
+        }
+    }
+
     /// Notes that the role is up, and records a failover once per epoch.
     fn record_primary(
         &mut self,
@@ -149,26 +185,32 @@ impl GroupDriver {
         epoch: Epoch,
         history: &History,
     ) {
-        let last_primary = self
-            .reported
-            .last_primary
-            .replace((me.id, now, Duration::ZERO));
+        let last_primary = self.reported.last_primary.replace(Sighting {
+            node: me.id,
+            at: now,
+            silent: Duration::ZERO,
+        });
         let observed =
-            self.finish_takeover(config, me, last_primary.map_or(me.id, |(node, ..)| node));
+            self.finish_takeover(config, me, last_primary.map_or(me.id, |last| last.node));
         if self.reported.recorded_epoch.replace(epoch) == Some(epoch) {
             return;
         }
-        let came = last_primary
-            .filter(|(from, ..)| *from != me.id)
-            .map(|(from, at, age)| (from, now, observed.unwrap_or(now.longest_since(at) + age)));
-        self.reported.moved = came.or(self.reported.moved);
-        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+
+        let moved = last_primary
+            .filter(|last| last.node != me.id)
+            .map(|last| Sighting {
+                at: now,
+                silent: observed.unwrap_or(last.age(now)),
+                ..last
+            });
+        self.reported.moved = moved.or(self.reported.moved);
+
         history.keep(FailoverRecord {
             group: self.config.name.clone(),
             epoch: epoch.0,
-            at_ms: ms(history::now()),
-            from: came.map(|(from, ..)| config.node_name(from).to_owned()),
-            out_ms: came.map(|(.., out)| ms(out)),
+            at_ms: millis(history::now()),
+            from: moved.map(|last| config.node_name(last.node).to_owned()),
+            out_ms: moved.map(|last| millis(last.silent)),
             to: me.name.clone(),
         });
     }

@@ -7,8 +7,9 @@ use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::{LeaseTerm, PhaseName};
 use hotspare_core::message::ToVoter;
 use hotspare_core::resources::{ResourceId, ResourceSet, digest};
-use hotspare_core::{NodeId, Timestamp, majority};
+use hotspare_core::{GroupId, NodeId, Timestamp, majority};
 use hotspare_daemon::clock;
+use hotspare_host::{files, paths};
 use hotspare_wire::{Frame, FrameBody, ResourceMessage};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -26,22 +27,18 @@ pub struct RunningGroup {
 
 impl RunningGroup {
     /// Compares the configurations that the gates have saved with the `active` one.
-    pub fn find_all(active: &Config) -> Vec<RunningGroup> {
+    pub fn find_all(active: &Config) -> Vec<Self> {
         let mut parsed = BTreeMap::new();
-        let files = std::fs::read_dir(hotspare_local::GATES)
-            .into_iter()
-            .flatten()
-            .flatten();
-        let running = files.filter_map(|entry| {
-            let name = entry.file_name().to_str()?.strip_suffix(".kdl")?.to_owned();
+        let running = files::list(paths::GATES).filter_map(|path| {
+            let name = path.file_name()?.to_str()?.strip_suffix(".kdl")?.to_owned();
             let saved = parsed
-                .entry(hotspare_config::read(&entry.path()).ok()?)
+                .entry(hotspare_config::read(&path).ok()?)
                 .or_insert_with_key(|text| {
-                    hotspare_config::load_from(&entry.path(), text)
+                    hotspare_config::load_from(&path, text)
                         .map(|saved| (saved.moved_resources(active), saved))
                 });
             let (moved, saved) = saved.as_ref().ok()?;
-            Some(RunningGroup {
+            Some(Self {
                 started: start_time(&name)?,
                 resources: saved.group(&name)?.resources(),
                 moved: moved
@@ -70,8 +67,8 @@ fn start_time(group: &str) -> Option<SystemTime> {
 /// Returns the resources of the units that started the gate, which systemd may have generated from another file than
 /// this daemon has loaded. The gate of an earlier release names none.
 fn gate_resources(group: &str) -> ResourceSet {
-    let text = std::fs::read_to_string(file(group, "resources")).unwrap_or_default();
-    text.split(',')
+    files::read_or_empty(file(group, "resources"))
+        .split(',')
         .filter_map(|id| u64::from_str_radix(id, 16).ok())
         .map(ResourceId)
         .collect()
@@ -79,6 +76,7 @@ fn gate_resources(group: &str) -> ResourceSet {
 
 /// The resources that one group's requests cover.
 pub struct Coverage {
+    group: GroupId,
     configured: ResourceSet,
     /// The resources of the current gate, if they differ.
     in_use: Option<ResourceSet>,
@@ -95,7 +93,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub fn new(group: &Group, running: &[RunningGroup]) -> Coverage {
+    pub fn new(group: &Group, running: &[RunningGroup]) -> Self {
         let configured = group.resources();
         let in_use = file(&group.name, "claim").exists().then(|| {
             let own = running.iter().find(|it| it.name == group.name);
@@ -103,7 +101,8 @@ impl Coverage {
         });
         let overlaps =
             |it: &&RunningGroup| it.name != group.name && !it.resources.is_disjoint(&configured);
-        Coverage {
+        Self {
+            group: group.id,
             predecessors: running.iter().filter(overlaps).cloned().collect(),
             in_use: in_use.filter(|in_use| *in_use != configured),
             configured,
@@ -146,6 +145,59 @@ impl Coverage {
         !self.predecessors.is_empty()
     }
 
+    /// Notes the requests among `actions`, and returns to the configured resources once no gate runs or waits.
+    pub fn update(&mut self, actions: &[GroupAction], phase: PhaseName, has_gate: bool) {
+        for action in actions {
+            if let GroupAction::ToVoter {
+                message: it @ (ToVoter::Renew { .. } | ToVoter::Accept { .. }),
+                ..
+            } = action
+            {
+                self.last_request = Some(*it);
+            }
+        }
+        if phase == PhaseName::Watching {
+            self.last_request = None;
+        }
+
+        // A handover keeps the old set, because the voters may refuse the new one.
+        if self.in_use.is_some() && !has_gate && phase != PhaseName::HandingOver {
+            self.set_in_use(self.configured.clone());
+        }
+    }
+
+    /// Returns the frame that must precede each of this group's frames to a voter.
+    pub fn digest_frame(&self) -> Frame {
+        ResourceMessage::Covers(digest(self.current())).frame(self.group)
+    }
+
+    /// Returns one frame for each resource that the group's requests cover.
+    pub fn member_frames(&self) -> impl Iterator<Item = Frame> {
+        self.current()
+            .iter()
+            .map(|it| ResourceMessage::Member(*it).frame(self.group))
+    }
+
+    /// Handles a message from a voter, and returns the frames to send back.
+    pub fn on_message(&mut self, voter: NodeId, message: ResourceMessage) -> Vec<Frame> {
+        let group = self.group;
+        match message {
+            ResourceMessage::Query(unknown) if unknown == digest(self.current()) => {
+                let members = self.member_frames();
+                let request = self.last_request.map(|it| Frame {
+                    group,
+                    body: FrameBody::ToVoter(it),
+                });
+                return members.chain(request).collect();
+            }
+            ResourceMessage::Reserved(resource) => {
+                self.announced.insert(voter, resource);
+            }
+            _ => {}
+        }
+        Vec::new()
+    }
+
     /// Notes a reply from a voter, which ends its conflict unless it has announced one again.
     pub fn note_reply(&mut self, voter: NodeId, now: Timestamp) {
         match self.announced.remove(&voter) {
@@ -168,65 +220,6 @@ impl GroupDriver {
         }
     }
 
-    /// Notes the requests among `actions`, and returns to the configured resources once no gate runs or waits.
-    pub(super) fn update_coverage(&mut self, actions: &[GroupAction]) {
-        for action in actions {
-            if let GroupAction::ToVoter {
-                message: it @ (ToVoter::Renew { .. } | ToVoter::Accept { .. }),
-                ..
-            } = action
-            {
-                self.coverage.last_request = Some(*it);
-            }
-        }
-        if self.lease.phase() == PhaseName::Watching {
-            self.coverage.last_request = None;
-        }
-        let has_gate = self.lease.is_claimed()
-            || self.gate.is_some()
-            || self.waiting.values().any(|it| it.gate);
-        // A handover keeps the old set, because the voters may refuse the new one.
-        if self.coverage.in_use.is_some()
-            && !has_gate
-            && self.lease.phase() != PhaseName::HandingOver
-        {
-            self.coverage.set_in_use(self.coverage.configured.clone());
-        }
-    }
-
-    /// Returns the frame that must precede each of this group's frames to a voter.
-    pub fn covers(&self) -> Frame {
-        ResourceMessage::Covers(digest(self.coverage.current())).frame(self.config.id)
-    }
-
-    /// Returns one frame for each resource that the group's requests cover.
-    pub fn covered_members(&self) -> impl Iterator<Item = Frame> {
-        self.coverage
-            .current()
-            .iter()
-            .map(|it| ResourceMessage::Member(*it).frame(self.config.id))
-    }
-
-    /// Handles a message from a voter, and returns the frames to send back.
-    pub fn on_resource_message(&mut self, voter: NodeId, message: ResourceMessage) -> Vec<Frame> {
-        let group = self.config.id;
-        match message {
-            ResourceMessage::Query(unknown) if unknown == digest(self.coverage.current()) => {
-                let members = self.covered_members();
-                let request = self.coverage.last_request.map(|it| Frame {
-                    group,
-                    body: FrameBody::ToVoter(it),
-                });
-                return members.chain(request).collect();
-            }
-            ResourceMessage::Reserved(resource) => {
-                self.coverage.announced.insert(voter, resource);
-            }
-            _ => {}
-        }
-        Vec::new()
-    }
-
     /// Reports a resource that so many voters have reserved for another group that this node cannot get the lease.
     pub(super) fn resource_in_use(&mut self, config: &Config, now: Timestamp) -> Option<Reason> {
         let reserved = &mut self.coverage.reserved;
@@ -241,6 +234,7 @@ impl GroupDriver {
         {
             return None;
         }
+
         let name = self
             .config
             .resource_names()

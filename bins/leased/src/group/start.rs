@@ -1,7 +1,7 @@
 //! Tracks the startup of the primary role on any node, because holding the lease does not mean that the service is up.
 
 use super::GroupDriver;
-use crate::control::Caller;
+use crate::control::{Caller, Client};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Epoch, NodeId, Timestamp};
@@ -9,7 +9,6 @@ use hotspare_daemon::clock;
 use hotspare_local::ControlReply;
 use hotspare_wire::{StartProgress, StartState};
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 /// Interval between queries to another node.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,8 +22,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// A client that waits for a start to finish.
 struct StartWaiter {
-    caller: Caller,
-    answer: Sender<ControlReply>,
+    client: Client,
     node: NodeId,
     /// Starts in earlier epochs are ignored.
     epoch: Epoch,
@@ -72,8 +70,30 @@ impl StartTracker {
             .as_mut()
             .filter(|start| start.state == StartState::Starting)
         {
-            (start.state, start.units) = (StartState::Failed, what.to_owned());
+            start.state = StartState::Failed;
+            start.units = what.into();
         }
+    }
+
+    pub fn hung_up(&mut self, caller: Caller) {
+        self.waiting.retain(|waiter| waiter.client.id != caller);
+    }
+
+    /// Handles a start report from `node`.
+    pub fn on_report(
+        &mut self,
+        config: &Config,
+        node: NodeId,
+        start: &StartProgress,
+        now: Timestamp,
+    ) {
+        self.waiting.retain_mut(|waiter| {
+            if waiter.node != node {
+                return true;
+            }
+            waiter.last_seen = now;
+            start.epoch < waiter.epoch || waiter.forward(config, start)
+        });
     }
 
     fn settle(&mut self, now: Timestamp) {
@@ -103,7 +123,7 @@ impl GroupDriver {
                     .is_some_and(|value| value.epoch == start.epoch);
             match self.starts.up.is_none() && is_up || self.config.is_lock() {
                 true => start.state = StartState::Up, // started before a daemon restart, or a lock
-                false => start.units = self.starting(),
+                false => start.units = self.strays.starting(),
             }
         }
         Some(start)
@@ -121,8 +141,7 @@ impl GroupDriver {
     /// Subscribes a client to the start on `node`, by default the current holder.
     pub fn follow_start(
         &mut self,
-        caller: Caller,
-        answer: Sender<ControlReply>,
+        client: &Client,
         node: Option<NodeId>,
         me: &Node,
         now: Timestamp,
@@ -137,8 +156,7 @@ impl GroupDriver {
             .filter(|(holder, _)| *holder == node)
             .map_or(status.epoch, |(_, epoch)| epoch);
         self.starts.waiting.push(StartWaiter {
-            caller,
-            answer,
+            client: client.clone(),
             node,
             epoch,
             since: now,
@@ -148,70 +166,56 @@ impl GroupDriver {
         });
     }
 
-    pub fn unfollow_start(&mut self, caller: Caller) {
-        self.starts.waiting.retain(|waiter| waiter.caller != caller);
-    }
-
-    /// Handles a start report from `node`.
-    pub fn on_start_report(
-        &mut self,
-        config: &Config,
-        node: NodeId,
-        start: &StartProgress,
-        now: Timestamp,
-    ) {
-        self.starts.waiting.retain_mut(|waiter| {
-            if waiter.node != node {
-                return true;
-            }
-            waiter.last_seen = now;
-            start.epoch < waiter.epoch || waiter.forward(config, start)
-        });
-    }
-
     /// Updates waiting clients and returns the nodes to query.
     pub fn poll_starts(&mut self, config: &Config, me: &Node, now: Timestamp) -> Vec<NodeId> {
         if self.starts.waiting.is_empty() {
             return Vec::new();
         }
         if let Some(start) = self.start_here(now) {
-            self.on_start_report(config, me.id, &start, now);
+            self.starts.on_report(config, me.id, &start, now);
         }
+
         let mut ask = Vec::new();
-        self.starts.waiting.retain_mut(|waiter| {
-            if now.longest_since(waiter.since) > START_TIMEOUT {
-                let units = waiter
-                    .last_sent
-                    .as_ref()
-                    .map(|start| start.units.as_str())
-                    .filter(|units| !units.is_empty());
-                let late = format!(
-                    "{}: not finished after {} s",
-                    units.unwrap_or("the start"),
-                    START_TIMEOUT.as_secs()
-                );
-                waiter.reply(config, waiter.epoch, "failed", &late);
-                return false;
-            }
-            if waiter.node != me.id && now.longest_since(waiter.last_seen) > REPLY_TIMEOUT {
-                waiter.reply(config, waiter.epoch, "unknown", "");
-                return false;
-            }
-            if waiter.node != me.id
-                && waiter
-                    .asked
-                    .is_none_or(|at| now.longest_since(at) >= QUERY_INTERVAL)
-            {
-                waiter.asked = Some(now);
-                ask.push(waiter.node);
-            }
-            true
-        });
+        self.starts
+            .waiting
+            .retain_mut(|waiter| waiter.poll(config, me, now, &mut ask));
         ask
     }
 }
 
 impl StartWaiter {
+    /// Adds the node to `ask` if a query is due. Returns whether the client still waits.
+    fn poll(&mut self, config: &Config, me: &Node, now: Timestamp, ask: &mut Vec<NodeId>) -> bool {
+        if now.longest_since(self.since) > START_TIMEOUT {
+            let units = self
+                .last_sent
+                .as_ref()
+                .map(|start| start.units.as_str())
+                .filter(|units| !units.is_empty());
+            let late = format!(
+                "{}: not finished after {} s",
+                units.unwrap_or("the start"),
+                START_TIMEOUT.as_secs()
+            );
+            self.reply(config, self.epoch, "failed", &late);
+            return false;
+        }
+
+        if self.node != me.id && now.longest_since(self.last_seen) > REPLY_TIMEOUT {
+            self.reply(config, self.epoch, "unknown", "");
+            return false;
+        }
+        if self.node != me.id
+            && self
+                .asked
+                .is_none_or(|at| now.longest_since(at) >= QUERY_INTERVAL)
+        {
+            self.asked = Some(now);
+            ask.push(self.node);
+        }
+        true
+    }
+
     /// Forwards `start` if it changed, and returns whether it is still in progress.
     fn forward(&mut self, config: &Config, start: &StartProgress) -> bool {
         if self.last_sent.as_ref() != Some(start) {
@@ -228,7 +232,7 @@ impl StartWaiter {
 
     fn reply(&self, config: &Config, epoch: Epoch, state: &str, units: &str) {
         let node = config.node_name(self.node).to_owned();
-        let _ = self.answer.try_send(ControlReply::Start {
+        self.client.send(ControlReply::Start {
             node,
             epoch: epoch.0,
             state: state.into(),

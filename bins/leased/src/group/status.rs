@@ -4,12 +4,14 @@ mod wording;
 
 use super::GroupDriver;
 use crate::evidence::fence_evidence;
+use crate::time::{millis, uptime};
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
+use hotspare_core::NodeId;
 use hotspare_core::eligibility::{Cause, lease_causes};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
-use hotspare_core::{Epoch, NodeId};
+use hotspare_daemon::clock;
 use hotspare_local::{CandidateSummary, GroupStatus, Role, VoterSummary};
 use std::time::Duration;
 use wording::StateWording;
@@ -28,7 +30,7 @@ impl GroupDriver {
             .reasons(&status, me)
             .iter()
             .any(|reason| reason.restricts() && reason.cause != Cause::Full);
-        let here = self.has_prerequisites() && !has_obstacle;
+        let here = self.readiness.has_prerequisites() && !has_obstacle;
         let primary_node = match status.phase {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
             _ => Some(me.id),
@@ -76,14 +78,15 @@ impl GroupDriver {
             status,
             reasons: self.reasons(status, me),
             stopping: if status.phase == PhaseName::Yielding {
-                self.stopping()
+                self.strays.stopping()
             } else {
                 String::new()
             },
             shares_config: status
                 .elsewhere
-                .is_some_and(|node| self.eligibility.has_config(node, config)),
-            unhealthy: &self.unhealthy,
+                .and_then(|node| self.peers.get(node))
+                .is_some_and(|report| report.has_config(config.digest, config.settings)),
+            unhealthy: &self.fitness.health().problem,
         }
     }
 
@@ -92,7 +95,7 @@ impl GroupDriver {
         let stopped = self.stopped();
         if let Some((unit, state)) = stopped
             .iter()
-            .find_map(|unit| Some((unit, self.transition(unit)?)))
+            .find_map(|unit| Some((unit, self.strays.transition(unit)?)))
         {
             return Some(format!("{unit} is {state} (systemctl status {unit})"));
         }
@@ -118,54 +121,33 @@ impl GroupDriver {
     pub fn status(&self, config: &Config, me: &Node) -> GroupStatus {
         let status = self.lease.status();
         let holder = self.holder(&status, me);
-        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+
         // With a long lease the snapshot can be seconds old, which would make a dead node look reachable.
-        let age = hotspare_daemon::clock::now().longest_since(status.at);
-        let silent = |span: Duration| ms(span + age);
+        let age = clock::now().longest_since(status.at);
+
         let voters = status.voters.iter().map(|voter| VoterSummary {
             name: config.node_name(voter.node).into(),
             answering: voter.answering,
-            silent_ms: voter.silent_for.map(silent),
+            silent_ms: voter.silent_for.map(|span| millis(span + age)),
             refuses: voter.refuses,
         });
-        let candidates = self.config.candidates.iter().map(|name| {
-            let id = NodeId::from_name(name);
-            let peer = status.peers.iter().find(|peer| peer.node == id);
-            let evidence = match id == me.id {
-                true => Some(
-                    self.evidence(&status, fence_evidence(config, &self.config, me, status.at)),
-                ),
-                false => self
-                    .eligibility
-                    .peer_report(id)
-                    .and_then(|report| report.evidence.clone()),
-            };
-            CandidateSummary {
-                evidence: evidence
-                    .map(|evidence| evidence.map_nodes(|node| config.node_name(*node).to_owned())),
-                name: name.clone(),
-                ready: if id == me.id {
-                    self.is_eligible(&status, me)
-                } else {
-                    peer.is_some_and(|peer| is_peer_ready(&status, peer))
-                },
-                holder: holder == Some(id),
-                serving: self
-                    .eligibility
-                    .peer_report(id)
-                    .map(|report| report.serving),
-                reasons: self.reasons_of(id, &status, me),
-                silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
-            }
-        });
+        let candidates = self
+            .config
+            .candidates
+            .iter()
+            .map(|name| self.candidate_summary(config, me, &status, name, age));
+
         GroupStatus {
             name: self.config.name.clone(),
             role: role(&self.config, &status),
             state: self.legacy_state(config, &status, me),
             holder: holder.map(|id| config.node_name(id).into()),
-            epoch: status.epoch.max(Epoch(0)).0,
-            lease_ms: ms(self.config.timetable.lease),
-            left_ms: status.left.or(status.live.map(|live| live.left)).map(ms),
+            epoch: status.epoch.0,
+            lease_ms: millis(self.config.timetable.lease),
+            left_ms: status
+                .left
+                .or(status.live.map(|live| live.left))
+                .map(millis),
             quorum: status.quorum,
             voters: voters.collect(),
             candidates: candidates.collect(),
@@ -177,23 +159,19 @@ impl GroupDriver {
                 .collect(),
             units: self.config.units.clone(),
             stopped: self.stopped(),
-            copies: (status.data.and_then(|data| data.copies).into_iter())
-                .flat_map(|copies| {
-                    copies
-                        .insync
-                        .iter()
-                        .map(|node| config.node_name(node).to_owned())
-                        .collect::<Vec<_>>()
-                })
+            copies: status
+                .data
+                .and_then(|data| data.copies)
+                .unwrap_or_default()
+                .insync
+                .iter()
+                .map(|node| config.node_name(node).into())
                 .collect(),
             replicas: self.replica_unit.peers(),
             if_this_node_died: String::new(),
-            lease_margin_ms: self.eligibility.margins.least().map(ms),
+            lease_margin_ms: self.eligibility.margins.least().map(millis),
             why: self.why.clone(),
-            reachability: self.outages.monitor.summary(
-                config,
-                Duration::from_nanos(hotspare_daemon::clock::now().boot),
-            ),
+            reachability: self.outages.monitor.summary(config, uptime()),
             summary: self.wording(config, &status, me).summary(),
             stopping: self.handover_progress(),
             paused: status.paused,
@@ -202,62 +180,42 @@ impl GroupDriver {
         }
     }
 
-    /// Describes why this node is not a standby.
-    pub(super) fn standby_problem(&self) -> String {
-        let unloadable = self
-            .missing
-            .iter()
-            .flat_map(|lacks| &lacks.unloadable)
-            .next();
-        let inactive = |what: &str| {
-            let units = self.missing.iter().flat_map(|lacks| &lacks.inactive);
-            units.into_iter().find(|unit| unit.contains(what))
+    /// Describes one candidate. `age` is that of the `status`.
+    fn candidate_summary(
+        &self,
+        config: &Config,
+        me: &Node,
+        status: &Status,
+        name: &str,
+        age: Duration,
+    ) -> CandidateSummary {
+        let id = NodeId::from_name(name);
+        let peer = status.peers.iter().find(|peer| peer.node == id);
+        let evidence = match id == me.id {
+            true => {
+                Some(self.evidence(status, fence_evidence(config, &self.config, me, status.at)))
+            }
+            false => self
+                .peers
+                .get(id)
+                .and_then(|report| report.evidence.clone()),
         };
-        if let Some(interface) = self
-            .missing
-            .iter()
-            .flat_map(|lacks| &lacks.interfaces)
-            .next()
-        {
-            return no_interface(interface);
-        }
-        let start = self
-            .eligibility
-            .start
-            .as_ref()
-            .filter(|start| start.is_booting || inactive(".target").is_some());
-        if let Some(unit) = start.and_then(|start| start.delays_standby.as_ref()) {
-            return waits_for_job(unit);
-        }
-        if let Some(problem) = self
-            .inactive_replica()
-            .filter(|_| inactive(".target").is_none())
-        {
-            return problem;
-        }
-        match (
-            inactive(".path"),
-            inactive(".target"),
-            unloadable,
-            inactive("cluster-disk-free-"),
-        ) {
-            (Some(unit), ..) => {
-                format!(
-                    "{unit} is not active, so no role could be started here (systemctl start {unit})"
-                )
-            }
-            (None, None, Some(unit), _) => format!(
-                "{unit} could not be started here: it is not installed, masked, empty or invalid (systemctl status {unit})"
-            ),
-            (None, None, None, Some(unit)) => {
-                format!("a shared disk is missing or still in use here: journalctl -b -u {unit}")
-            }
-            _ => {
-                let standby = self.config.unit_name("cluster-standby", "target");
-                format!(
-                    "neither role is active here; unless `systemctl list-jobs` shows it, run `systemctl start {standby}`"
-                )
-            }
+
+        CandidateSummary {
+            evidence: evidence
+                .map(|evidence| evidence.map_nodes(|node| config.node_name(*node).to_owned())),
+            name: name.into(),
+            ready: if id == me.id {
+                self.is_eligible(status, me)
+            } else {
+                peer.is_some_and(|peer| is_peer_ready(status, peer))
+            },
+            holder: self.holder(status, me) == Some(id),
+            serving: self.peers.get(id).map(|report| report.serving),
+            reasons: self.reasons_of(id, status, me),
+            silent_ms: peer
+                .and_then(|peer| peer.silent_for)
+                .map(|span| millis(span + age)),
         }
     }
 
@@ -273,6 +231,7 @@ impl GroupDriver {
         if self.config.replica.is_some() {
             return self.replica_unit_problem(data);
         }
+
         lease_causes(status).find(|cause| *cause == Cause::Replica)?;
         let asynchronous = || {
             self.config
@@ -299,14 +258,6 @@ impl GroupDriver {
             ),
         })
     }
-}
-
-pub(super) fn waits_for_job(unit: &str) -> String {
-    format!("it is waiting for the job of {unit} (systemctl status {unit})")
-}
-
-pub(super) fn no_interface(interface: &str) -> String {
-    format!("there is no interface {interface} for the group's address (`ip link` lists them)")
 }
 
 /// Returns whether the peer reports itself ready and its replica is still in sync.

@@ -1,9 +1,14 @@
 //! Decides when to stop and report units that run without the primary role.
 
+use super::gate_files::is_open;
 use super::{GroupDriver, file};
 use crate::events::Strays;
-use crate::pause::state_file;
+use crate::messages::list;
+use crate::observers::required_units;
+use crate::observers::strays::request_reconcile;
+use crate::state_files::state_file;
 use hotspare_config::Group;
+use hotspare_core::lease::Lease;
 use hotspare_core::{Epoch, Timestamp};
 use hotspare_daemon::clock;
 use std::collections::BTreeSet;
@@ -16,11 +21,18 @@ const LATE: Duration = Duration::from_secs(3);
 /// Observations from before the role stopped have been replaced after this time.
 const ENDED: Duration = Duration::from_secs(1);
 
+/// A request to the privileged service.
+struct Cleanup {
+    gate_open: bool,
+    units: BTreeSet<String>,
+    at: Timestamp,
+}
+
 /// The stray units of a group and the state of their cleanup.
 #[derive(Default)]
 pub struct StrayTracker {
     found: Strays,
-    asked: Option<(bool, BTreeSet<String>, Timestamp)>,
+    asked: Option<Cleanup>,
     /// When the gate closed.
     closed: Option<Timestamp>,
     /// The group has had a primary at least once. This survives reboots.
@@ -31,7 +43,7 @@ pub struct StrayTracker {
 
 impl StrayTracker {
     /// Creates the tracker. `resumed` is the epoch that this node held before the daemon restarted.
-    pub fn new(group: &Group, resumed: Option<Epoch>) -> StrayTracker {
+    pub fn new(group: &Group, resumed: Option<Epoch>) -> Self {
         let deferred = resumed.and_then(|epoch| {
             let started_with = hotspare_config::load(&file(&group.name, "kdl")).ok()?;
             let started = required_units(started_with.group(&group.name)?);
@@ -43,11 +55,72 @@ impl StrayTracker {
                     .collect(),
             ))
         });
-        StrayTracker {
-            had_primary: state_file(&group.name).with_extension("led").exists(),
+        Self {
+            had_primary: state_file(&group.name, "led").exists(),
             deferred,
-            ..StrayTracker::default()
+            ..Self::default()
         }
+    }
+
+    pub fn record(&mut self, found: Strays) {
+        if found.is_empty() {
+            self.asked = None; // whatever comes next is something new
+        }
+        self.found = found;
+    }
+
+    /// Returns whether the group ever had a primary. Until then, existing services keep running.
+    fn ever_had_primary(&mut self, group: &Group, lease: &Lease) -> bool {
+        if !self.had_primary && lease.status().epoch.0 > 0 {
+            self.had_primary = true;
+            let path = state_file(&group.name, "led");
+            if let Err(error) = std::fs::write(&path, "") {
+                tracing::error!("cannot write {}: {error}", path.display());
+            }
+            if !group.storage_units().is_empty() {
+                request_reconcile(); // the mount points can now be write-protected
+            }
+        }
+        self.had_primary
+    }
+
+    /// Returns whether the last scans have found `unit` not to be active.
+    pub fn is_inactive(&self, unit: &str) -> bool {
+        self.found.stopped.contains(unit)
+    }
+
+    /// Lists the units that are starting.
+    pub fn starting(&self) -> String {
+        list(&self.found.starting)
+    }
+
+    /// Lists the units that are stopping.
+    pub fn stopping(&self) -> String {
+        list(&self.found.stopping)
+    }
+
+    /// Returns what systemd is doing to a unit that is starting or stopping.
+    pub fn transition(&self, unit: &str) -> Option<&'static str> {
+        let found = &self.found;
+        found
+            .starting
+            .contains(unit)
+            .then_some("starting")
+            .or(found.stopping.contains(unit).then_some("stopping"))
+    }
+
+    /// Describes stray units for `status`.
+    pub fn problem(&self, group: &str) -> Option<String> {
+        let running = &self.found.running;
+        if running.is_empty() || is_open(group) || self.has_just_ended(clock::now()) {
+            return None;
+        }
+        let so = if self.had_primary {
+            "although this node is not primary, and is being stopped"
+        } else {
+            "until the group has its first primary"
+        };
+        Some(format!("{} runs here {so}", list(running)))
     }
 
     fn note_gate(&mut self, open: bool, now: Timestamp) {
@@ -67,41 +140,15 @@ impl StrayTracker {
 }
 
 impl GroupDriver {
-    pub fn note_strays(&mut self, found: Strays) {
-        if found.is_empty() {
-            self.strays.asked = None; // whatever comes next is something new
-        }
-        self.eligibility.timers.track(&found.timers);
-        self.strays.found = found;
-    }
-
-    /// Returns whether the group ever had a primary. Until then, existing services keep running.
-    fn ever_had_primary(&mut self) -> bool {
-        if !self.strays.had_primary && self.lease.status().epoch.0 > 0 {
-            self.strays.had_primary = true;
-            let path = state_file(&self.config.name).with_extension("led");
-            if let Err(error) = std::fs::write(&path, "") {
-                tracing::error!("cannot write {}: {error}", path.display());
-            }
-            if !self.config.storage_units().is_empty() {
-                crate::strays::request_reconcile(); // the mount points can now be write-protected
-            }
-        }
-        self.strays.had_primary
-    }
-
-    /// Returns whether the gate is open.
-    fn is_open(&self) -> bool {
-        file(&self.config.name, "open").exists()
-    }
-
     /// Returns whether the privileged cleanup must run now.
     pub fn has_strays(&mut self, now: Timestamp) -> bool {
-        let (had_primary, open) = (self.ever_had_primary(), self.is_open());
+        let had_primary = self.strays.ever_had_primary(&self.config, &self.lease);
+        let open = is_open(&self.config.name);
         self.strays.note_gate(open, now);
         if self.strays.found.is_empty() || self.coverage.has_predecessor() {
             return false;
         }
+
         let found = &self.strays.found;
         let units = if open {
             found.outside.clone()
@@ -111,49 +158,30 @@ impl GroupDriver {
         if units.is_empty() || !(open || had_primary) {
             return false;
         }
+
         let known = open && file(&self.config.name, "outside").exists(); // the gate knows: there is nothing more to do
         let waits = |at: Timestamp| known || now.longest_since(at) < RETRY_INTERVAL;
         if self
             .strays
             .asked
             .as_ref()
-            .is_some_and(|(o, u, at)| *o == open && *u == units && waits(*at))
+            .is_some_and(|last| last.gate_open == open && last.units == units && waits(last.at))
         {
             return false;
         }
+
         if !open && !self.strays.has_just_ended(now) {
             self.why = format!(
                 "stopped {}, which was running without the primary role",
                 list(&units)
             );
         }
-        self.strays.asked = Some((open, units, now));
+        self.strays.asked = Some(Cleanup {
+            gate_open: open,
+            units,
+            at: now,
+        });
         true
-    }
-
-    /// Returns whether the last scans have found `unit` not to be active.
-    pub(super) fn is_inactive(&self, unit: &str) -> bool {
-        self.strays.found.stopped.contains(unit)
-    }
-
-    /// Lists the units that are starting.
-    pub(super) fn starting(&self) -> String {
-        list(&self.strays.found.starting)
-    }
-
-    /// Lists the units that are stopping.
-    pub(super) fn stopping(&self) -> String {
-        list(&self.strays.found.stopping)
-    }
-
-    /// Returns what systemd is doing to a unit that is starting or stopping.
-    pub(super) fn transition(&self, unit: &str) -> Option<&'static str> {
-        let found = &self.strays.found;
-        found
-            .starting
-            .contains(unit)
-            .then_some("starting")
-            .or(found.stopping.contains(unit).then_some("stopping"))
     }
 
     /// Lists the units that are not active although the role has been up for a while.
@@ -164,7 +192,7 @@ impl GroupDriver {
             .stopped
             .iter()
             .filter(|_| self.is_up_for(LATE));
-        let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
+        let epoch = self.lease_term.map(|term| term.value.epoch);
         let deferred = self
             .strays
             .deferred
@@ -183,58 +211,6 @@ impl GroupDriver {
             .chain(self.stopped_replica())
             .collect()
     }
-
-    /// Returns the first problem that hotspare-reconcile.service has reported.
-    pub(super) fn ungated(&self) -> Option<String> {
-        std::fs::read_to_string(file(&self.config.name, "ungated"))
-            .ok()?
-            .lines()
-            .next()
-            .map(str::to_owned)
-    }
-
-    /// Describes maintenance mode, if the group is in it on this node.
-    pub(super) fn maintenance(&self) -> Option<String> {
-        let name = &self.config.name;
-        file(name, "maintenance")
-            .exists()
-            .then(|| format!("in storage maintenance mode (hotspare volume repair --done {name})"))
-    }
-
-    /// Describes stray units for `status`.
-    pub(super) fn strays(&self) -> Option<String> {
-        let running = &self.strays.found.running;
-        if running.is_empty() || self.is_open() || self.strays.has_just_ended(clock::now()) {
-            return None;
-        }
-        let so = if self.strays.had_primary {
-            "although this node is not primary, and is being stopped"
-        } else {
-            "until the group has its first primary"
-        };
-        Some(format!("{} runs here {so}", list(running)))
-    }
-}
-
-/// Returns the units whose failure fails the role.
-pub(super) fn required_units(group: &Group) -> Vec<String> {
-    let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
-    group
-        .storage_units()
-        .into_iter()
-        .chain(group.promote_unit())
-        .chain(group.units.iter().cloned())
-        .chain(group.attachments().map(|(unit, ..)| unit))
-        .chain(probes)
-        .collect()
-}
-
-fn list(units: &BTreeSet<String>) -> String {
-    units
-        .iter()
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ")
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ impl GroupDriver {
                     .peers
                     .iter()
                     .any(|peer| self.would_bid(&status, peer)),
-            peer_hung_at: self.eligibility.peer_hung_at,
+            peer_hung_at: self.peers.hung_at(),
         })
     }
 }

@@ -17,8 +17,8 @@ pub struct Crashes {
 }
 
 impl Crashes {
-    pub fn new(now: Instant) -> Crashes {
-        Crashes {
+    pub fn new(now: Instant) -> Self {
+        Self {
             first: now,
             last: now,
             count: 0,

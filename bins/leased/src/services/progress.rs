@@ -59,10 +59,10 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(was_server: bool) -> Progress {
-        Progress {
+    pub fn new(was_server: bool) -> Self {
+        Self {
             was_server,
-            ..Progress::default()
+            ..Self::default()
         }
     }
 
@@ -75,9 +75,9 @@ impl Progress {
 
     pub fn update(&mut self, service: &Service, sample: Sample, now: Instant) -> Vec<Stall> {
         if self.invocation != service.invocation {
-            *self = Progress {
+            *self = Self {
                 invocation: service.invocation.clone(),
-                ..Progress::new(self.was_server)
+                ..Self::new(self.was_server)
             };
         }
         if !service.came_up || matches!(service.phase, Phase::Stopped | Phase::AwaitingRestart) {

@@ -15,7 +15,7 @@ pub struct Queue {
 
 impl Queue {
     /// Returns whether the server has taken anything from the queue since `earlier`.
-    pub fn has_advanced(&self, earlier: &Queue) -> bool {
+    pub fn has_advanced(&self, earlier: &Self) -> bool {
         let arrivals = self.waiting.difference(&earlier.waiting).count();
         let was_replaced =
             !earlier.waiting.is_subset(&self.waiting) && self.length < earlier.length + arrivals;
@@ -27,7 +27,7 @@ impl Queue {
     }
 
     /// Returns whether the server has read or written on a connection that it had already accepted.
-    pub fn has_transferred(&self, earlier: &Queue) -> bool {
+    pub fn has_transferred(&self, earlier: &Self) -> bool {
         self.accepted.iter().any(|(id, bytes)| {
             earlier
                 .accepted

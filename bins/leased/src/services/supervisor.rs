@@ -73,8 +73,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn new(group: &str, fails_over_on_hang: bool) -> Supervisor {
-        Supervisor {
+    pub fn new(group: &str, fails_over_on_hang: bool) -> Self {
+        Self {
             group: group.into(),
             fails_over_on_hang,
             services: Vec::new(),
@@ -192,7 +192,7 @@ impl Supervisor {
     }
 
     fn forget_old_faults(&mut self, holding: Holding, now: Instant) {
-        let Supervisor { term, services, .. } = self;
+        let Self { term, services, .. } = self;
         let began = *term.began.get_or_insert(now);
         term.crashes.retain(|unit, crashes| {
             services

@@ -78,6 +78,7 @@ impl StateWording<'_> {
         let blocks = |reason: &Reason| {
             reason.effect == EligibilityImpact::Ineligible && reason.cause != Cause::Replica
         };
+
         Some(match status.phase {
             PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
             PhaseName::Held if self.group.is_lock() => "held by a script".into(),
@@ -133,6 +134,7 @@ pub fn add_forecasts(config: &Config, me: &str, groups: &mut [GroupStatus]) {
         }
     }
     outlooks.extend(config.facts(services).forecast(&loss));
+
     for status in groups {
         let Some(group) = config.group(&status.name) else {
             continue;
@@ -152,6 +154,7 @@ fn facts(group: &Group, status: &GroupStatus) -> GroupFacts {
         votes,
         fence: Some(FenceEvidence::Passed),
     };
+
     let candidate = |node: &CandidateSummary| CandidateFacts {
         node: NodeId::from_name(&node.name),
         readiness: match node.holder {
@@ -164,6 +167,7 @@ fn facts(group: &Group, status: &GroupStatus) -> GroupFacts {
             .unwrap_or(&assumed)
             .map_nodes(|name| NodeId::from_name(name)),
     };
+
     GroupFacts {
         is_pinned: status.pin.as_ref().is_some_and(|pin| pin.effective),
         has_promise: status.pin.as_ref().is_some_and(|pin| pin.node.is_some()),
@@ -196,6 +200,7 @@ fn describe_outlook(
             true => format!("{primary} would stay primary, without this standby"),
         };
     }
+
     let takeover = format!("`hotspare force --takeover-from {me}`");
     if status.pin.as_ref().is_some_and(|pin| pin.node.is_some()) {
         return format!("no failover: {me} is pinned, so a standby would need {takeover}");
@@ -218,6 +223,7 @@ fn describe_outlook(
         }
         .into();
     };
+
     let name = config.node_name(successor);
     let budget = messages::span(group.outage_budget);
     let takeover = match outlook.obstacles.get(&successor) {
@@ -235,6 +241,7 @@ fn describe_outlook(
         Some(Obstacle::Faulty) => format!("{name} would try to take over"),
         Some(_) => format!("{name} would take over, but not within {budget}"),
     };
+
     let reasons = status
         .candidates
         .iter()

@@ -1,17 +1,18 @@
 //! Samples the sockets and cgroups of the services that run on this node, on a thread of its own.
 
-use super::progress::{Progress, SCAN_INTERVAL, Sample};
-use super::state::{Phase, Service, Stall};
+use super::{Outcome, Watched};
 use crate::events::GroupEvent;
+use crate::services::progress::{Progress, SCAN_INTERVAL, Sample};
+use crate::services::state::{Phase, Service, Stall};
 use hotspare_address::queues::{self, Listener, Port};
-use hotspare_core::GroupId;
 use hotspare_daemon::cgroup;
+use hotspare_host::{files, paths};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 /// Observes a service that runs in `cgroups`. Listing closed connections is costly under load, so it is optional.
 fn sample(
@@ -61,14 +62,14 @@ fn sample(
         .iter()
         .filter_map(|directory| cpu_time(directory))
         .sum();
-    let status = std::fs::read_to_string(format!("/proc/{}/status", service.main_pid));
-    sample.is_suspended = status.is_ok_and(|status| status.to_lowercase().contains("\nstate:\tt"));
+    let status = files::read_or_empty(format!("/proc/{}/status", service.main_pid));
+    sample.is_suspended = status.to_lowercase().contains("\nstate:\tt");
     Ok(sample)
 }
 
 /// Returns the file with the last invocation in which the unit ran a server. It outlasts a reload of this daemon.
 fn server_record(service: &Service) -> PathBuf {
-    Path::new(hotspare_local::page::DIRECTORY).join(format!("{}.server", service.unit))
+    Path::new(paths::RUNTIME).join(format!("{}.server", service.unit))
 }
 
 fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -88,15 +89,15 @@ fn cgroup_ids(directory: &Path) -> Vec<u64> {
 }
 
 fn cpu_time(cgroup: &Path) -> Option<u64> {
-    let text = std::fs::read_to_string(cgroup.join("cpu.stat")).ok()?;
-    text.lines()
+    files::read_or_empty(cgroup.join("cpu.stat"))
+        .lines()
         .find_map(|line| line.strip_prefix("usage_usec "))?
         .parse()
         .ok()
 }
 
 struct ScannedGroup {
-    id: GroupId,
+    watched: Watched,
     /// Empty unless this node is the primary.
     services: watch::Receiver<Vec<Service>>,
     progress: BTreeMap<String, Progress>,
@@ -151,8 +152,8 @@ impl ScannedGroup {
     }
 }
 
-fn run(mut groups: Vec<ScannedGroup>, events: &mpsc::Sender<(GroupId, GroupEvent)>) {
-    while !events.is_closed() {
+async fn observe(mut groups: Vec<ScannedGroup>) -> Outcome {
+    loop {
         std::thread::sleep(SCAN_INTERVAL);
         let mut listeners = None;
         for group in &mut groups {
@@ -160,28 +161,21 @@ fn run(mut groups: Vec<ScannedGroup>, events: &mpsc::Sender<(GroupId, GroupEvent
             // A stall is repeated, so that the main loop wakes up to time it.
             if stalls != group.reported || stalls.as_ref().is_ok_and(|stalls| !stalls.is_empty()) {
                 group.reported = stalls.clone();
-                let _ = events.blocking_send((group.id, GroupEvent::Stalls(stalls)));
+                group.watched.report(GroupEvent::Stalls(stalls)).await?;
             }
         }
     }
 }
 
-/// Starts the thread, which exits with the main loop.
-pub fn start(
-    groups: Vec<(GroupId, watch::Receiver<Vec<Service>>)>,
-    events: mpsc::Sender<(GroupId, GroupEvent)>,
-) {
-    let scanned = |(id, services)| ScannedGroup {
-        id,
+/// Starts the thread that scans the given services of each group.
+pub fn start(groups: impl Iterator<Item = (Watched, watch::Receiver<Vec<Service>>)>) {
+    let groups = groups.map(|(watched, services)| ScannedGroup {
+        watched,
         services,
         progress: BTreeMap::new(),
         reported: Ok(Vec::new()),
-    };
-    let groups = groups.into_iter().map(scanned).collect();
-    if let Err(error) = std::thread::Builder::new()
-        .name("services".into())
-        .spawn(move || run(groups, &events))
-    {
+    });
+    if let Err(error) = super::spawn_thread("services", observe(groups.collect())) {
         tracing::warn!("cannot start the thread that detects hung services: {error}");
     }
 }

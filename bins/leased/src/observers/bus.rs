@@ -1,14 +1,18 @@
 //! The D-Bus task: watches systemd units and publishes group state. While the bus is unavailable, the last known state
 //! remains valid and the task keeps reconnecting.
 
-use crate::events::{GroupEvent, WatchedGroup};
-use crate::{failures, restarts, services, standby, start_path, stop_commands, strays};
+use super::subscription::Manager;
+use super::{
+    Outcome, Stopped, Watched, failures, restarts, services, standby, start_path, stop_commands,
+    strays,
+};
 use hotspare_bus::lease1::{self, Lease1};
-use hotspare_bus::systemd::ManagerProxy;
 use hotspare_core::GroupId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::sync::mpsc::{Receiver, Sender};
+use tokio::sync::mpsc::Receiver;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 /// Delay between connection attempts.
 const RETRY: Duration = Duration::from_millis(500);
@@ -43,17 +47,13 @@ impl PendingState {
 }
 
 /// Watches units and serves requests until the main loop exits.
-pub async fn run(
-    watched: Vec<WatchedGroup>,
-    changes: Sender<(GroupId, GroupEvent)>,
-    mut requests: Receiver<BusRequest>,
-) {
+pub async fn run(watched: Vec<Watched>, mut requests: Receiver<BusRequest>) {
     let mut known = PendingState::default();
     loop {
-        if let Err(error) = connected(&watched, &changes, &mut requests, &mut known).await {
+        if let Err(Stopped::Bus(error)) = connected(&watched, &mut requests, &mut known).await {
             tracing::debug!("no bus: {error}");
         }
-        if changes.is_closed() {
+        if requests.is_closed() {
             return;
         }
         tokio::time::sleep(RETRY).await;
@@ -65,15 +65,15 @@ pub async fn run(
 
 /// Spreads unit watches over several bus connections.
 struct ConnectionPool {
-    manager: ManagerProxy<'static>,
+    manager: Manager,
     left: usize,
 }
 
 impl ConnectionPool {
     /// Returns a connection with capacity for `units` more watches.
-    async fn reserve(&mut self, units: usize) -> zbus::Result<ManagerProxy<'static>> {
+    async fn reserve(&mut self, units: usize) -> Outcome<Manager> {
         if self.left < units {
-            self.manager = ManagerProxy::new(&zbus::Connection::system().await?).await?;
+            self.manager = Manager::new(&zbus::Connection::system().await?).await?;
             self.left = UNITS_PER_CONNECTION;
         }
         self.left = self.left.saturating_sub(units);
@@ -82,21 +82,25 @@ impl ConnectionPool {
 }
 
 async fn connected(
-    watched: &[WatchedGroup],
-    changes: &Sender<(GroupId, GroupEvent)>,
+    watched: &[Watched],
     requests: &mut Receiver<BusRequest>,
     known: &mut PendingState,
-) -> zbus::Result<()> {
+) -> Outcome {
     let connection = zbus::Connection::system().await?;
-    for item in watched {
+    for group in watched {
         connection
             .object_server()
             .at(
-                lease1::path(&item.name),
-                known.states.get(&item.name).cloned().unwrap_or_default(),
+                lease1::path(&group.config.name),
+                known
+                    .states
+                    .get(&group.config.name)
+                    .cloned()
+                    .unwrap_or_default(),
             )
             .await?;
     }
+
     let refused = |error: &zbus::Error| {
         tracing::warn!(
             "cannot acquire the D-Bus name {} yet: {error}",
@@ -108,70 +112,28 @@ async fn connected(
         lease1::NAME.into(),
         refused,
     ));
-    let manager = ManagerProxy::new(&connection).await?;
+
+    let manager = Manager::new(&connection).await?;
     manager.subscribe().await?;
     let mut pool = ConnectionPool {
         manager: manager.clone(),
         left: UNITS_PER_CONNECTION,
     };
-    let mut followers = tokio::task::JoinSet::new();
-    let groups = u32::try_from(watched.len()).expect("few");
-    for item in watched {
-        let (stops_reported, first_stops) = tokio::sync::oneshot::channel();
-        if !item.standby.is_empty() {
-            let interval = strays::idle_interval(groups);
-            followers.spawn(start_path::follow(
-                pool.reserve(1).await?,
-                item.clone(),
-                interval,
-                changes.clone(),
-            ));
-            let watches = item.standby.len() + item.standby_units.len() + item.fence_units.len();
-            let (manager, item, changes) =
-                (pool.reserve(watches).await?, item.clone(), changes.clone());
-            followers.spawn(async move {
-                // The prerequisites let the node bid, so the main loop must learn of unfinished stops first.
-                if !item.units.is_empty() && first_stops.await.is_err() {
-                    return Ok(());
-                }
-                standby::follow(manager, item, changes).await
-            });
-        }
-        if !item.units.is_empty() {
-            let manager = pool.reserve(1).await?;
-            followers.spawn(stop_commands::follow(
-                manager,
-                item.clone(),
-                changes.clone(),
-                stops_reported,
-            ));
-            let (manager, item, changes) = (
-                pool.reserve(item.units.len()).await?,
-                item.clone(),
-                changes.clone(),
-            );
-            followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
-        }
-        if !item.units.is_empty() || item.replica.is_some() {
-            let manager = pool.reserve(item.units.len() + 1).await?;
-            followers.spawn(services::follower::follow(
-                manager,
-                item.clone(),
-                changes.clone(),
-            ));
-        }
-        for service in item
-            .units
-            .iter()
-            .filter(|unit| unit.ends_with(".service"))
-            .chain(&item.engines)
-        {
-            let (manager, service) = (pool.reserve(1).await?, service.clone());
-            followers.spawn(async move { restarts::wake_on_restart(manager, &service).await });
-        }
+    let mut followers = JoinSet::new();
+    let interval = strays::idle_interval(u32::try_from(watched.len()).expect("few"));
+    for group in watched {
+        start_observers(group, interval, &mut pool, &mut followers).await?;
     }
+
     loop {
-        failures::check(&manager, watched, changes, &mut known.pending_checks).await?;
+        // A group stays pending if the connection fails during its check.
+        for group in watched {
+            if known.pending_checks.contains(&group.config.id) {
+                failures::check(&manager, group).await?;
+                known.pending_checks.remove(&group.config.id);
+            }
+        }
+
         let request = tokio::select! {
             Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())), // the connection is gone
             request = requests.recv() => request,
@@ -192,4 +154,65 @@ async fn connected(
         }
         known.note(request);
     }
+}
+
+/// Starts the observers that follow systemd for one group.
+async fn start_observers(
+    group: &Watched,
+    interval: Duration,
+    pool: &mut ConnectionPool,
+    tasks: &mut JoinSet<Outcome>,
+) -> Outcome {
+    let units = group.units.len();
+    let (stops_reported, first_stops) = oneshot::channel();
+    if !group.standby.is_empty() {
+        tasks.spawn(start_path::observe(
+            pool.reserve(1).await?,
+            group.clone(),
+            interval,
+        ));
+        let watches =
+            group.standby.len() + group.config.standby_units.len() + group.fence_units.len();
+        let standby = standby::observe(pool.reserve(watches).await?, group.clone());
+        tasks.spawn(async move {
+            // The prerequisites let the node bid, so the main loop must learn of unfinished stops first.
+            if units > 0 && first_stops.await.is_err() {
+                return Ok(());
+            }
+            standby.await
+        });
+    }
+
+    if units > 0 {
+        tasks.spawn(stop_commands::observe(
+            pool.reserve(1).await?,
+            group.clone(),
+            stops_reported,
+        ));
+        tasks.spawn(strays::observe(
+            pool.reserve(units).await?,
+            group.clone(),
+            interval,
+        ));
+    }
+    if units > 0 || group.config.replica.is_some() {
+        tasks.spawn(services::observe(
+            pool.reserve(units + 1).await?,
+            group.clone(),
+        ));
+    }
+
+    let mut names = group.units.clone();
+    names.retain(|unit| unit.ends_with(".service"));
+    names.extend(
+        group
+            .config
+            .volumes
+            .iter()
+            .map(|volume| format!("hotspare-replicate@{}.service", volume.name)),
+    );
+    for name in names {
+        tasks.spawn(restarts::observe(pool.reserve(1).await?, name));
+    }
+    Ok(())
 }

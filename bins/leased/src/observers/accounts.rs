@@ -4,16 +4,14 @@
 //! Only /etc/passwd is consulted: directory services assign the same ids everywhere, and systemd adjusts file ownership
 //! for dynamic users.
 
+use super::{Outcome, Watched};
 use crate::events::{Accounts, GroupEvent, Uids};
-use hotspare_config::Config;
-use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::cgroup;
+use hotspare_host::files;
 use std::collections::BTreeSet;
-use std::fs::{read_dir, read_to_string};
 use std::path::Path;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of processes inspected per service.
@@ -53,50 +51,24 @@ impl Accounts {
     }
 }
 
-/// Starts a thread that polls the accounts of each group with storage. Without shared files, uids do not matter.
-pub fn watch(config: &Config, me: &str, events: Sender<(GroupId, GroupEvent)>) {
-    let groups: Vec<_> = config
-        .groups_of(me)
-        .filter(|group| !group.storage_units().is_empty())
-        .map(|group| {
-            (
-                group.id,
-                cgroup::slice_directory(&format!("cluster-{}.slice", group.name)),
-            )
-        })
-        .collect();
-    if groups.is_empty() {
-        return;
-    }
-    let poll = move || {
-        loop {
-            let local = parse_passwd(&String::from_utf8_lossy(
-                &std::fs::read("/etc/passwd").unwrap_or_default(),
-            ));
-            for (group, slice) in &groups {
-                let running = service_uids(slice);
-                let mut accounts = Accounts {
+/// Polls the accounts of each group. It blocks.
+pub async fn observe(groups: Vec<Watched>) -> Outcome {
+    loop {
+        let local = parse_passwd(&String::from_utf8_lossy(
+            &std::fs::read("/etc/passwd").unwrap_or_default(),
+        ));
+        for group in &groups {
+            let running = service_uids(&cgroup::slice_directory(&group.slice()));
+            let mut in_use = local.clone();
+            in_use.retain(|name, uid| *uid != 0 && name != "hotspare" && running.contains(uid));
+            group
+                .report(GroupEvent::Accounts(Accounts {
                     local: local.clone(),
-                    in_use: local.clone(),
-                };
-                accounts
-                    .in_use
-                    .retain(|name, uid| *uid != 0 && name != "hotspare" && running.contains(uid));
-                if events
-                    .blocking_send((*group, GroupEvent::Accounts(accounts)))
-                    .is_err()
-                {
-                    return;
-                }
-            }
-            std::thread::sleep(POLL_INTERVAL);
+                    in_use,
+                }))
+                .await?;
         }
-    };
-    if let Err(error) = std::thread::Builder::new()
-        .name("accounts".into())
-        .spawn(poll)
-    {
-        tracing::warn!("cannot start the thread that compares uids: {error}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -111,29 +83,24 @@ fn parse_passwd(text: &str) -> Uids {
 
 /// Returns the uids of the services in `slice`. Scopes and nested cgroups hold containers, which have their own users.
 fn service_uids(slice: &Path) -> BTreeSet<u32> {
-    let uid = |pid: &str| {
-        let status = read_to_string(format!("/proc/{pid}/status")).ok()?;
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix("Uid:"))?
-            .split_whitespace()
-            .next()?
-            .parse::<u32>()
-            .ok()
-    };
     let mut uids = BTreeSet::new();
-    for unit in read_dir(slice)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-    {
+    for unit in files::list(slice) {
         if unit.extension().is_some_and(|kind| kind == "service") {
-            let pids = read_to_string(unit.join("cgroup.procs")).unwrap_or_default();
-            uids.extend(pids.lines().take(PROCESSES_MAX).filter_map(uid));
+            let pids = files::read_or_empty(unit.join("cgroup.procs"));
+            uids.extend(pids.lines().take(PROCESSES_MAX).filter_map(process_uid));
         }
     }
     uids
+}
+
+fn process_uid(pid: &str) -> Option<u32> {
+    files::read_or_empty(format!("/proc/{pid}/status"))
+        .lines()
+        .find_map(|line| line.strip_prefix("Uid:"))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]

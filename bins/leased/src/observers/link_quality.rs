@@ -1,51 +1,32 @@
 //! Forwards the heartbeat daemon's findings about lossy and slow links to each group.
 
+use super::{Outcome, Watched};
 use crate::events::GroupEvent;
-use hotspare_config::Config;
-use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::heartbeat::Health;
 use hotspare_local::status::links::{self, HEAVY_LOSS_PERCENT, LinkQuality, LinkStatus};
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Leaves room for other reasons in a candidate report.
 const REASONS_MAX: usize = 2;
 
-/// Starts a thread that reports the bad links to each group's voters and candidates whenever they change.
-pub fn watch(config: &Config, me: &str, changes: Sender<(GroupId, GroupEvent)>) {
-    let services = config.groups_of(me).filter(|group| !group.is_lock());
-    let mut groups: Vec<_> = services
-        .map(|group| {
-            (
-                group.id,
-                [&group.candidates[..], &config.voters[..]].concat(),
-                Vec::new(),
-            )
-        })
-        .collect();
-    let run = move || {
-        while !groups.is_empty() {
-            std::thread::sleep(POLL_INTERVAL);
-            // Heartbeats are optional, and `hotspare status` reports a daemon that does not reply.
-            let links = links::query(POLL_INTERVAL).unwrap_or_default();
-            for (group, nodes, reported) in &mut groups {
-                let found = reasons(&links, nodes);
-                if found != *reported
-                    && changes
-                        .blocking_send((*group, GroupEvent::BadLinks(found.clone())))
-                        .is_err()
-                {
-                    return;
-                }
-                *reported = found;
+/// Reports the bad links to each group's voters and candidates whenever they change. It blocks.
+pub async fn observe(groups: Vec<Watched>, voters: Vec<String>) -> Outcome {
+    let mut reported = vec![Vec::new(); groups.len()];
+    while !groups.is_empty() {
+        std::thread::sleep(POLL_INTERVAL);
+        // Heartbeats are optional, and `hotspare status` reports a daemon that does not reply.
+        let links = links::query(POLL_INTERVAL).unwrap_or_default();
+        for (group, last) in groups.iter().zip(&mut reported) {
+            let found = reasons(&links, &[&group.config.candidates[..], &voters].concat());
+            if found != *last {
+                last.clone_from(&found);
+                group.report(GroupEvent::BadLinks(found)).await?;
             }
         }
-    };
-    if let Err(error) = std::thread::Builder::new().name("links".into()).spawn(run) {
-        tracing::warn!("cannot start a thread: {error}; lossy and slow links are not reported");
     }
+    Ok(())
 }
 
 /// Names the bad links to `nodes`. Votes use all links at once, so one good link makes the others a mere notice.
@@ -60,6 +41,7 @@ fn reasons(links: &[LinkStatus], nodes: &[String]) -> Vec<Reason> {
     // On a lossy link, the peer misses our heartbeats now and then, although the link works.
     let is_one_way =
         |link: &LinkStatus, quality: LinkQuality| !link.hears_us && quality.loss_percent.is_none();
+
     let reasons = working().filter_map(|(link, quality)| {
         let text = format!("link {} to {} {}", link.link, link.peer, quality.problem()?);
         let mut siblings = working().filter(|(other, _)| other.peer == link.peer);
@@ -74,6 +56,7 @@ fn reasons(links: &[LinkStatus], nodes: &[String]) -> Vec<Reason> {
             text,
         ))
     });
+
     let mut reasons: Vec<Reason> = reasons.collect();
     reasons.sort_by_key(|reason| reason.cause == Cause::Notice);
     reasons.truncate(REASONS_MAX);

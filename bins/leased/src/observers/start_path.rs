@@ -4,16 +4,20 @@
 //! The findings are reported, but never restrict the node. A takeover needs no D-Bus, and an attempt can still succeed.
 //! The exception is a job of the boot that the group would wait for, because another node may be able to serve at once.
 
-use crate::events::{GroupEvent, StartEvidence, WatchedGroup};
-use futures_util::StreamExt;
-use hotspare_bus::systemd::{self, ManagerProxy, UnitProxy};
+use super::strays::request_reconcile;
+use super::subscription::{Manager, Subscription, load_unit};
+use super::{Outcome, Watched, WatchedGroup, health};
+use crate::events::{GroupEvent, StartEvidence};
+use hotspare_bus::systemd;
+use hotspare_bus::unit::UnitStatus;
+use hotspare_core::Timestamp;
 use hotspare_core::eligibility::{Cause, Reason};
-use hotspare_core::{GroupId, Timestamp};
+use hotspare_daemon::clock;
+use hotspare_host::paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::{Duration, Instant};
-use tokio::sync::mpsc::Sender;
-use zbus::proxy::CacheProperties;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How late an answer may be. It allows for a reload of a busy systemd, and for a restart of the bus.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -114,12 +118,8 @@ impl StartGraph {
     }
 
     /// Updates all states. Once the dependencies are known, this takes one call.
-    async fn refresh(
-        &mut self,
-        manager: &ManagerProxy<'_>,
-        item: &WatchedGroup,
-    ) -> zbus::Result<()> {
-        let target = &item.target;
+    async fn refresh(&mut self, manager: &Manager, group: &WatchedGroup) -> Outcome {
+        let target = &group.target;
         self.blockers.clear();
         let mut queried = BTreeSet::new();
         loop {
@@ -129,37 +129,18 @@ impl StartGraph {
                 .into_iter()
                 .chain(required)
                 .chain([START_CHECK_TIMER, START_CHECK_SERVICE]);
-            let all = all.chain(item.standby.first().map(String::as_str));
-            let names: Vec<&str> = all
-                .filter(|unit| queried.insert((*unit).to_owned()))
+            let all = all.chain(group.standby.first().map(String::as_str));
+            let names: Vec<String> = all
+                .map(str::to_owned)
+                .filter(|unit| queried.insert(unit.clone()))
                 .collect();
             if !names.is_empty() {
-                for (name, _, load, mut active, sub, _, _, job, ..) in
-                    manager.list_units_by_names(&names).await?
-                {
-                    let had_failed = self
-                        .states
-                        .get(&name)
-                        .is_some_and(|state| state.active == "failed");
-                    if sub.starts_with("auto-restart") || had_failed && active == "activating" {
-                        active = "failed".into();
-                    }
-                    let known = self
-                        .states
-                        .get(&name)
-                        .and_then(|state| state.job)
-                        .filter(|(id, _)| *id == job);
-                    let job = known.or((job != 0).then(|| (job, Instant::now())));
-                    if let Some((id, _)) = job {
-                        self.blockers.insert(
-                            name.clone(),
-                            systemd::blocking_unit(manager, &name, id).await,
-                        );
-                    }
-                    self.states.insert(name, UnitState { load, active, job });
+                for unit in manager.list_units_by_names(&names).await? {
+                    self.record(manager, unit).await;
                 }
                 continue;
             }
+
             let is_new =
                 |unit: &&str| !unit.ends_with(".slice") && !self.dependencies.contains_key(*unit);
             let requisites = self
@@ -178,10 +159,38 @@ impl StartGraph {
                 return Ok(());
             }
             for unit in new {
-                let dependencies = query_dependencies(manager, &unit, item).await?;
+                let dependencies = query_dependencies(manager, &unit, group).await?;
                 self.dependencies.insert(unit, dependencies);
             }
         }
+    }
+
+    async fn record(&mut self, manager: &Manager, unit: UnitStatus) {
+        let previous = self.states.get(&unit.name);
+        let had_failed = previous.is_some_and(|state| state.active == "failed");
+        let mut active = unit.active_state;
+        if unit.sub_state.starts_with("auto-restart") || had_failed && active == "activating" {
+            active = "failed".into();
+        }
+
+        let known = previous
+            .and_then(|state| state.job)
+            .filter(|(id, _)| *id == unit.job);
+        let job = known.or((unit.job != 0).then(|| (unit.job, Instant::now())));
+        if job.is_some() {
+            self.blockers.insert(
+                unit.name.clone(),
+                systemd::blocking_unit(manager, &unit.name, unit.job).await,
+            );
+        }
+        self.states.insert(
+            unit.name,
+            UnitState {
+                load: unit.load_state,
+                active,
+                job,
+            },
+        );
     }
 
     /// Returns a unit whose pending job a start of `target` would wait for.
@@ -191,24 +200,28 @@ impl StartGraph {
             .find_map(|unit| self.blockers.get(unit))
     }
 
-    /// Describes the first obstacle. [`crate::standby`] reports the `listed` units.
+    /// Describes why a required unit cannot start.
+    fn defect(&self, unit: &str) -> Option<String> {
+        let state = self.states.get(unit)?;
+        let cause = match (state.load.as_str(), state.active.as_str()) {
+            ("loaded", "failed") if !self.is_member(unit) => "has failed",
+            ("loaded", _) => return None,
+            ("masked", _) => "is masked",
+            _ => "is not installed or invalid",
+        };
+        Some(format!(
+            "the group requires {unit}, which {cause} (systemctl status {unit})"
+        ))
+    }
+
+    /// Describes the first obstacle. [`super::standby`] reports the `listed` units.
     fn problem(&self, target: &str, listed: &[String], now: Instant) -> Option<String> {
         let required = self.required(target);
         let broken = required
             .iter()
             .filter(|unit| !listed.iter().any(|it| it == *unit))
-            .find_map(|unit| {
-                let state = self.states.get(*unit)?;
-                let cause = match (state.load.as_str(), state.active.as_str()) {
-                    ("loaded", "failed") if !self.is_member(unit) => "has failed",
-                    ("loaded", _) => return None,
-                    ("masked", _) => "is masked",
-                    _ => "is not installed or invalid",
-                };
-                Some(format!(
-                    "the group requires {unit}, which {cause} (systemctl status {unit})"
-                ))
-            });
+            .find_map(|unit| self.defect(unit));
+
         let starting = required.iter().filter(|unit| self.would_start(unit));
         let mut requisites = starting
             .filter_map(|unit| self.dependencies.get(*unit))
@@ -224,12 +237,14 @@ impl StartGraph {
         });
         let stopped = stopped
             .map(|unit| format!("the group requires {unit} to be active (systemctl start {unit})"));
+
         let job = |unit: &str| self.states.get(unit)?.job;
         let is_stuck = |unit: &&str| job(unit).is_some_and(|(_, since)| now >= since + JOB_TIMEOUT);
         let stuck = self.awaited(&required).into_iter().find(is_stuck);
         let stuck = stuck.map(|unit| self.blockers.get(unit).map_or(unit, String::as_str));
         let stuck = stuck
             .map(|unit| format!("a start would wait for the job of {unit} (systemctl list-jobs)"));
+
         let is_scheduled = self.is_active(START_CHECK_TIMER) || job(START_CHECK_TIMER).is_some();
         let completes = self
             .states
@@ -238,20 +253,19 @@ impl StartGraph {
         let unchecked = (!is_scheduled || !completes).then(|| {
             format!("the start check does not run (systemctl start {START_CHECK_TIMER} {START_CHECK_SERVICE})")
         });
+
         broken.or(foreign).or(stopped).or(stuck).or(unchecked)
     }
 }
 
 async fn query_dependencies(
-    manager: &ManagerProxy<'_>,
+    manager: &Manager,
     name: &str,
-    item: &WatchedGroup,
-) -> zbus::Result<Dependencies> {
-    let unit =
-        UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(name).await?);
-    let unit = unit.cache_properties(CacheProperties::No).build().await?;
+    group: &WatchedGroup,
+) -> Outcome<Dependencies> {
+    let unit = load_unit(manager, name).await?;
     let mut required = unit.binds_to().await?;
-    if name == item.target {
+    if name == group.target {
         // The target only wants the group's units, and none of them waits for it.
         required.extend(unit.wants().await?);
         return Ok(Dependencies {
@@ -260,6 +274,7 @@ async fn query_dependencies(
             ..Dependencies::default()
         });
     }
+
     required.extend(unit.requires().await?);
     if [".socket", ".timer", ".path"]
         .iter()
@@ -267,30 +282,30 @@ async fn query_dependencies(
     {
         required.extend(unit.triggers().await?);
     }
+
     let role = unit
         .part_of()
         .await?
         .into_iter()
         .find(|whole| whole.starts_with("cluster-primary"));
     let is_member = role.is_some();
-    let is_foreign = role != item.followed_target && role.is_some_and(|role| role != item.target);
+    let is_foreign = role != group.followed_target && role.is_some_and(|role| role != group.target);
     if is_member && name.ends_with(".target") {
         let wanted = [
             unit.wants().await?,
             unit.inner().get_property::<Vec<String>>("Upholds").await?,
         ]
         .concat();
-        let states = manager
-            .list_units_by_names(&wanted.iter().map(String::as_str).collect::<Vec<_>>())
-            .await?;
+        let states = manager.list_units_by_names(&wanted).await?;
         // A target may want a unit that is not installed.
         required.extend(
             states
                 .into_iter()
-                .filter(|(_, _, load, ..)| load != "not-found")
-                .map(|(name, ..)| name),
+                .filter(|unit| unit.load_state != "not-found")
+                .map(|unit| unit.name),
         );
     }
+
     Ok(Dependencies {
         required,
         requisites: unit.requisite().await?,
@@ -318,83 +333,70 @@ struct StartCheck {
 impl StartCheck {
     /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
     fn poll(&mut self, group: &str) {
-        let has_passed =
-            crate::health::is_checked(group) && crate::health::start_problem(group).is_none();
+        let has_passed = health::is_checked(group) && health::start_problem(group).is_none();
         self.pending_polls = if has_passed {
             0
         } else {
             self.pending_polls.saturating_add(1)
         };
         if self.pending_polls > 1 && self.pending_polls.is_power_of_two() {
-            crate::strays::request_reconcile();
+            request_reconcile();
         }
     }
 }
 
 /// Sends new evidence after each `interval`, and sooner after a reload or while there is a problem.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
-pub async fn follow(
-    manager: ManagerProxy<'static>,
-    item: WatchedGroup,
-    interval: Duration,
-    changes: Sender<(GroupId, GroupEvent)>,
-) -> zbus::Result<()> {
-    let mut reloads = manager.receive_reloading().await?;
+pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Outcome {
+    let mut subscription = Subscription::new(&manager).await?;
     let mut graph = StartGraph::default();
     let mut start_check = StartCheck::default();
-    if item.units.is_empty() {
-        crate::strays::request_reconcile(); // otherwise, the search for strays does
+    if group.units.is_empty() {
+        request_reconcile(); // otherwise, the search for strays does
     }
+
     let mut problem = None; // systemd has just accepted the subscription
-    let mut next_poll = tokio::time::Instant::now();
+    let mut next_poll = Instant::now();
     let mut is_booting = manager
-        .list_units_by_names(&[BOOT_TARGET])
+        .list_units_by_names(&[BOOT_TARGET.into()])
         .await?
         .iter()
-        .any(|(.., job, _, _)| *job != 0);
+        .any(|unit| unit.job != 0);
     if is_booting {
-        graph.refresh(&manager, &item).await?;
+        graph.refresh(&manager, &group).await?;
     }
+
     loop {
-        let awaited = graph.awaited_job(&item.target);
+        let awaited = graph.awaited_job(&group.target);
         is_booting &= awaited.is_some();
-        let of_standby = item
+        let of_standby = group
             .standby
             .first()
             .and_then(|target| graph.blockers.get(target));
         let evidence = StartEvidence {
             problem,
-            expires: hotspare_daemon::clock::now().plus(interval + RESPONSE_TIMEOUT),
+            expires: clock::now().plus(interval + RESPONSE_TIMEOUT),
             delays_standby: awaited.filter(|_| is_booting).or(of_standby).cloned(),
             delays_primary: awaited
-                .filter(|_| graph.blockers.contains_key(&item.target))
+                .filter(|_| graph.blockers.contains_key(&group.target))
                 .cloned(),
             is_booting,
         };
         if is_booting {
-            next_poll = tokio::time::Instant::now() + BOOT_POLL_INTERVAL;
+            next_poll = Instant::now() + BOOT_POLL_INTERVAL;
         }
-        if changes
-            .send((item.group, GroupEvent::Start(evidence)))
-            .await
-            .is_err()
-        {
-            return Ok(());
-        }
-        while let Ok(reload) = tokio::time::timeout_at(next_poll, reloads.next()).await {
-            if reload.is_none() {
-                return Ok(());
-            }
+        group.report(GroupEvent::Start(evidence)).await?;
+
+        while let Ok(reload) = tokio::time::timeout_at(next_poll, subscription.next()).await {
+            reload?;
             graph.dependencies.clear();
-            next_poll = next_poll.min(tokio::time::Instant::now() + interval / 5);
+            next_poll = next_poll.min(Instant::now() + interval / 5);
         }
-        graph.refresh(&manager, &item).await?;
-        problem = test_write(Path::new(hotspare_local::page::DIRECTORY))
-            .or_else(|| graph.problem(&item.target, &item.units, Instant::now()));
-        start_check.poll(&item.name);
-        next_poll = tokio::time::Instant::now()
+
+        graph.refresh(&manager, &group).await?;
+        problem = test_write(Path::new(paths::RUNTIME))
+            .or_else(|| graph.problem(&group.target, &group.units, Instant::now()));
+        start_check.poll(&group.config.name);
+        next_poll = Instant::now()
             + if problem.is_some() {
                 interval / 5
             } else {

@@ -1,8 +1,8 @@
 //! Tracks TCP connections to a group's addresses. The primary announces them to the other candidates every second, so
 //! that `vip-claim` can reset them after a failover.
 
+use super::{Outcome, Watched};
 use crate::events::GroupEvent;
-use hotspare_config::{Config, Group};
 use hotspare_core::GroupId;
 use hotspare_daemon::clock;
 use hotspare_wire::connections::split_into_ranges;
@@ -27,9 +27,6 @@ const REPEAT_SCANS: usize = 10;
 
 const CONSEQUENCE: &str = "client connections will not be reset after a failover";
 
-/// The channel from a background task to the main loop.
-type EventSender = tokio::sync::mpsc::Sender<(GroupId, GroupEvent)>;
-
 /// Handle to the thread that scans connections.
 pub struct ConnectionTracker {
     primary: BTreeSet<GroupId>,
@@ -38,32 +35,15 @@ pub struct ConnectionTracker {
 
 impl ConnectionTracker {
     /// Starts the scanning thread, which exits with the main loop.
-    pub fn start(config: &Config, me: &str, updates: EventSender) -> ConnectionTracker {
-        let ips = |group: &Group| {
-            group
-                .addresses
-                .iter()
-                .map(|address| address.net.ip())
-                .collect()
-        };
-        let groups = config
-            .groups_of(me)
-            .filter(|group| !group.addresses.is_empty() && group.candidates.len() > 1);
-        let groups = groups.map(|group| (group.id, ips(group))).collect();
+    pub fn start(mut groups: Vec<Watched>) -> Self {
+        groups.retain(|group| {
+            !group.config.addresses.is_empty() && group.config.candidates.len() > 1
+        });
         let (sender, primary) = channel();
-        let mut scanner = Scanner {
-            groups,
-            announced: BTreeMap::new(),
-            updates,
-            failed: false,
-        };
-        let thread = std::thread::Builder::new()
-            .name("connections".into())
-            .spawn(move || scanner.run(&primary));
-        if let Err(error) = thread {
+        if let Err(error) = super::spawn_thread("connections", observe(groups, primary)) {
             tracing::warn!("cannot start the connection tracking thread: {error}; {CONSEQUENCE}");
         }
-        ConnectionTracker {
+        Self {
             primary: BTreeSet::new(),
             sender,
         }
@@ -79,70 +59,80 @@ impl ConnectionTracker {
     }
 }
 
-/// Lists the client connections of each group and announces changes to the other candidates.
+/// Lists the client connections of the groups that are primary here, and reports what to announce. It blocks.
+async fn observe(groups: Vec<Watched>, changes: Receiver<BTreeSet<GroupId>>) -> Outcome {
+    let mut scanner = Scanner::default();
+    let mut pause = POLL_INTERVAL;
+    loop {
+        let change = if scanner.groups.is_empty() {
+            changes.recv().map_err(Into::into)
+        } else {
+            changes.recv_timeout(pause)
+        };
+        match change {
+            Ok(primary) => {
+                scanner.announced.retain(|id, _| primary.contains(id));
+                scanner.groups.clone_from(&groups);
+                scanner
+                    .groups
+                    .retain(|group| primary.contains(&group.config.id));
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                let began = clock::thread_cpu_time();
+                scanner.scan().await?;
+                pause = POLL_INTERVAL.max((clock::thread_cpu_time() - began) * SHARE);
+            }
+            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        }
+    }
+}
+
+/// The groups that are primary here, and what they have announced.
+#[derive(Default)]
 struct Scanner {
-    groups: BTreeMap<GroupId, Vec<IpAddr>>,
-    /// Announcement state of the groups that are primary here.
+    groups: Vec<Watched>,
     announced: BTreeMap<GroupId, AnnouncedConnections>,
-    updates: EventSender,
     failed: bool,
 }
 
 impl Scanner {
-    fn run(&mut self, primary: &Receiver<BTreeSet<GroupId>>) {
-        let mut pause = POLL_INTERVAL;
-        loop {
-            let change = if self.announced.is_empty() {
-                primary.recv().map_err(Into::into)
-            } else {
-                primary.recv_timeout(pause)
-            };
-            match change {
-                Ok(primary) => {
-                    self.announced.retain(|group, _| primary.contains(group));
-                    for group in primary
-                        .into_iter()
-                        .filter(|group| self.groups.contains_key(group))
-                    {
-                        self.announced.entry(group).or_default();
-                    }
-                }
-                Err(RecvTimeoutError::Timeout) => {
-                    let began = clock::thread_cpu_time();
-                    self.scan();
-                    pause = POLL_INTERVAL.max((clock::thread_cpu_time() - began) * SHARE);
-                }
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-        }
-    }
-
-    fn scan(&mut self) {
-        let ips: Vec<IpAddr> = self
-            .announced
-            .keys()
-            .flat_map(|group| &self.groups[group])
-            .copied()
-            .collect();
+    async fn scan(&mut self) -> Outcome {
+        let ips: Vec<IpAddr> = self.groups.iter().flat_map(addresses).collect();
         let found = match hotspare_address::connections(&ips) {
             Ok(found) => found,
             Err(error) => {
                 if !std::mem::replace(&mut self.failed, true) {
                     tracing::warn!("cannot list TCP connections: {error}; {CONSEQUENCE}");
                 }
-                return;
+                return Ok(());
             }
         };
-        for (group, announced) in &mut self.announced {
-            let its_own = |(local, _): &&Connection| self.groups[group].contains(&local.ip());
-            let updates = announced.updates(found.iter().filter(its_own).copied().collect());
+
+        for group in &self.groups {
+            let own = found
+                .iter()
+                .filter(|(local, _)| addresses(group).any(|ip| ip == local.ip()))
+                .copied()
+                .collect();
+            let updates = self
+                .announced
+                .entry(group.config.id)
+                .or_default()
+                .updates(own);
             if !updates.is_empty() {
-                let _ = self
-                    .updates
-                    .blocking_send((*group, GroupEvent::Connections(updates)));
+                group.report(GroupEvent::Connections(updates)).await?;
             }
         }
+        Ok(())
     }
+}
+
+fn addresses(group: &Watched) -> impl Iterator<Item = IpAddr> {
+    group
+        .config
+        .addresses
+        .iter()
+        .map(|address| address.net.ip())
 }
 
 /// The connections that peers know about, assuming no packet loss.
@@ -160,26 +150,28 @@ impl AnnouncedConnections {
         let all = split_into_ranges(&found);
         let mut again = all.len().div_ceil(REPEAT_SCANS);
         let first = self.next % all.len();
+
         let mut updates = Vec::new();
         for n in 0..all.len() {
-            let stretch = &all[(first + n) % all.len()];
+            let range = &all[(first + n) % all.len()];
             if n < again
-                || stretch
+                || range
                     .connections
                     .iter()
                     .any(|connection| !self.known.contains(connection))
             {
-                updates.push(stretch.clone());
+                updates.push(range.clone());
             }
             if updates.len() == BURST {
                 again = n + 1;
                 break;
             }
         }
+
         self.next = first + again;
         let announced: BTreeSet<Connection> = updates
             .iter()
-            .flat_map(|stretch| &stretch.connections)
+            .flat_map(|range| &range.connections)
             .copied()
             .collect();
         self.known = found
@@ -195,14 +187,14 @@ impl AnnouncedConnections {
 pub struct PeerConnections(BTreeSet<Connection>);
 
 impl PeerConnections {
-    pub fn update(&mut self, stretch: ConnectionRange) {
-        let last = stretch.connections.last().filter(|_| !stretch.is_last);
+    pub fn update(&mut self, range: ConnectionRange) {
+        let last = range.connections.last().filter(|_| !range.is_last);
         let within = (
-            stretch.after.map_or(Unbounded, Excluded),
+            range.after.map_or(Unbounded, Excluded),
             last.map_or(Unbounded, |last| Included(*last)),
         );
         self.0.retain(|connection| !within.contains(connection));
-        self.0.extend(stretch.connections);
+        self.0.extend(range.connections);
         while self.0.len() > MAX_CONNECTIONS {
             self.0.pop_last();
         }
@@ -231,7 +223,7 @@ mod tests {
             updates
                 .iter()
                 .cloned()
-                .for_each(|stretch| last_seen.update(stretch));
+                .for_each(|range| last_seen.update(range));
             updates.len()
         };
         for few in [of([1, 3]), of([2, 3]), of([])] {
@@ -267,7 +259,7 @@ mod tests {
             assert!(updates.len() <= BURST);
             updates
                 .into_iter()
-                .for_each(|stretch| last_seen.update(stretch));
+                .for_each(|range| last_seen.update(range));
             assert!(
                 last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800),
                 "each scan announces different ranges"

@@ -3,19 +3,18 @@
 //! Killing does not undo what a service has set up outside its processes. That remains until `ExecStop=` of a oneshot
 //! or `ExecStopPost=` has run, and usually makes the next start fail.
 
-use crate::events::{GroupEvent, StopState, WatchedGroup};
-use futures_util::StreamExt;
-use futures_util::stream::select_all;
-use hotspare_bus::systemd::{ManagerProxy, ServiceProxy, UnitProxy};
+use super::subscription::{Change, Manager, Subscription, service_at, unit_at};
+use super::{Outcome, Watched, WatchedGroup};
+use crate::events::{GroupEvent, StopState};
+use hotspare_bus::systemd::{ServiceProxy, UnitProxy};
 use hotspare_config::is_own_unit;
-use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use hotspare_host::known_services::is_repeated_at_start;
+use hotspare_host::{files, paths};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 use tokio::sync::oneshot;
-use zbus::proxy::CacheProperties;
 
 /// The polling interval while there is a problem. systemd may unload a unit that was reset without signalling that.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,26 +96,23 @@ struct WatchedService {
 impl WatchedService {
     /// Describes an unfinished stop. A file remembers it until an operator deletes that or the service starts again,
     /// because `systemctl reset-failed` and every NixOS switch clear the failures of all units.
-    async fn problem(&self) -> zbus::Result<Option<Reason>> {
-        let WatchedService {
+    async fn problem(&self) -> Outcome<Option<Reason>> {
+        let Self {
             name,
             remains,
             unit,
             service,
         } = self;
-        let marker = Path::new(hotspare_local::page::DIRECTORY).join(format!("{name}.unclean"));
-        let saved: Option<Reason> = std::fs::read(&marker)
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let marker = Path::new(paths::RUNTIME).join(format!("{name}.unclean"));
+        let saved: Option<Reason> = files::read_json(&marker).ok();
+
         let state = unit.active_state().await?;
         // A job without `RemainAfterExit=` is never active, so its next complete run counts instead.
         let has_cleaned_up = saved.is_some()
             && !remains
-            && service.exec_stop_post().await?.iter().all(
-                |&(_, _, is_ignored, .., exited_at, _, _, status)| {
-                    is_ignored || (exited_at > 0 && status == 0)
-                },
-            );
+            && service.exec_stop_post().await?.iter().all(|command| {
+                command.ignores_failure || (command.exited_monotonic > 0 && command.status == 0)
+            });
         match state.as_str() {
             "deactivating" => return Ok(Some(still_stopping(name))),
             _ if state == "active" || has_cleaned_up => {
@@ -128,6 +124,7 @@ impl WatchedService {
             _ if saved.is_none() && !remains && service.result().await? != "success" => {}
             _ => return Ok(saved),
         }
+
         let stop = if *remains {
             service.exec_stop().await?
         } else {
@@ -136,8 +133,8 @@ impl WatchedService {
         let commands = [stop, service.exec_stop_post().await?].concat();
         let mut statuses = commands
             .iter()
-            .filter(|(_, _, is_ignored, ..)| !is_ignored)
-            .map(|(.., status)| *status);
+            .filter(|command| !command.ignores_failure)
+            .map(|command| command.status);
         let failed = FailedService {
             result: &service.result().await?,
             had_started: unit.active_enter_timestamp_monotonic().await?
@@ -150,6 +147,7 @@ impl WatchedService {
         let Some((effect, what)) = failed.unfinished_stop() else {
             return Ok(None);
         };
+
         let clear = format!(
             "systemctl reset-failed {name}; rm {}",
             hotspare_daemon::shell_quote(marker.display())
@@ -165,44 +163,25 @@ impl WatchedService {
     }
 }
 
-/// Recognises the `ExecStopPost=` of NixOS's `oci-containers`. It removes the container, as the next start does too.
-fn is_repeated_at_start(unit: &str, program: &str) -> bool {
-    program.starts_with("/nix/store/")
-        && ["podman-", "docker-"]
-            .iter()
-            .any(|prefix| unit.starts_with(prefix))
-}
-
 /// Finds the group's services that clean up. `ExecStop=` of a daemon only ends its processes, which killing does too.
-async fn find_services(
-    manager: &ManagerProxy<'static>,
-    item: &WatchedGroup,
-) -> zbus::Result<Vec<WatchedService>> {
-    let connection = manager.inner().connection();
-    let listed = item.units.iter().filter(|unit| !is_own_unit(unit));
+async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<WatchedService>> {
+    let listed = group.units.iter().filter(|unit| !is_own_unit(unit));
     let mut names: Vec<String> = listed.cloned().collect();
-    names.extend(crate::strays::dependencies(manager, item).await?);
+    names.extend(super::strays::dependencies(manager, group).await?);
     names.retain(|name| name.ends_with(".service"));
+
     let mut found = Vec::new();
     for name in names {
         let path = manager.load_unit(&name).await?;
-        let service = ServiceProxy::builder(connection)
-            .path(path.clone())
-            .cache_properties(CacheProperties::No)
-            .build()
-            .await?;
+        let service = service_at(manager, path.clone()).await?;
         let remains = service.remain_after_exit().await?;
         let cleans_up = service
             .exec_stop_post()
             .await?
             .iter()
-            .any(|(path, ..)| !is_repeated_at_start(&name, path));
+            .any(|command| !is_repeated_at_start(&name, &command.path));
         if cleans_up || (remains && !service.exec_stop().await?.is_empty()) {
-            let unit = UnitProxy::builder(connection)
-                .path(path)
-                .cache_properties(CacheProperties::No)
-                .build()
-                .await?;
+            let unit = unit_at(manager, path).await?;
             found.push(WatchedService {
                 name,
                 remains,
@@ -215,26 +194,16 @@ async fn find_services(
 }
 
 /// Reports the unfinished stops now and on every change. `reported` follows the first report.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
-pub async fn follow(
-    manager: ManagerProxy<'static>,
-    item: WatchedGroup,
-    changes: Sender<(GroupId, GroupEvent)>,
-    reported: oneshot::Sender<()>,
-) -> zbus::Result<()> {
+pub async fn observe(manager: Manager, group: Watched, reported: oneshot::Sender<()>) -> Outcome {
     let mut reported = Some(reported);
-    let mut reloads = manager.receive_reloading().await?;
+    let mut subscription = Subscription::new(&manager).await?;
     loop {
-        let services = find_services(&manager, &item).await?;
-        let mut streams = Vec::new();
+        subscription.forget_units();
+        let services = find_services(&manager, &group).await?;
         for service in &services {
-            let unit = UnitProxy::builder(manager.inner().connection())
-                .path(manager.load_unit(&service.name).await?);
-            streams.push(unit.build().await?.receive_active_state_changed().await);
+            subscription.watch(&manager, &service.name).await?;
         }
-        let mut any = select_all(streams);
+
         loop {
             let mut state = StopState::default();
             for service in &services {
@@ -245,23 +214,16 @@ pub async fn follow(
                 state.problems.extend(service.problem().await?);
             }
             let has_problem = !state.problems.is_empty();
-            if changes
-                .send((item.group, GroupEvent::IncompleteStops(state)))
-                .await
-                .is_err()
-            {
-                return Ok(());
-            }
+            group.report(GroupEvent::IncompleteStops(state)).await?;
             if let Some(reported) = reported.take() {
                 let _ = reported.send(());
             }
+
             tokio::select! {
-                Some(_) = any.next() => {}
-                () = tokio::time::sleep(RECHECK_INTERVAL), if has_problem => {}
-                reload = reloads.next() => match reload {
-                    Some(_) => break,
-                    None => return Ok(()),
+                change = subscription.next() => if !matches!(change?, Change::State(..)) {
+                    break;
                 },
+                () = tokio::time::sleep(RECHECK_INTERVAL), if has_problem => {}
             }
         }
     }

@@ -1,15 +1,14 @@
 //! Forwards the findings of hotspare-health.service and of the start check to each group.
 
+use super::{Outcome, Watched};
 use crate::events::{GroupEvent, NodeHealth};
-use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_host::paths;
 use hotspare_local::health::{
-    FINDINGS_FILE, Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
+    Finding, STALE_AFTER, bad_for, read, start_check_files, start_findings,
 };
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
-use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
 
 /// Polling interval. The file is on tmpfs.
@@ -36,7 +35,7 @@ fn first_finding(file: &Path) -> Option<String> {
 
 /// Returns whether the start check of `group` has finished since the boot.
 pub fn is_checked(group: &str) -> bool {
-    Path::new(hotspare_local::GATES)
+    Path::new(paths::GATES)
         .join(format!("{group}.checked"))
         .exists()
 }
@@ -101,13 +100,14 @@ impl MonitorFile<'_> {
 }
 
 /// Reports each group's health whenever it changes.
-pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, GroupEvent)>) {
-    let mut reported: BTreeMap<GroupId, NodeHealth> = BTreeMap::new();
-    let mut file = MonitorFile::new(Path::new(FINDINGS_FILE), Instant::now());
+pub async fn observe(groups: Vec<Watched>) -> Outcome {
+    let mut reported = vec![NodeHealth::default(); groups.len()];
+    let mut file = MonitorFile::new(Path::new(paths::FINDINGS_FILE), Instant::now());
     loop {
         let now = Instant::now();
         file.poll(now);
-        for (id, name) in &groups {
+        for (group, last) in groups.iter().zip(&mut reported) {
+            let name = &group.config.name;
             // The check writes its marker after its findings, so they are read in the opposite order.
             let is_unchecked = !is_checked(name);
             let health = NodeHealth {
@@ -115,19 +115,14 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
                 start_problem: start_problem(name),
                 ..file.health(name, now, start_findings)
             };
-            let last = reported.entry(*id).or_default();
+
             if *last != health {
                 last.clone_from(&health);
-                if changes
-                    .send((*id, GroupEvent::Health(health)))
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
+                group.report(GroupEvent::Health(health)).await?;
             }
         }
-        let is_booting = reported.values().any(|health| health.is_unchecked);
+
+        let is_booting = reported.iter().any(|health| health.is_unchecked);
         tokio::time::sleep(if is_booting {
             BOOT_POLL_INTERVAL
         } else {

@@ -1,12 +1,11 @@
 //! Monitors the units and interfaces that a standby needs.
 
-use crate::events::{GroupEvent, MissingPrerequisites, WatchedGroup};
-use futures_util::StreamExt;
-use futures_util::stream::select_all;
-use hotspare_bus::systemd::{self, ManagerProxy, UnitProxy};
-use hotspare_core::GroupId;
+use super::subscription::{Manager, Subscription};
+use super::{Outcome, Watched};
+use crate::events::{GroupEvent, MissingPrerequisites};
+use hotspare_bus::systemd;
+use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 /// Interval for rechecking missing units.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -30,71 +29,51 @@ impl MissingPrerequisites {
 }
 
 /// Reports the missing prerequisites now and on every change.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
-pub async fn follow(
-    manager: ManagerProxy<'static>,
-    item: WatchedGroup,
-    changes: Sender<(GroupId, GroupEvent)>,
-) -> zbus::Result<()> {
-    let mut reloads = manager.receive_reloading().await?;
-    let mut streams = Vec::new();
-    let fence_paths: Vec<String> = item
+pub async fn observe(manager: Manager, group: Watched) -> Outcome {
+    let mut subscription = Subscription::new(&manager).await?;
+
+    let fence_paths: Vec<String> = group
         .fence_units
         .iter()
         .filter(|unit| unit.ends_with(".path"))
         .cloned()
         .collect();
-    for name in item
+    for name in group
         .standby
         .iter()
-        .chain(&item.standby_units)
+        .chain(&group.config.standby_units)
         .chain(&fence_paths)
     {
-        let path = manager.load_unit(name).await?;
-        let unit = UnitProxy::builder(manager.inner().connection())
-            .path(path)
-            .build()
-            .await?;
-        streams.push(unit.receive_active_state_changed().await);
+        subscription.watch(&manager, name).await?;
     }
-    let mut any = select_all(streams);
+
     loop {
         let can_fence = fence_paths.is_empty()
             || (systemd::inactive(&manager, &fence_paths).await?.is_empty()
-                && systemd::unloadable(&manager, &item.fence_units)
+                && systemd::unloadable(&manager, &group.fence_units)
                     .await?
                     .is_empty());
         let lacks = MissingPrerequisites {
-            unloadable: systemd::unloadable(&manager, &item.units).await?,
-            inactive: systemd::inactive(&manager, &item.standby).await?,
-            interfaces: missing(&item.interfaces),
-            failed_standby_units: systemd::broken(&manager, &item.standby_units).await?,
+            unloadable: systemd::unloadable(&manager, &group.units).await?,
+            inactive: systemd::inactive(&manager, &group.standby).await?,
+            interfaces: missing(&group.interfaces),
+            failed_standby_units: systemd::broken(&manager, &group.config.standby_units).await?,
             cannot_fence: !can_fence,
         };
-        let (again, interfaces) = (lacks.needs_polling(), lacks.interfaces.clone());
-        if changes
-            .send((item.group, GroupEvent::Prerequisites(lacks)))
-            .await
-            .is_err()
-        {
-            return Ok(());
-        }
-        let goes_on = tokio::select! {
-            change = any.next() => change.is_some(),
-            reload = reloads.next() => reload.is_some(),
-            () = tokio::time::sleep(RETRY_INTERVAL), if again => true,
-            () = interfaces_changed(&interfaces, &item.interfaces) => true,
-        };
-        if !goes_on {
-            return Ok(());
+        let needs_polling = lacks.needs_polling();
+        let interfaces = lacks.interfaces.clone();
+        group.report(GroupEvent::Prerequisites(lacks)).await?;
+
+        tokio::select! {
+            change = subscription.next() => drop(change?),
+            () = tokio::time::sleep(RETRY_INTERVAL), if needs_polling => {}
+            () = interfaces_changed(&interfaces, &group.interfaces) => {}
         }
     }
 }
 
 /// Returns the interfaces that do not exist.
-fn missing(interfaces: &[String]) -> Vec<String> {
+fn missing(interfaces: &BTreeSet<String>) -> Vec<String> {
     interfaces
         .iter()
         .filter(|name| hotspare_address::interface_index(name).is_err())
@@ -103,7 +82,7 @@ fn missing(interfaces: &[String]) -> Vec<String> {
 }
 
 /// Polls until the set of missing interfaces differs from `before`.
-async fn interfaces_changed(before: &[String], all: &[String]) {
+async fn interfaces_changed(before: &[String], all: &BTreeSet<String>) {
     while missing(all) == before {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -193,25 +172,12 @@ mod tests {
         let server = server.serve_at(UNIT, MockUnit(active.clone())).build();
         let (_server, client) =
             tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
-        let (changes, mut updates) = tokio::sync::mpsc::channel(1);
-        let item = WatchedGroup {
-            replica: None,
-            group: GroupId(1),
-            name: "one".into(),
-            target: "cluster-primary.target".into(),
-            followed_target: None,
-            standby: vec!["cluster-yield.path".into()],
-            units: Vec::new(),
-            standby_units: Vec::new(),
-            fence_units: vec!["hotspare-fence@beta.path".into()],
-            engines: Vec::new(),
-            interfaces: Vec::new(),
-        };
-        tokio::spawn(follow(
-            ManagerProxy::new(&client).await.unwrap(),
-            item,
-            changes,
-        ));
+        let (mut group, mut updates) = crate::observers::watched::tests::example();
+        group.standby = vec!["cluster-yield.path".into()];
+        group.fence_units = vec!["hotspare-fence@beta.path".into()];
+        group.units.clear();
+        group.interfaces.clear();
+        tokio::spawn(observe(Manager::new(&client).await.unwrap(), group.into()));
         let mut last = Vec::new();
         // The initial state also arrives as a change.
         while let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) =

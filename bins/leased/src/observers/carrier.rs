@@ -1,11 +1,10 @@
 //! Monitors the carrier of the interfaces that carry a group's addresses.
 
-use crate::events::{GroupEvent, WatchedGroup};
+use super::{Outcome, Watched};
+use crate::events::GroupEvent;
 use hotspare_address::Link;
-use hotspare_core::GroupId;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -14,23 +13,18 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DEBOUNCE_POLLS: usize = 4;
 
 /// Reports the interfaces without carrier until the main loop exits.
-pub async fn follow(item: WatchedGroup, changes: Sender<(GroupId, GroupEvent)>) {
-    let (mut history, mut reported) = (CarrierHistory::default(), BTreeSet::new());
+pub async fn observe(group: Watched) -> Outcome {
+    let mut history = CarrierHistory::default();
+    let mut reported = BTreeSet::new();
     loop {
-        let down = item
+        let down = group
             .interfaces
             .iter()
             .filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
-        let down = history.last(down.cloned().collect());
+        let down = history.record(down.cloned().collect());
         if down != reported {
             reported.clone_from(&down);
-            if changes
-                .send((item.group, GroupEvent::NoCarrier(down)))
-                .await
-                .is_err()
-            {
-                return;
-            }
+            group.report(GroupEvent::NoCarrier(down)).await?;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -42,7 +36,7 @@ struct CarrierHistory(Vec<BTreeSet<String>>);
 
 impl CarrierHistory {
     /// Adds a result and returns the interfaces that were down in every recent poll.
-    fn last(&mut self, found: BTreeSet<String>) -> BTreeSet<String> {
+    fn record(&mut self, found: BTreeSet<String>) -> BTreeSet<String> {
         self.0.push(found);
         if self.0.len() < DEBOUNCE_POLLS {
             return BTreeSet::new();
@@ -71,14 +65,14 @@ mod tests {
         };
         let mut history = CarrierHistory::default();
         for found in [&["eth0", "eth1"][..], &["eth1"], &["eth0", "eth1"]] {
-            assert_eq!(history.last(of(found)), of(&[]));
+            assert_eq!(history.record(of(found)), of(&[]));
         }
-        assert_eq!(history.last(of(&["eth0", "eth1"])), of(&["eth1"]));
+        assert_eq!(history.record(of(&["eth0", "eth1"])), of(&["eth1"]));
         assert_eq!(
-            history.last(of(&["eth0"])),
+            history.record(of(&["eth0"])),
             of(&["eth0"]).difference(&of(&["eth0"])).cloned().collect()
         );
-        assert_eq!(history.last(of(&["eth0"])), of(&["eth0"]));
-        assert_eq!(history.last(of(&[])), of(&[]));
+        assert_eq!(history.record(of(&["eth0"])), of(&["eth0"]));
+        assert_eq!(history.record(of(&[])), of(&[]));
     }
 }

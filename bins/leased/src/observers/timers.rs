@@ -1,5 +1,6 @@
 //! Shares the last run of a group's `Persistent=` timers between candidates, so that a failover does not repeat it.
 
+use super::Outcome;
 use hotspare_core::Timestamp;
 use hotspare_core::id::fnv1a;
 use hotspare_local::timers::{modified, peer_stamp, set_modified, systemd_stamp};
@@ -20,7 +21,7 @@ type LastRuns = BTreeMap<String, SystemTime>;
 #[derive(Default)]
 pub struct TimerRuns {
     runs: Arc<Mutex<LastRuns>>,
-    worker: Option<JoinHandle<()>>,
+    worker: Option<JoinHandle<Outcome>>,
 }
 
 impl TimerRuns {
@@ -30,11 +31,7 @@ impl TimerRuns {
             lock(&self.runs).entry(timer.clone()).or_insert(UNIX_EPOCH);
         }
         if self.worker.is_none() && !timers.is_empty() {
-            let runs = self.runs.clone();
-            let worker = std::thread::Builder::new()
-                .name("timers".into())
-                .spawn(move || sync_stamps(&runs));
-            self.worker = worker
+            self.worker = super::spawn_thread("timers", observe(self.runs.clone()))
                 .inspect_err(|error| tracing::warn!("cannot track timer runs: {error}"))
                 .ok();
         }
@@ -87,10 +84,11 @@ fn advance(known: &mut SystemTime, time: Option<SystemTime>) -> bool {
     later.is_some()
 }
 
-fn sync_stamps(runs: &Mutex<LastRuns>) {
+/// Exchanges the runs with the stamp files. It blocks.
+async fn observe(runs: Arc<Mutex<LastRuns>>) -> Outcome {
     let mut previous = LastRuns::new();
     loop {
-        let current = lock(runs).clone();
+        let current = lock(&runs).clone();
         for (timer, known) in &current {
             let mut stored = UNIX_EPOCH;
             for stamp in [systemd_stamp(timer), peer_stamp(timer)] {
@@ -98,7 +96,7 @@ fn sync_stamps(runs: &Mutex<LastRuns>) {
             }
             if stored >= *known {
                 advance(
-                    lock(runs).entry(timer.clone()).or_insert(UNIX_EPOCH),
+                    lock(&runs).entry(timer.clone()).or_insert(UNIX_EPOCH),
                     Some(stored),
                 );
             } else if let Err(error) = set_modified(&peer_stamp(timer), *known)

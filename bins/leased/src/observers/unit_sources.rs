@@ -3,17 +3,15 @@
 //! The generator reads the file, so a daemon-reload can load an edit that is never applied. For the same reason, the
 //! units can only be regenerated while the file has the active settings.
 
+use super::{Outcome, Watched};
 use crate::events::GroupEvent;
 use hotspare_core::GroupId;
+use hotspare_host::paths;
 use hotspare_local::strays::refresh_request;
-use hotspare_local::{GATES, STALE};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
 
-/// Where the generator records the configuration of each group's units.
-const SOURCES: &str = "/run/systemd/generator/hotspare-sources";
 /// Polling interval. The digests are on tmpfs.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -26,7 +24,10 @@ fn has_other_source(sources: &Path, group: &str, active: &str) -> bool {
 
 /// Returns whether the group keeps its units because it is primary, or its gate has already requested new ones.
 fn is_left_to_gate(group: &str) -> bool {
-    Path::new(GATES).join(format!("{group}.kdl")).exists() || Path::new(STALE).join(group).exists()
+    Path::new(paths::GATES)
+        .join(format!("{group}.kdl"))
+        .exists()
+        || Path::new(paths::STALE).join(group).exists()
 }
 
 /// Decides when to report outdated units and when to regenerate them.
@@ -67,33 +68,28 @@ async fn equivalent_digest(file: PathBuf, settings: u64) -> Option<String> {
 
 /// Reports whether each group's units are outdated whenever that changes. `active` is the digest of the configuration
 /// that this daemon has loaded from `file`, and `settings` that of its settings.
-pub async fn follow(
-    groups: Vec<(GroupId, String)>,
-    file: PathBuf,
-    active: String,
-    settings: u64,
-    changes: Sender<(GroupId, GroupEvent)>,
-) {
+pub async fn observe(groups: Vec<Watched>, file: PathBuf, active: u64, settings: u64) -> Outcome {
     let _ = refresh_request().prepare(); // errors are logged on first use
     let mut outdated = OutdatedUnits::default();
     // The digests of the texts that are known to have the active settings.
-    let mut equivalent = BTreeSet::from([active]);
+    let mut equivalent = BTreeSet::from([format!("{active:016x}")]);
     loop {
         let is_outdated = |name: &str| {
             equivalent
                 .iter()
-                .all(|digest| has_other_source(Path::new(SOURCES), name, digest))
+                .all(|digest| has_other_source(Path::new(paths::UNIT_SOURCES), name, digest))
                 && !is_left_to_gate(name)
         };
-        let found: BTreeSet<GroupId> = groups
+        let found = groups
             .iter()
-            .filter(|(_, name)| is_outdated(name))
-            .map(|(id, _)| *id)
-            .collect();
-        for group in outdated.update(found) {
-            let event = GroupEvent::OutdatedUnits(outdated.confirmed.contains(&group));
-            if changes.send((group, event)).await.is_err() {
-                return;
+            .filter(|group| is_outdated(&group.config.name));
+        let changed = outdated.update(found.map(|group| group.config.id).collect());
+        for group in &groups {
+            let id = &group.config.id;
+            if changed.contains(id) {
+                group
+                    .report(GroupEvent::OutdatedUnits(outdated.confirmed.contains(id)))
+                    .await?;
             }
         }
 

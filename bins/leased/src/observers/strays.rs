@@ -1,16 +1,13 @@
 //! Detects units that run outside the gate's control: on a standby, or outside the group's slice on the primary. A
 //! privileged service stops or moves them (`hotspare_local::strays`).
 
-use crate::events::{GroupEvent, Strays, WatchedGroup};
-use futures_util::StreamExt;
-use futures_util::stream::select_all;
-use hotspare_bus::systemd::{self, ManagerProxy, ServiceProxy, UnitProxy};
+use super::subscription::{Change, Manager, Subscription, load_unit, service_at};
+use super::{Outcome, Watched, WatchedGroup};
+use crate::events::{GroupEvent, Strays};
+use hotspare_bus::systemd;
 use hotspare_config::is_own_unit;
-use hotspare_core::GroupId;
 use hotspare_daemon::cgroup;
 use std::time::Duration;
-use tokio::sync::mpsc::Sender;
-use zbus::proxy::CacheProperties;
 
 /// Idle polling interval, because no signal reports leftover processes. It grows with the number of groups, as each
 /// scan costs systemd about 10 ms.
@@ -24,8 +21,8 @@ impl Strays {
         self.running.is_empty() && self.outside.is_empty()
     }
 
-    fn and(&self, other: &Strays) -> Strays {
-        Strays {
+    fn and(&self, other: &Self) -> Self {
+        Self {
             running: &self.running & &other.running,
             outside: &self.outside & &other.outside,
             starting: &self.starting & &other.starting,
@@ -42,62 +39,40 @@ pub fn idle_interval(groups: u32) -> Duration {
 }
 
 /// Reports unit states until the connection closes.
-///
-/// # Errors
-/// Fails if systemd cannot be queried.
-pub async fn follow(
-    manager: ManagerProxy<'static>,
-    item: WatchedGroup,
-    groups: u32,
-    changes: Sender<(GroupId, GroupEvent)>,
-) -> zbus::Result<()> {
-    let mut reloads = manager.receive_reloading().await?;
-    let mut streams = Vec::new();
-    for name in &item.units {
-        let path = manager.load_unit(name).await?;
-        let unit = UnitProxy::builder(manager.inner().connection())
-            .path(path)
-            .build()
-            .await?;
-        let name = name.clone();
-        streams.push(
-            unit.receive_active_state_changed()
-                .await
-                .map(move |change| (name.clone(), change)),
-        );
+pub async fn observe(manager: Manager, group: Watched, interval: Duration) -> Outcome {
+    let mut subscription = Subscription::new(&manager).await?;
+    for name in &group.units {
+        subscription.watch(&manager, name).await?;
     }
     request_reconcile();
-    let rarely = idle_interval(groups);
-    let (mut any, mut before, mut reported) =
-        (select_all(streams), Strays::default(), Strays::default());
+
+    let mut before = Strays::default();
+    let mut reported = Strays::default();
     loop {
-        let found = scan(&manager, &item).await?;
+        let found = scan(&manager, &group).await?;
         let strays = found.and(&before);
         if strays != reported {
             reported = strays.clone();
-            if changes
-                .send((item.group, GroupEvent::Strays(strays)))
-                .await
-                .is_err()
-            {
-                return Ok(());
-            }
+            group.report(GroupEvent::Strays(strays)).await?;
         }
-        let again = if found == before { rarely } else { SETTLE_TIME };
-        before = found;
-        let goes_on = tokio::select! {
-            change = any.next() => match change {
-                Some((unit, state)) => {
-                    let active = state.get().await.is_ok_and(|state| state == "active" || state == "reloading");
-                    changes.send((item.group, GroupEvent::UnitState { unit, active })).await.is_ok()
-                }
-                None => false,
-            },
-            reload = reloads.next() => reload.inspect(|_| request_reconcile()).is_some(),
-            () = tokio::time::sleep(again) => continue,
+
+        let delay = if found == before {
+            interval
+        } else {
+            SETTLE_TIME
         };
-        if !goes_on {
-            return Ok(());
+        before = found;
+        let Ok(change) = tokio::time::timeout(delay, subscription.next()).await else {
+            continue;
+        };
+        if let Change::State(unit, state) = change? {
+            let active = state
+                .get()
+                .await
+                .is_ok_and(|state| state == "active" || state == "reloading");
+            group.report(GroupEvent::UnitState { unit, active }).await?;
+        } else {
+            request_reconcile();
         }
         tokio::time::sleep(SETTLE_TIME).await;
     }
@@ -111,42 +86,26 @@ pub fn request_reconcile() {
 }
 
 /// Returns the units that stop with the role although the configuration does not list them.
-pub async fn dependencies(
-    manager: &ManagerProxy<'_>,
-    item: &WatchedGroup,
-) -> zbus::Result<Vec<String>> {
-    let path = manager.load_unit(&item.target).await?;
-    let target = UnitProxy::builder(manager.inner().connection()).path(path);
-    let mut units = target
-        .cache_properties(CacheProperties::No)
-        .build()
+pub async fn dependencies(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<String>> {
+    let mut units = load_unit(manager, &group.target)
         .await?
         .consists_of()
         .await?;
-    units.retain(|unit| !is_own_unit(unit) && !item.units.contains(unit));
+    units.retain(|unit| !is_own_unit(unit) && !group.units.contains(unit));
     Ok(units)
 }
 
 /// Returns the failed dependencies whose generated `OnFailure=` fails the role.
-pub async fn failed_members(
-    manager: &ManagerProxy<'_>,
-    dependencies: &[String],
-) -> zbus::Result<Vec<String>> {
+pub async fn failed_members(manager: &Manager, dependencies: &[String]) -> Outcome<Vec<String>> {
     let mut members = Vec::new();
     if dependencies.is_empty() {
         return Ok(members);
     }
     for name in systemd::failed(manager, dependencies).await? {
-        let unit =
-            UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(&name).await?);
-        let then = unit
-            .cache_properties(CacheProperties::No)
-            .build()
-            .await?
-            .on_failure()
-            .await?;
+        let handlers = load_unit(manager, &name).await?.on_failure().await?;
         members.extend(
-            then.iter()
+            handlers
+                .iter()
                 .any(|unit| unit.starts_with("hotspare-giveup@"))
                 .then_some(name),
         );
@@ -154,25 +113,14 @@ pub async fn failed_members(
     Ok(members)
 }
 
-async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Strays> {
-    let slice = format!("cluster-{}.slice", item.name);
+async fn scan(manager: &Manager, group: &WatchedGroup) -> Outcome<Strays> {
+    let slice = group.slice();
     let within = cgroup::slice_directory(&slice);
-    let dependencies = dependencies(manager, item).await?;
-    let all = [item.units.as_slice(), &dependencies].concat();
-    let [running, starting, stopping] = systemd::active(manager, &all).await?;
-    let is_active = |unit: &String| {
-        running.contains(unit) && !starting.contains(unit) && !stopping.contains(unit)
-    };
+    let dependencies = dependencies(manager, group).await?;
+    let all = [group.units.as_slice(), &dependencies].concat();
+
     let mut found = Strays {
-        stopped: item
-            .units
-            .iter()
-            .filter(|unit| !is_active(unit))
-            .cloned()
-            .collect(),
-        starting,
-        stopping,
-        running,
+        stopped: group.units.iter().cloned().collect(),
         timers: all
             .iter()
             .filter(|unit| unit.ends_with(".timer"))
@@ -180,6 +128,15 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
             .collect(),
         ..Strays::default()
     };
+    for unit in systemd::states(manager, &all).await? {
+        match unit.active_state.as_str() {
+            "inactive" | "failed" => continue,
+            "activating" => found.starting.insert(unit.name.clone()),
+            "deactivating" => found.stopping.insert(unit.name.clone()),
+            _ => found.stopped.remove(&unit.name),
+        };
+        found.running.insert(unit.name);
+    }
     found.running.extend(
         hotspare_local::strays::units_in(&within)
             .filter(|unit| cgroup::populated(&within.join(unit))),
@@ -187,13 +144,9 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
     found
         .stopped
         .extend(failed_members(manager, &dependencies).await?);
+
     for name in all.iter().filter(|unit| unit.ends_with(".service")) {
-        let path = manager.load_unit(name).await?;
-        let service = ServiceProxy::builder(manager.inner().connection()).path(path);
-        let service = service
-            .cache_properties(CacheProperties::No)
-            .build()
-            .await?;
+        let service = service_at(manager, manager.load_unit(name).await?).await?;
         let directory = cgroup::unit_directory(&service.control_group().await?)
             .filter(|directory| cgroup::populated(directory));
         let moved = directory

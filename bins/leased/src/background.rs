@@ -1,0 +1,45 @@
+//! Runs blocking work outside the main loop, so that a renewal does not wait for it.
+
+use hotspare_host::Result;
+use std::io;
+use std::thread::{self, JoinHandle};
+
+pub fn spawn<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    thread::Builder::new().name(name.into()).spawn(work)
+}
+
+/// Starts a write and logs its failure. The thread returns whether it has succeeded.
+///
+/// Each write has its own thread, so that a pin never queues behind another file.
+pub fn write(
+    name: &str,
+    consequence: &'static str,
+    write: impl FnOnce() -> Result + Send + 'static,
+) -> io::Result<JoinHandle<bool>> {
+    spawn(name, move || {
+        write()
+            .inspect_err(|failure| tracing::error!("{failure}{consequence}"))
+            .is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_write_does_not_delay_another() {
+        let (resume, stall) = std::sync::mpsc::channel();
+        let stalled = write("pause", "", move || stall.recv().unwrap()).unwrap();
+        assert!(write("pin", "", || Ok(())).unwrap().join().unwrap());
+        assert!(!stalled.is_finished());
+
+        resume
+            .send(Err(hotspare_host::failure!(IoErr, "full")))
+            .unwrap();
+        assert!(!stalled.join().unwrap());
+    }
+}

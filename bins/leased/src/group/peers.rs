@@ -1,0 +1,74 @@
+//! The latest report of each other candidate.
+
+use hotspare_core::eligibility::Cause;
+use hotspare_core::{NodeId, Timestamp};
+use hotspare_wire::CandidateReport;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+pub struct Peer {
+    pub node: NodeId,
+    pub received: Timestamp,
+    pub report: CandidateReport,
+}
+
+impl Peer {
+    pub fn reports(&self, cause: Cause) -> bool {
+        self.report
+            .reasons
+            .iter()
+            .any(|reason| reason.cause == cause)
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.report.serving && !self.reports(Cause::UnitStopped)
+    }
+}
+
+#[derive(Default)]
+pub struct PeerReports {
+    peers: BTreeMap<NodeId, Peer>,
+    hung_at: Option<Instant>,
+}
+
+impl PeerReports {
+    pub fn record(&mut self, node: NodeId, received: Timestamp, report: CandidateReport) {
+        let peer = Peer {
+            node,
+            received,
+            report,
+        };
+        if peer.reports(Cause::NotServing) {
+            self.hung_at = Some(Instant::now());
+        }
+        self.peers.insert(node, peer);
+    }
+
+    pub fn expire(&mut self, now: Timestamp, lifetime: Duration) {
+        self.peers
+            .retain(|_, peer| now.longest_since(peer.received) < lifetime);
+    }
+
+    pub fn get(&self, node: NodeId) -> Option<&CandidateReport> {
+        Some(&self.peers.get(&node)?.report)
+    }
+
+    pub fn has_reported_since(&self, node: NodeId, time: Timestamp) -> bool {
+        self.peers
+            .get(&node)
+            .is_some_and(|peer| peer.received.boot > time.boot)
+    }
+
+    /// Returns the peer that has most recently reported to hold the lease.
+    pub fn primary(&self) -> Option<&Peer> {
+        self.peers
+            .values()
+            .filter(|peer| peer.report.primary)
+            .max_by_key(|peer| peer.received.boot)
+    }
+
+    /// Returns when another node last reported that it was primary but served no clients.
+    pub fn hung_at(&self) -> Option<Instant> {
+        self.hung_at
+    }
+}

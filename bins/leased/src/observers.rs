@@ -1,0 +1,111 @@
+//! Watches systemd and the node on behalf of the main loop.
+//!
+//! Each observer is an `async fn observe` that takes its groups and sends its findings with [`WatchedGroup::report`].
+//! One that can block runs on its own thread. One that follows systemd waits on a [`subscription::Subscription`], and
+//! [`bus`] starts it again for each connection. Only [`timers`] sends no events: its group reads the result when needed.
+
+mod accounts;
+pub mod bus;
+mod carrier;
+pub mod connections;
+mod failures;
+mod health;
+mod link_quality;
+mod restarts;
+mod services;
+pub mod stalls;
+mod standby;
+mod start_path;
+mod stop_commands;
+pub mod strays;
+mod subscription;
+pub mod timers;
+mod unit_sources;
+mod watched;
+
+pub use watched::{Watched, WatchedGroup, required_units};
+
+use crate::background;
+use hotspare_config::Config;
+use std::io;
+use std::path::Path;
+use std::thread::JoinHandle;
+
+/// Why an observer has ended.
+pub enum Stopped {
+    /// The main loop has exited, or the connection to systemd has closed.
+    Closed,
+    Bus(zbus::Error),
+}
+
+impl From<zbus::Error> for Stopped {
+    fn from(error: zbus::Error) -> Self {
+        Self::Bus(error)
+    }
+}
+
+pub type Outcome<T = ()> = Result<T, Stopped>;
+
+/// Runs an observer that blocks. It sleeps with its thread, because the runtime's timers end with the main loop.
+fn spawn_thread(
+    name: &str,
+    observer: impl Future<Output = Outcome> + Send + 'static,
+) -> io::Result<JoinHandle<Outcome>> {
+    let runtime = tokio::runtime::Handle::current();
+    background::spawn(name, move || runtime.block_on(observer))
+}
+
+/// Starts the observers that need no input from the main loop. `config` was loaded from `file`.
+pub fn start(config: &Config, file: &Path, mut groups: Vec<Watched>) {
+    for group in groups.iter().filter(|group| !group.interfaces.is_empty()) {
+        tokio::spawn(carrier::observe(group.clone()));
+    }
+
+    // Without shared files, uids do not matter.
+    let mut with_storage = groups.clone();
+    with_storage.retain(|group| !group.config.storage_units().is_empty());
+    groups.retain(|group| !group.config.is_lock());
+
+    tokio::spawn(unit_sources::observe(
+        groups.clone(),
+        file.into(),
+        config.digest,
+        config.settings,
+    ));
+    tokio::spawn(health::observe(groups.clone()));
+    if let Err(error) = spawn_thread(
+        "links",
+        link_quality::observe(groups, config.voters.clone()),
+    ) {
+        tracing::warn!("cannot start a thread: {error}; lossy and slow links are not reported");
+    }
+    if !with_storage.is_empty()
+        && let Err(error) = spawn_thread("accounts", accounts::observe(with_storage))
+    {
+        tracing::warn!("cannot start the thread that compares uids: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::events::GroupEvent;
+
+    #[tokio::test]
+    async fn an_observer_on_a_thread_reports_until_the_main_loop_exits() {
+        let (group, mut events) = watched::tests::example();
+        let id = group.config.id;
+        let observer = async move {
+            loop {
+                group.report(GroupEvent::OutdatedUnits(true)).await?;
+            }
+        };
+        let thread = spawn_thread("test", observer).unwrap();
+        for _ in 0..300 {
+            assert_eq!(events.recv().await.unwrap().0, id);
+        }
+
+        drop(events);
+        assert!(matches!(thread.join().unwrap(), Err(Stopped::Closed)));
+    }
+}

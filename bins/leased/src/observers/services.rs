@@ -1,0 +1,202 @@
+//! Follows the services on which a group depends. It reads every signal, because a restart can follow a crash sooner
+//! than a query could.
+
+use super::subscription::{Change, Manager, Subscription};
+use super::{Outcome, Watched, WatchedGroup};
+use crate::events::GroupEvent;
+use crate::services::state::{Phase, Service};
+use futures_util::StreamExt;
+use hotspare_bus::Unit;
+use hotspare_config::is_own_unit;
+use hotspare_daemon::cgroup;
+use hotspare_host::invocation::LastInvocation;
+use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::JoinSet;
+use zbus::{OwnedVariant, Proxy};
+
+const UNIT_INTERFACE: &str = "org.freedesktop.systemd1.Unit";
+
+async fn proxy(manager: &Manager, unit: &str) -> Outcome<Proxy<'static>> {
+    let path = manager.load_unit(unit).await?;
+    let connection = manager.inner().connection();
+    Ok(Proxy::new(
+        connection,
+        "org.freedesktop.systemd1",
+        path,
+        "org.freedesktop.DBus.Properties",
+    )
+    .await?)
+}
+
+async fn read(proxy: &Proxy<'_>) -> Outcome<Unit> {
+    Ok(Unit(proxy.call("GetAll", &"").await?))
+}
+
+fn is_intended_exit(properties: &Unit, last: &LastInvocation, came_up: bool) -> bool {
+    match last.result.as_str() {
+        // Without a main process, systemd cannot know how a daemon has ended.
+        "success" => {
+            properties.get("Type") != "forking" || properties.value::<u32>("ExecMainPID") != 0
+        }
+        "exec-condition" => true,
+        "timeout" => came_up && last.longest.is_some(),
+        "exit-code" => properties
+            .value::<(Vec<i32>, Vec<i32>)>("RestartForceExitStatus")
+            .0
+            .contains(&last.status),
+        _ => false,
+    }
+}
+
+fn describe(properties: &Unit, sockets: &[SocketAddr]) -> Service {
+    let unit: String = properties.value("Id");
+    let state = properties.get("SubState");
+    let phase = match state {
+        "running" => Phase::Running,
+        "exited" => Phase::Exited,
+        "auto-restart" | "auto-restart-queued" => Phase::AwaitingRestart,
+        "dead" | "failed" => Phase::Stopped,
+        _ => Phase::InTransition,
+    };
+
+    let last = properties.last_invocation();
+    let came_up = last.entered > last.left
+        || last.left
+            >= properties
+                .value::<u64>("ExecMainStartTimestampMonotonic")
+                .max(1)
+            && !state.starts_with("start");
+    // A socket or path unit starts a failed service again. Any other failure has `OnFailure=`.
+    let is_triggered = !properties.list(&["TriggeredBy"]).is_empty();
+    let has_ended =
+        phase == Phase::AwaitingRestart || state == "failed" && is_triggered && !last.was_stopped();
+    let is_clean = is_intended_exit(properties, &last, came_up);
+
+    Service {
+        invocation: properties.invocation_id(),
+        phase,
+        crash: (has_ended && !is_clean).then(|| last.result.replace("success", "unknown")),
+        came_up,
+        remains_active: properties.value("RemainAfterExit"),
+        main_pid: properties.value("MainPID"),
+        cgroup: cgroup::slice_directory(properties.get("Slice")).join(&unit),
+        sockets: sockets.to_vec(),
+        active_since: Duration::from_micros(last.entered),
+        start_timeout: Duration::from_micros(properties.value("TimeoutStartUSec")),
+        unit,
+    }
+}
+
+/// Reads the properties of all interfaces of a unit.
+pub async fn query(manager: &Manager, unit: &str) -> Outcome<Unit> {
+    read(&proxy(manager, unit).await?).await
+}
+
+/// Finds the listed services and the members that the listed units need. The last listed one comes first. Jobs
+/// and mere dependents are left out.
+async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<Service>> {
+    let mut members: BTreeSet<String> = super::strays::dependencies(manager, group)
+        .await?
+        .into_iter()
+        .collect();
+    let listed = group
+        .units
+        .iter()
+        .chain(group.config.replica.as_ref().map(|replica| &replica.unit))
+        .filter(|unit| !is_own_unit(unit));
+    let mut pending: Vec<String> = listed.cloned().collect();
+    let mut services = Vec::new();
+
+    while let Some(unit) = pending.pop() {
+        let properties = query(manager, &unit).await?;
+        let needs: &[&str] = match unit.rsplit('.').next() {
+            Some("target") => &["Requires", "BindsTo", "Wants", "Upholds"],
+            Some("socket" | "path") => &["Triggers"],
+            _ => &["Requires", "BindsTo"],
+        };
+        pending.extend(
+            properties
+                .list(needs)
+                .into_iter()
+                .filter(|unit| members.remove(unit)),
+        );
+
+        let is_job = properties.get("Type") == "oneshot" && !properties.flag("RemainAfterExit");
+        if unit.ends_with(".service") && !is_job {
+            services.push(describe(
+                &properties,
+                &activation_sockets(manager, &properties).await?,
+            ));
+        }
+    }
+    Ok(services)
+}
+
+async fn activation_sockets(manager: &Manager, service: &Unit) -> Outcome<Vec<SocketAddr>> {
+    let mut sockets = Vec::new();
+    for trigger in service.list(&["TriggeredBy"]) {
+        let listen: Vec<(String, String)> = query(manager, &trigger).await?.value("Listen");
+        sockets.extend(
+            listen
+                .iter()
+                .filter_map(|(_, address)| address.parse::<SocketAddr>().ok()),
+        );
+    }
+    Ok(sockets)
+}
+
+/// Sends each state of one service. It must never wait for the receiver, because unread signals block the connection.
+async fn follow_service(
+    manager: Manager,
+    service: Service,
+    states: UnboundedSender<Service>,
+) -> Outcome {
+    let proxy = proxy(&manager, &service.unit).await?;
+    let mut signals = proxy.receive_signal("PropertiesChanged").await?;
+    let mut properties = read(&proxy).await?;
+    let _ = states.send(describe(&properties, &service.sockets));
+
+    while let Some(signal) = signals.next().await {
+        let (interface, changed, _): (String, HashMap<String, OwnedVariant>, Vec<String>) =
+            signal.body().deserialize()?;
+        properties.0.extend(changed);
+        // systemd signals the service's interface first, so the state is consistent only now.
+        if interface == UNIT_INTERFACE {
+            let _ = states.send(describe(&properties, &service.sockets));
+        }
+    }
+    Ok(())
+}
+
+/// Reports the group's services after each change, until the connection closes.
+pub async fn observe(manager: Manager, group: Watched) -> Outcome {
+    let mut subscription = Subscription::new(&manager).await?;
+    loop {
+        let mut services = find_services(&manager, &group).await?;
+        let (sender, mut states) = unbounded_channel();
+        let mut followers = JoinSet::new();
+        for service in &services {
+            followers.spawn(follow_service(
+                manager.clone(),
+                service.clone(),
+                sender.clone(),
+            ));
+        }
+
+        loop {
+            group.report(GroupEvent::Services(services.clone())).await?;
+            tokio::select! {
+                Some(new) = states.recv() => {
+                    services.iter_mut().filter(|old| old.unit == new.unit).for_each(|old| old.clone_from(&new));
+                }
+                Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())),
+                change = subscription.next() => if matches!(change?, Change::Reloaded) {
+                    break;
+                },
+            }
+        }
+    }
+}
