@@ -10,4 +10,5 @@ pub mod install;
 pub mod keygen;
 pub mod push;
 pub mod timeline;
+pub mod volume;
 pub mod what_if;

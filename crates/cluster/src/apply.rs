@@ -1,17 +1,20 @@
 //! Applies a changed configuration on this node without causing a failover.
 
 use super::secret;
+use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, disk_socket, identity, permissions, say};
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
-use hotspare_local::{ControlReply, ControlRequest, OTHER_VOTERS, REPLICAS_DIR};
+use hotspare_daemon::{disk_socket, identity, permissions};
+use hotspare_host::paths::{self, REPLICAS_DIR};
+use hotspare_host::prelude::*;
+use hotspare_host::{files, systemctl, wait};
+use hotspare_local::status::voter::ClusterStatus;
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
 use hotspare_node::active::{
     deferred_changes, has_voter_mismatch, last_applied, running_config, voters_of,
 };
-use hotspare_node::process::systemctl;
+use hotspare_node::control;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const LEASED: &str = "hotspare-leased.service";
 const ARBITER: &str = "hotspare-arbiter.service";
@@ -41,12 +44,8 @@ pub fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) ->
 
 /// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
 fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
-    let files = std::fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|file| file.path());
-    let sockets = files.filter(|path| path.extension().is_some_and(|kind| kind == "sock"));
+    let sockets =
+        files::list(dir).filter(|path| path.extension().is_some_and(|kind| kind == "sock"));
     let names = sockets.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
     names.filter(|name| config.volume(name).is_none()).collect()
 }
@@ -84,23 +83,17 @@ fn find_removed_volume_in_use(
 
 /// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
 fn reload(unit: &str, has_loaded: impl Fn() -> bool) -> bool {
-    if systemctl(&["kill", "--signal=HUP", unit]).is_err() {
-        return false;
-    }
-    let since = Instant::now();
-    while since.elapsed() < RELOAD_TIMEOUT {
-        if has_loaded() {
-            return true;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    false
+    control_unit("kill --signal=HUP", unit).is_ok() && wait::until(RELOAD_TIMEOUT, 20, has_loaded)
+}
+
+fn control_unit(verb: &str, unit: &str) -> Result {
+    systemctl::run(verb, unit).with_exit(Exit::Unavailable)
 }
 
 /// Makes a running arbiter load `config`, or stops it if this node no longer votes.
-fn apply_to_arbiter(config: &Config, me: &str, digest: &str) -> Result<(), Failure> {
+fn apply_to_arbiter(config: &Config, me: &str, digest: &str) -> Result {
     let loaded = || {
-        let clusters = hotspare_node::control::arbiter_status().ok()?;
+        let clusters = control::arbiter_status().ok()?;
         clusters
             .into_iter()
             .find(|status| status.cluster == config.cluster)?
@@ -117,25 +110,20 @@ fn apply_to_arbiter(config: &Config, me: &str, digest: &str) -> Result<(), Failu
     } else {
         "restart"
     };
-    systemctl(&[verb, ARBITER])
+    control_unit(verb, ARBITER)
 }
 
 /// Makes the voters of this node's quorum disks load `config`, and stops those of other disks. A voter that waits for
 /// its device reloads when the device answers.
-fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result<(), Failure> {
-    let running = std::fs::read_dir(disk_socket::DIRECTORY)
-        .into_iter()
-        .flatten()
-        .flatten();
-    for name in running.filter_map(|entry| entry.file_name().into_string().ok()) {
+fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result {
+    for name in files::names(paths::QUORUM_DISKS) {
         let unit = format!("hotspare-quorum-disk@{name}.service");
         let has_loaded = || {
-            let text = std::fs::read(disk_socket::status_path(&name)).unwrap_or_default();
-            serde_json::from_slice::<ClusterStatus>(&text)
+            files::read_json::<ClusterStatus>(disk_socket::status_path(&name))
                 .is_ok_and(|status| status.config.as_deref() == Some(digest))
         };
         if config.quorum_disks_of(me).all(|disk| disk.name != name) {
-            systemctl(&["stop", "--no-block", &unit])?;
+            control_unit("stop --no-block", &unit)?;
         } else if !has_loaded() && !reload(&unit, has_loaded) {
             eprintln!(
                 "hotspare: warning: {unit} has not loaded the configuration yet; check its device"
@@ -144,106 +132,95 @@ fn apply_to_quorum_disks(config: &Config, me: &str, digest: &str) -> Result<(), 
     }
     config
         .quorum_disks_of(me)
-        .try_for_each(|disk| systemctl(&["start", "--no-block", &disk.unit()]))
+        .try_for_each(|disk| control_unit("start --no-block", &disk.unit()))
 }
 
 /// Fails if the voter refuses to vote because its registers have another voter list.
-pub fn check_voter_list(voter: &ClusterStatus) -> Result<(), Failure> {
-    let mut states = voter.groups.iter().map(|group| &group.state);
-    if states
-        .any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS))
-    {
-        return Err(Failure::new(Exit::No, OTHER_VOTERS));
+pub fn check_voter_list(voter: &ClusterStatus) -> Result {
+    ensure!(!voter.has_other_voters(), No, "{OTHER_VOTERS}");
+    Ok(())
+}
+
+/// Fails if the lease client with this `status` cannot safely change to the voters of `config`.
+fn check_voter_change(status: &NodeStatus, config: &Config) -> Result {
+    let before = voters_of(status);
+    let mut after = config.voters.iter().map(String::as_str).collect::<Vec<_>>();
+    after.sort_unstable();
+
+    let is_safe = is_safe_voter_change(&before, &after, config)
+        || running_config()
+            .is_some_and(|running| super::voters::ends_joint_stage(&running, config));
+    if !before.is_empty() && !has_voter_mismatch(status) && !is_safe {
+        return Err(super::voters::unsafe_change(&before, &after));
     }
     Ok(())
 }
 
-/// Checks whether the unit of an optional component is installed.
-fn is_installed(daemon: &str) -> bool {
-    let shown = Command::new("systemctl")
-        .args(["show", "-p", "LoadState", "--value", daemon])
-        .output();
-    shown.is_ok_and(|shown| shown.stdout.trim_ascii() == b"loaded")
-}
-
-/// Reloads systemd and then each daemon in turn.
-pub fn apply(
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
-    let config = hotspare_config::load(Path::new(PATH))?;
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
-    }
-    if let Some(why) = permissions::unreadable(Path::new(PATH)) {
-        return Err(Failure::new(
-            Exit::Config,
-            format!("{why}; no changes were made"),
-        ));
-    }
-    permissions::writable(Path::new(PATH))
-        .iter()
-        .for_each(|why| eprintln!("hotspare: {why}"));
-    let running = hotspare_node::control::status(&call);
-    if let Some(status) = &running {
-        let (before, mut after) = (
-            voters_of(status),
-            config.voters.iter().map(String::as_str).collect::<Vec<_>>(),
-        );
-        after.sort_unstable();
-        let is_safe = is_safe_voter_change(&before, &after, &config)
-            || running_config()
-                .is_some_and(|running| super::voters::ends_joint_stage(&running, &config));
-        if !before.is_empty() && !has_voter_mismatch(status) && !is_safe {
-            let message = format!(
-                "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
-                before.join(", "),
-                after.join(", "),
-                super::voters::HELP
-            );
-            return Err(Failure::new(Exit::No, message));
-        }
-    }
-    if let Some(why) = removed_volume_in_use(&config) {
-        return Err(Failure::new(Exit::No, why));
-    }
+/// Regenerates the units, and stops the replicas of removed volumes.
+fn reload_systemd(config: &Config) -> Result {
     // A former mount point must be writable before the services start in it.
     let mounts = config.groups.iter().flat_map(hotspare_units::mounts::outer);
     let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();
     if let Err(failure) = hotspare_local::mount_point::release_except(&mount_points) {
-        eprintln!("hotspare: {}", failure.message);
+        eprintln!("hotspare: {failure}");
     }
-    systemctl(&["daemon-reload"])?;
-    if Command::new("systemctl")
-        .args(["is-active", "-q", "hotspare.target"])
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        systemctl(&["start", "--no-block", "hotspare.target"])?; // This node may need other daemons now.
+
+    systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
+    if unit::is_active("hotspare.target") {
+        control_unit("start --no-block", "hotspare.target")?; // This node may need other daemons now.
     }
-    for name in removed_volumes(&config, Path::new(REPLICAS_DIR)) {
-        systemctl(&["stop", &format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
+    for name in removed_volumes(config, Path::new(REPLICAS_DIR)) {
+        control_unit("stop", &format!("hotspare-replicate@{name}.service"))?; // A renamed volume reuses the disk.
     }
-    let me = identity::this_node(&config, None)?.name.clone();
-    super::retire::stop_former_units(&config, &me)?;
+    Ok(())
+}
+
+fn apply_to_replicas(config: &Config, me: &str) -> Result {
     for (_, volume) in config.volumes() {
         // A restart only pauses I/O, because the device server keeps requests in flight. A node that is no longer a
         // candidate has no replica.
-        let verb = if volume.backings.contains_key(&me) {
+        let verb = if volume.backings.contains_key(me) {
             "try-restart"
         } else {
             "stop"
         };
         let unit = format!("hotspare-replicate@{}.service", volume.name);
-        if is_installed(&unit) {
-            systemctl(&[verb, &unit])?;
+        if unit::is_loaded(&unit) {
+            control_unit(verb, &unit)?;
         }
     }
-    // Reload the arbiter last, so that renewals do not wait for the other daemons.
-    if is_installed("hotspare-heartbeat") {
-        systemctl(&["try-restart", "hotspare-heartbeat.service"])?;
+    Ok(())
+}
+
+/// Reloads systemd and then each daemon in turn.
+pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<Exit> {
+    let config = hotspare_config::load(Path::new(PATH))?;
+    hotspare_node::edit::require_root()?;
+    if let Some(why) = permissions::unreadable(Path::new(PATH)) {
+        fail!(Config, "{why}; no changes were made");
     }
+    permissions::writable(Path::new(PATH))
+        .iter()
+        .for_each(|why| eprintln!("hotspare: {why}"));
+
+    let running = control::status(&call);
+    if let Some(status) = &running {
+        check_voter_change(status, &config)?;
+    }
+    if let Some(why) = removed_volume_in_use(&config) {
+        return Err(Failure::new(Exit::No, why));
+    }
+
+    reload_systemd(&config)?;
+    let me = identity::this_node(&config, None)?.name.clone();
+    super::retire::stop_former_units(&config, &me)?;
+    apply_to_replicas(&config, &me)?;
+    if unit::is_loaded("hotspare-heartbeat") {
+        control_unit("try-restart", "hotspare-heartbeat.service")?;
+    }
+
     let digest = format!("{:016x}", config.digest);
-    let has_loaded = || matches!(call(&ControlRequest::Status), Ok(ControlReply::Status(it)) if it.config == digest);
+    let has_loaded = || control::status(&call).is_some_and(|status| status.config == digest);
     // Without a new digest, nothing would confirm that a reload has read the secret.
     let has_old_secret = |loaded: &str| {
         secret::has_old_credential(LEASED)
@@ -258,7 +235,8 @@ pub fn apply(
         } else {
             "try-restart"
         };
-    systemctl(&[verb, LEASED])?;
+    control_unit(verb, LEASED)?;
+
     // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
     let is_new = |name: &str| {
         running
@@ -269,22 +247,26 @@ pub fn apply(
         .groups_of(&me)
         .filter(|group| !group.is_lock() && is_new(&group.name))
     {
-        systemctl(&["try-restart", &group.unit_name("hotspare-enter", "service")])?;
+        control_unit("try-restart", &group.unit_name("hotspare-enter", "service"))?;
     }
+
+    // Reload the arbiter last, so that renewals do not wait for the other daemons.
     apply_to_quorum_disks(&config, &me, &digest)?;
     apply_to_arbiter(&config, &me, &digest)?;
+
     let voter = hotspare_node::active::voter_status();
     voter.iter().try_for_each(check_voter_list)?;
     // The daemons fall back to the last valid configuration if their sandbox hides the file.
     let loaded = voter.as_ref().and_then(|status| status.config.as_deref());
     if loaded.is_some_and(|loaded| loaded != digest) && !config.is_lost(&me) {
-        let help = "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events";
-        return Err(Failure::new(
-            Exit::Config,
-            format!("the daemons have not loaded {PATH}\n{help}"),
-        ));
+        fail!(
+            Config,
+            "the daemons have not loaded {PATH}",
+            help = "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events"
+        );
     }
-    hotspare_remote::firewall::boot_file::repair();
+
+    hotspare_node::nftables::repair();
     say!("{PATH} is applied on this node");
     hotspare_checks::notes(&config)
         .iter()

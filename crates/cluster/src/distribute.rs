@@ -3,26 +3,27 @@
 use super::network::PortTest;
 use super::readmission::lacks_vote;
 use super::safeguards::new_groups_with_moved_resources;
+use crate::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, print, say};
+use hotspare_daemon::print;
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_node::local_data;
 use hotspare_node::revisions::ConfigState;
-use hotspare_remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
+use hotspare_remote::{Node, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
 use std::collections::BTreeMap;
 
 /// Applies `text` on every reachable node that it names.
-pub fn distribute(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+pub fn distribute(text: &str, yes: bool) -> Result<Exit> {
     let rollout = Rollout::begin(&parse(text)?)?;
     rollout.ensure_current(text)?;
     rollout.apply(
         text,
         RolloutOptions {
-            dry_run,
             yes,
-            ..RolloutOptions::default()
+            ..Default::default()
         },
     )
 }
@@ -54,32 +55,20 @@ impl Drop for Rollout {
     }
 }
 
-/// Builds the error for a change that is refused before it starts.
-pub fn preflight_error(problems: &[String]) -> Failure {
-    Failure::new(
-        Exit::No,
-        format!("no changes were made:\n  {}", problems.join("\n  ")),
-    )
-}
-
 /// Returns a node's configuration state. An earlier release reports only its active configuration.
 pub fn read_state(name: &str) -> Result<ConfigState, RemoteError> {
-    let reply = match call(name, &NodeRequest::ConfigState) {
-        Err(error) if error.exit == Exit::Usage => call(name, &NodeRequest::Read),
-        reply => reply,
-    };
-    Ok(match reply? {
-        NodeReply::ConfigState(state) => state,
-        NodeReply::Text { text } => ConfigState {
-            active: text,
-            ..ConfigState::default()
-        },
-        _ => ConfigState::default(),
-    })
+    let node = Node::ssh(name);
+    match node.config_state() {
+        Err(error) if error.exit == Exit::Usage => Ok(ConfigState {
+            active: node.active_text()?,
+            ..Default::default()
+        }),
+        state => state,
+    }
 }
 
 /// Returns the state whose configuration takes those of all other nodes into account.
-pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState, Failure> {
+pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState> {
     let states = || nodes.iter().map(|(_, state)| state);
     let complete =
         states().filter(|it| it.number().is_some() && states().all(|other| it.includes(other)));
@@ -93,11 +82,14 @@ pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState, Failure> 
 
 impl Rollout {
     /// Locks the nodes of `config` and reads their state.
-    pub fn begin(config: &Config) -> Result<Rollout, Failure> {
+    pub fn begin(config: &Config) -> Result<Rollout> {
         login::register(config);
         let mut names: Vec<&String> = config.active_nodes().map(|node| &node.name).collect();
         names.sort(); // With one locking order, one of two simultaneous changes succeeds.
-        let (mut states, mut unreachable, mut locks) = (BTreeMap::new(), Vec::new(), Vec::new());
+
+        let mut states = BTreeMap::new();
+        let mut unreachable = Vec::new();
+        let mut locks = Vec::new();
         for name in names {
             match hold(name, &NodeRequest::Lock).and_then(|lock| Ok((lock, read_state(name)?))) {
                 Ok((lock, state)) => {
@@ -108,14 +100,12 @@ impl Rollout {
                     unreachable.push(format!("{name} ({})", error.reason))
                 }
                 Err(error) => {
-                    let failure = error.into_failure(name);
-                    return Err(Failure::new(
-                        failure.exit,
-                        preflight_error(&[failure.message]).message,
-                    ));
+                    let failure = Failure::from(error);
+                    return Err(preflight_error(&[failure.to_string()]).with_exit(failure.exit));
                 }
             }
         }
+
         let nodes = config
             .nodes
             .iter()
@@ -142,7 +132,7 @@ impl Rollout {
     }
 
     /// Refuses `text` if it would revert a change that this node has missed.
-    pub fn ensure_current(&self, text: &str) -> Result<(), Failure> {
+    pub fn ensure_current(&self, text: &str) -> Result {
         let Some(local) = self.local() else {
             return Ok(());
         };
@@ -153,28 +143,32 @@ impl Rollout {
         else {
             return Ok(());
         };
-        let (ours, theirs) = (
-            local.number().unwrap_or_default(),
-            newer.number().unwrap_or_default(),
-        );
+
+        let ours = local.number().unwrap_or_default();
+        let theirs = newer.number().unwrap_or_default();
         let changes = difference(&local.active, &newer.active);
-        Err(preflight_error(&[format!(
+        refuse!(
             "this node has revision {ours} and has missed revision {theirs} of {name}:\n{changes}To catch up, run \
              `hotspare config sync` and repeat your change. To overwrite that revision, run `hotspare push --force`."
-        )]))
+        )
     }
 
-    /// Checks `text` on all nodes, shows the changes and applies them.
-    pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+    fn targets(&self, text: &str, options: RolloutOptions) -> Vec<&(String, ConfigState)> {
+        self.nodes
+            .iter()
+            .filter(|(_, state)| options.existing.is_none() || state.active != text)
+            .collect()
+    }
+
+    /// Fails unless all nodes accept `text`. Changes nothing.
+    pub fn check(&self, text: &str, options: RolloutOptions) -> Result<PortTest> {
         let config = parse(text)?;
         ensure_data_follows(&self.nodes, &config)?;
         login::register(&config);
-        let is_target = |(_, state): &&(String, ConfigState)| {
-            options.existing.is_none() || state.active != text
-        };
-        let targets: Vec<&(String, ConfigState)> = self.nodes.iter().filter(is_target).collect();
-        let (mut refusals, mut problems) = (Vec::new(), Vec::new());
-        for (name, state) in &targets {
+
+        let mut refusals = Vec::new();
+        let mut problems = Vec::new();
+        for (name, state) in self.targets(text, options) {
             let predicted = call(name, &NodeRequest::Predict { text: text.into() });
             refusals.extend(
                 predicted
@@ -187,9 +181,8 @@ impl Rollout {
                     .map(|line| format!("{name}: {line}")),
             );
         }
-        if !refusals.is_empty() {
-            return Err(preflight_error(&refusals));
-        }
+        ensure_no_problems(&refusals)?;
+
         let ports = PortTest::run(
             &config,
             &self
@@ -200,12 +193,21 @@ impl Rollout {
         );
         problems.extend(ports.problems());
         problems.extend(self.founding_problems(&config));
-        if !problems.is_empty() && !options.force {
-            return Err(preflight_error(&problems));
+        if !options.force {
+            ensure_no_problems(&problems)?;
         }
         problems
             .iter()
             .for_each(|line| eprintln!("hotspare: warning: {line}"));
+        Ok(ports)
+    }
+
+    /// Checks `text` on all nodes, shows the changes and applies them.
+    pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit> {
+        let config = parse(text)?;
+        let ports = self.check(text, options)?;
+        let targets = self.targets(text, options);
+
         let plan = render_changes(&targets, text) + &ports.plan();
         print(&plan);
         for name in &self.unreachable {
@@ -218,6 +220,7 @@ impl Rollout {
             reveal(&plan);
             confirm("Apply this configuration?")?;
         }
+
         ports.open(&config, text)?;
         let targets = in_safe_order(&config, targets);
         for (done, (name, _)) in targets.iter().enumerate() {
@@ -230,16 +233,14 @@ impl Rollout {
             );
             if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
                 if options.is_step {
-                    return Err(error.into_failure(name));
+                    return Err(error.into());
                 }
                 let rollback = roll_back(&targets[..=done]);
-                return Err(Failure::new(
-                    Exit::No,
-                    format!("{name}: {}; {rollback}", error.reason),
-                ));
+                fail!(No, "{name}: {}; {rollback}", error.reason);
             }
             eprintln!("hotspare: {name}: applied");
         }
+
         self.record(text, options.existing);
         if options.is_step {
             return Ok(Exit::Done);
@@ -248,7 +249,9 @@ impl Rollout {
             say!("applied on all nodes");
             return Ok(Exit::Done);
         }
-        let (done, all) = (self.nodes.len(), self.nodes.len() + self.unreachable.len());
+
+        let done = self.nodes.len();
+        let all = self.nodes.len() + self.unreachable.len();
         say!(
             "applied on {done} of {all} nodes\nWhen the others are reachable again, run: hotspare config sync"
         );
@@ -265,15 +268,11 @@ impl Rollout {
         let Some(group) = new_groups_with_moved_resources(&active, config).pop_first() else {
             return Vec::new();
         };
+
         let is_running = |name: &String| {
             self.nodes.iter().any(|(reached, _)| reached == name)
-                && match call(name, &NodeRequest::VoterStatus) {
-                    Ok(reply) => {
-                        reply
-                            != NodeReply::Text {
-                                text: "null".into(),
-                            }
-                    }
+                && match Node::ssh(name).voter_status() {
+                    Ok(status) => status.is_some(),
                     Err(error) => error.exit == Exit::Usage, // An earlier release cannot report it.
                 }
         };
@@ -290,7 +289,7 @@ impl Rollout {
     }
 
     /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes.
-    pub fn apply_reversibly(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+    pub fn apply_reversibly(&self, text: &str, options: RolloutOptions) -> Result<Exit> {
         let exit = self.apply(text, options)?;
         let changed = self
             .nodes
@@ -345,7 +344,7 @@ impl Rollout {
 }
 
 /// Refuses a candidate that would lack a group's local data. An outdated node may catch up, unless it has that data.
-fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Result<(), Failure> {
+fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Result {
     let latest = newest(nodes).ok();
     for (name, state) in nodes {
         let Ok(before) = parse(&state.active) else {
@@ -359,9 +358,7 @@ fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Resul
         let problems: Vec<String> = groups
             .filter_map(|group| local_data::check(&before, group, after))
             .collect();
-        if !problems.is_empty() {
-            return Err(preflight_error(&problems));
-        }
+        ensure_no_problems(&problems)?;
     }
     Ok(())
 }
@@ -381,20 +378,13 @@ fn absent_voters(
 
 /// Returns whether `node` reports that it can use the vote of the quorum disk `disk`.
 fn uses_disk(node: &str, disk: &str) -> bool {
-    let Ok(NodeReply::Text { text }) = call(node, &NodeRequest::VoterStatus) else {
-        return false;
-    };
-    serde_json::from_str::<hotspare_local::status::voter::ClusterStatus>(&text)
-        .is_ok_and(|status| status.quorum_disk_problem(disk).is_none())
+    let reply = Node::ssh(node).voter_status();
+    matches!(reply, Ok(Some(status)) if status.quorum_disk_problem(disk).is_none())
 }
 
 /// Runs the checks of `hotspare setup` on a node. Problems that it already has do not block an unrelated change.
 fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
-    let check = |text: &str| match call(name, &NodeRequest::Check { text: text.into() }) {
-        Ok(NodeReply::Problems { lines }) => lines,
-        Ok(_) => Vec::new(),
-        Err(error) => vec![error.reason],
-    };
+    let check = |text| problems_on(name, text);
     let mut problems = if before == after {
         Vec::new()
     } else {
@@ -405,6 +395,13 @@ fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
         problems.retain(|line| !existing.contains(line));
     }
     problems
+}
+
+/// Lists the problems that the configuration `text` would have on a node. A failed request is one of them.
+pub fn problems_on(name: &str, text: &str) -> Vec<String> {
+    Node::ssh(name)
+        .check(text)
+        .unwrap_or_else(|error| vec![error.reason])
 }
 
 fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
@@ -447,19 +444,14 @@ fn in_safe_order<'a>(
         nodes.sort_by_cached_key(|node| {
             (
                 !goes_first(node),
-                primary_groups(&node.0).unwrap_or_default().is_empty(),
+                Node::ssh(&node.0)
+                    .primary_groups()
+                    .unwrap_or_default()
+                    .is_empty(),
             )
         });
     }
     nodes
-}
-
-/// Lists the groups for which a node is primary.
-pub fn primary_groups(name: &str) -> Result<Vec<String>, RemoteError> {
-    Ok(match call(name, &NodeRequest::PrimaryGroups)? {
-        NodeReply::Text { text } => text.lines().map(str::to_owned).collect(),
-        _ => Vec::new(),
-    })
 }
 
 /// Restores the previous configuration, so that all nodes agree again, and then any edit. Returns a summary.

@@ -4,7 +4,8 @@ use crate::apply::is_safe_voter_change;
 use crate::voters::{self, progress};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::voter_change::ChangeStage;
-use hotspare_daemon::{Exit, Failure, identity, permissions, say};
+use hotspare_daemon::{identity, permissions};
+use hotspare_host::prelude::*;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, Role};
 use hotspare_node::active::{
@@ -14,13 +15,11 @@ use std::path::Path;
 
 /// Prints what applying `file` would do.
 ///
-/// # Errors
-///
 /// Fails with [`Exit::No`] if a group would go down or lose quorum, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(
     file: &Path,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
+) -> Result<Exit> {
     super::reversal::check_local(&hotspare_config::load(file)?)?;
     predict_as(file, &file.display().to_string(), call)
 }
@@ -29,45 +28,36 @@ pub fn predict(
 pub fn predict_as(
     file: &Path,
     name: &str,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
+) -> Result<Exit> {
     let after = hotspare_config::load(file)?;
     hotspare_checks::locations::ensure_safe(&after)?;
     let Some(before) = last_applied().or_else(hotspare_node::node::config) else {
         say!("this node has no active configuration; {name} would be the first");
         return Ok(Exit::Done);
     };
+
     // A witness does not run hotspare-leased and is never primary.
-    let status = match call(&ControlRequest::Status) {
-        Ok(ControlReply::Status(status)) => Some(*status),
-        _ => None,
-    };
+    let status = hotspare_node::control::status(call).map(|status| *status);
     let Ok(me) = identity::this_node(&before, None).map(|node| node.name.clone()) else {
         say!("this host is not a node in the active configuration, which {name} would replace");
         return Ok(Exit::Done);
     };
+
     let mut refused = quorum_refusals(&before, &after, &me, status.as_ref());
     refused.extend(crate::apply::removed_volume_in_use(&after));
-    refused.extend(
-        check_volume_ports(file)
-            .err()
-            .map(|failure| failure.message),
-    );
+    refused.extend(check_volume_ports(file).err().map(String::from));
     refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
     // A NixOS generation also replaces the units, so the loaded ones say nothing about it.
     if !file.starts_with("/nix/store") {
         refused.extend(
             hotspare_checks::ensure_gateable(&after, Some(&before))
                 .err()
-                .map(|failure| failure.message),
+                .map(String::from),
         );
     }
-    if !refused.is_empty() {
-        return Err(Failure::new(
-            Exit::No,
-            format!("{name}: {}", refused.join("\n")),
-        ));
-    }
+    ensure!(refused.is_empty(), No, "{name}: {}", refused.join("\n"));
+
     for line in deferred_changes(&before, &after, status.as_ref()) {
         say!("{line}");
     }
@@ -100,7 +90,7 @@ pub fn quorum_refusals(
 }
 
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.
-pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
+pub fn check_volume_ports(file: &Path) -> Result {
     let Some(active) = running_config() else {
         return Ok(());
     };
@@ -111,17 +101,15 @@ pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
     }
     let help = "Set its port explicitly (on NixOS, with the volume's `port` option):";
     let changes = hotspare_ui::diff::difference(&text, &pinned);
-    Err(Failure::new(
-        Exit::No,
-        format!(
-            "the TCP port of an existing volume would change\n{help}\n{}",
-            changes.trim_end()
-        ),
+    Err(failure!(
+        No,
+        "the TCP port of an existing volume would change\n{help}\n{}",
+        changes.trim_end()
     ))
 }
 
 /// Checks the stage of a configuration that is applied on this node alone.
-pub fn check_stage(after: &Config) -> Result<(), Failure> {
+pub fn check_stage(after: &Config) -> Result {
     let before = last_applied().filter(|before| before.unfinished_voter_change().is_some());
     let why = before
         .and_then(|before| premature_stage(&before, after, &voter_status_of(&before.cluster)?));
@@ -167,6 +155,7 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
             primary_for.join(", ")
         ));
     }
+
     lines.extend(super::regrouping::refusals(before, after, &primary_for));
     for name in primary_for {
         if super::regrouping::is_renamed(before, after, name) {
@@ -185,6 +174,7 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
             ));
         }
     }
+
     let mut voters = status.map(voters_of).filter(|voters| !voters.is_empty());
     let voters = voters.get_or_insert_with(|| before.voters.iter().map(String::as_str).collect());
     let mut wanted: Vec<&str> = after.voters.iter().map(String::as_str).collect();
@@ -195,6 +185,7 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     let catches_up =
         status.is_none() && after.voter_change.is_some() && progress(after) > progress(before);
     let is_checked = before.cluster == after.cluster && !refused && !catches_up;
+
     let digest = |config| identity::voter_list(config).digest();
     // A pair is its own joint list.
     let becomes_joint = progress(before).1 == ChangeStage::Prepare
@@ -214,12 +205,7 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
         && !is_safe_voter_change(voters, &wanted, after)
         && !voters::ends_joint_stage(before, after)
     {
-        lines.push(format!(
-            "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
-            voters.join(", "),
-            wanted.join(", "),
-            voters::HELP
-        ));
+        lines.push(voters::unsafe_change(voters, &wanted).into());
     }
     lines
 }
@@ -255,6 +241,7 @@ fn placement_changes(
             config.capacities(),
         )
     };
+
     let mut here: Vec<&Group> = after
         .groups
         .iter()
@@ -273,7 +260,9 @@ fn placement_changes(
     let fails_back =
         |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
     let moved = before.moved_resources(after);
-    let line = |(rank, group): (usize, &&Group)| {
+
+    let mut lines = Vec::new();
+    for (rank, group) in here.into_iter().enumerate() {
         let why = if let Some(moved) = moved
             .iter()
             .find(|it| it.from == group.name || it.to == group.name)
@@ -286,11 +275,11 @@ fn placement_changes(
         } else if has_rules && rules(before) != rules(after) {
             "may be switched over, because the placement rules change".into()
         } else {
-            return None;
+            continue;
         };
-        Some(format!("{} {why}", group.name))
-    };
-    here.iter().enumerate().filter_map(line).collect()
+        lines.push(format!("{} {why}", group.name));
+    }
+    lines
 }
 
 /// Lists the changes that would take effect only at the next switchover.
@@ -301,7 +290,12 @@ fn deferred_changes(before: &Config, after: &Config, status: Option<&NodeStatus>
     let moved = before.moved_resources(after);
     changed
         .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
-        .map(|name| format!("{name}: the change takes effect at the next switchover (hotspare switchover {name})"))
+        .map(|name| {
+            format!(
+                "{name}: the change takes effect at the next switchover (hotspare \
+                 switchover {name})"
+            )
+        })
         .collect()
 }
 

@@ -3,22 +3,29 @@
 #[macro_use]
 extern crate hotspare_daemon;
 
+#[macro_use]
+mod preflight;
+
 pub mod apply;
 pub mod distribute;
 pub mod impact;
+pub mod lines;
+pub mod local;
 pub mod migration;
 pub mod network;
 pub mod observation;
 pub mod procedure;
 pub mod quorum_disk;
 pub mod readmission;
-pub mod regrouping;
+mod regrouping;
 pub mod retire;
 pub mod reversal;
 pub mod safeguards;
-pub mod secret;
+mod secret;
 pub mod switchover;
 pub mod volume;
 pub mod volume_add;
 pub mod volume_config;
 pub mod voters;
+
+pub use preflight::{ensure_no_problems, preflight_error};

@@ -3,12 +3,11 @@
 //! The commit is the moment at which the source node's configuration gains the volume. Before it, the directory is
 //! authoritative and a rerun copies again. After it, the volume is, and nothing is ever copied over it.
 
-use super::distribute::preflight_error;
-use super::procedure::Plan;
-use super::procedure::cluster::Cluster;
+use super::procedure::{Cluster, Plan};
 use super::volume::{ClusterVolume, LAST_PASS};
-use hotspare_daemon::Failure;
-use hotspare_remote::volume::{Account, DataFacts, MigrationRole, VolumeAction};
+use crate::ensure_no_problems;
+use hotspare_host::prelude::*;
+use hotspare_protocol::volume::{Account, DataFacts, MigrationRole, VolumeAction};
 use hotspare_storage::service::is_named_after;
 use hotspare_ui::args::DataOptions;
 use hotspare_ui::format::bytes;
@@ -54,7 +53,7 @@ pub fn reclaim(
     volume: &mut ClusterVolume,
     plan: &mut Plan,
     source: &str,
-) -> Result<(), Failure> {
+) -> Result {
     volume.survey(cluster, source)?;
     volume.run(plan, source, volume.stop_replica());
     volume.run_with_undo(
@@ -76,7 +75,7 @@ impl Migration {
         mut volume: ClusterVolume,
         source: &str,
         options: &DataOptions,
-    ) -> Result<Migration, Failure> {
+    ) -> Result<Migration> {
         let disk = volume.survey(cluster, source)?;
         let name = &volume.volume.name;
         let is_configured = volume.states[source].configured;
@@ -84,12 +83,13 @@ impl Migration {
             .replica
             .is_some_and(|replica| replica.consistent || replica.generation != 0);
         if is_configured && !has_data && !disk.is_staged {
-            return Err(preflight_error(&[format!(
+            refuse!(
                 "{source}: volume {name} is configured, but {} does not hold its data; check that path, or remove a \
                  volume that was never created from the configuration",
                 volume.backing(source)
-            )]));
+            );
         }
+
         let mut migration = Migration {
             summary: format!("Volume {name} already exists, so no data will be copied.\n"),
             is_committed: is_configured && has_data,
@@ -108,6 +108,7 @@ impl Migration {
             new_ids: BTreeMap::new(),
             volume,
         };
+
         let mut problems = Vec::new();
         if !migration.is_committed {
             problems = migration.problems(cluster, options)?;
@@ -126,18 +127,11 @@ impl Migration {
             migration.summary +=
                 &format!("The other candidates will have the ids of {source}.\n{changes}");
         }
-        if problems.is_empty() {
-            Ok(migration)
-        } else {
-            Err(preflight_error(&problems))
-        }
+        ensure_no_problems(&problems)?;
+        Ok(migration)
     }
 
-    fn problems(
-        &mut self,
-        cluster: &dyn Cluster,
-        options: &DataOptions,
-    ) -> Result<Vec<String>, Failure> {
+    fn problems(&mut self, cluster: &dyn Cluster, options: &DataOptions) -> Result<Vec<String>> {
         let source = &self.source.clone();
         let mut facts: BTreeMap<String, DataFacts> = BTreeMap::new();
         for node in &self.volume.nodes {
@@ -146,6 +140,7 @@ impl Migration {
             };
             facts.insert(node.clone(), self.volume.query(cluster, node, inspect)?);
         }
+
         let data = &facts[source];
         self.running.clone_from(&data.running);
         if self.size == 0 {
@@ -158,6 +153,7 @@ impl Migration {
                 .max(1)
                 .next_multiple_of(DEFAULT_SIZE_MIN);
         }
+
         let mut problems = self.compare_ids(cluster, &data.accounts, options.align_ids)?;
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
             problems.push(format!(
@@ -187,6 +183,7 @@ impl Migration {
                 "your shell would stay in the old copy of {dir}; change to another directory"
             ));
         }
+
         let name = &self.volume.volume.name;
         let mut summary = format!(
             "{dir} on {source} ({}) will be copied to volume {name}.\n",
@@ -212,24 +209,28 @@ impl Migration {
         }
         summary += &self.check_new_ids(cluster, &mut problems)?;
         if options.align_ids {
-            summary += "If the service later uses another account, repeat `volume add --align-ids` while it does.\n";
+            summary += "If the service later uses another account, repeat `volume add \
+                        --align-ids` while it does.\n";
         }
+
         for link in &data.outside_links {
             if options.ignore_links {
                 summary += &format!("warning: {link}, which will not be replicated.\n");
             } else {
                 problems.push(format!(
-                    "{source}: {link}, which would not be replicated; move that data into {dir}, or use --ignore-links"
+                    "{source}: {link}, which would not be replicated; move that data into \
+                     {dir}, or use --ignore-links"
                 ));
             }
         }
+
         for (node, theirs) in &facts {
             match self
                 .volume
                 .check_disk(cluster, node, self.size, self.overwrite)
             {
                 Ok(line) => summary += &line,
-                Err(failure) => problems.push(failure.message),
+                Err(failure) => problems.push(failure.to_string()),
             }
             if node != source && theirs.bytes > 0 {
                 summary += &format!(
@@ -237,6 +238,7 @@ impl Migration {
                     bytes(theirs.bytes)
                 );
             }
+
             let paths: BTreeSet<&String> = data.files.keys().chain(theirs.files.keys()).collect();
             for path in paths
                 .into_iter()
@@ -252,17 +254,15 @@ impl Migration {
                 }
             }
         }
+
         self.summary = summary
-            + "The service stops only for the last pass. Every node keeps its original directory.\n";
+            + "The service stops only for the last pass. Every node keeps its \
+               original directory.\n";
         Ok(problems)
     }
 
     /// Checks that each node can take its new ids, and returns the lines for the plan.
-    fn check_new_ids(
-        &self,
-        cluster: &dyn Cluster,
-        problems: &mut Vec<String>,
-    ) -> Result<String, Failure> {
+    fn check_new_ids(&self, cluster: &dyn Cluster, problems: &mut Vec<String>) -> Result<String> {
         let source = &self.source;
         let mut summary = String::new();
         let config = hotspare_node::edit::parse(&self.volume.text)?;
@@ -272,7 +272,10 @@ impl Migration {
                 .groups_of(node)
                 .filter(|it| !it.storage_units().is_empty() && !it.candidates.contains(source))
             {
-                problems.push(format!("{node}: cannot change ids, because it shares the storage of group {} with other nodes than {source}", other.name));
+                problems.push(format!(
+                    "{node}: cannot change ids, because it shares the storage of group {} with other nodes than {source}",
+                    other.name
+                ));
             }
             let check = VolumeAction::AlignIds {
                 ids: ids.clone(),
@@ -280,7 +283,7 @@ impl Migration {
             };
             match self.volume.query::<Vec<String>>(cluster, node, check) {
                 Ok(lines) => summary.extend(lines.iter().map(|line| format!("{node}: {line}.\n"))),
-                Err(failure) => problems.push(failure.message),
+                Err(failure) => problems.push(failure.to_string()),
             }
         }
         Ok(summary)
@@ -293,7 +296,7 @@ impl Migration {
         cluster: &dyn Cluster,
         accounts: &BTreeSet<Account>,
         align: bool,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<String>> {
         let resolve = |node: &str| {
             self.volume.query::<Vec<Option<u32>>>(
                 cluster,
@@ -303,7 +306,10 @@ impl Migration {
                 },
             )
         };
-        let (source, expected, mut problems) = (&self.source, resolve(&self.source)?, Vec::new());
+        let source = &self.source;
+        let expected = resolve(&self.source)?;
+
+        let mut problems = Vec::new();
         for node in self.volume.others(source) {
             for ((account, expected), found) in accounts.iter().zip(&expected).zip(resolve(node)?) {
                 let Some(id) = expected.filter(|id| found != Some(*id)) else {
@@ -350,6 +356,7 @@ impl Migration {
                 volume.volume.name
             ),
         };
+
         for (node, ids) in &self.new_ids {
             volume.run(
                 plan,
@@ -363,6 +370,7 @@ impl Migration {
         if self.is_committed {
             return;
         }
+
         for node in &volume.nodes {
             let migration = Some(if *node == self.source {
                 MigrationRole::Source

@@ -1,8 +1,8 @@
 //! Tests with real packets that every candidate reaches the ports it needs, and opens firewalls that block them.
 
 use hotspare_config::{Config, Link, Node};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_remote::ports::Probe;
+use hotspare_host::prelude::*;
+use hotspare_protocol::ports::Probe;
 use hotspare_remote::{Facts, NodeReply, NodeRequest, call, hold, login};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -46,7 +46,8 @@ fn needed_ports(config: &Config, from: &Node, to: &Node) -> BTreeSet<(u16, bool)
 }
 
 fn requirements<'a>(config: &'a Config, nodes: &BTreeSet<String>) -> Vec<Requirement<'a>> {
-    let (mut all, mut ids) = (Vec::new(), 0..);
+    let mut all = Vec::new();
+    let mut ids = 0..;
     let present = || {
         config
             .nodes
@@ -79,7 +80,8 @@ impl PortTest {
     /// Tests the ports between `nodes`.
     pub fn run(config: &Config, nodes: &[String]) -> PortTest {
         let token = RandomState::new().hash_one(());
-        let (mut listeners, mut skipped) = (BTreeMap::new(), Vec::new());
+        let mut listeners = BTreeMap::new();
+        let mut skipped = Vec::new();
         for name in nodes {
             let volumes = config.groups_of(name).flat_map(|group| &group.volumes);
             let request = NodeRequest::Listen {
@@ -92,12 +94,14 @@ impl PortTest {
                 Err(error) => skipped.push((name.clone(), error.reason)),
             }
         }
+
         let mut test = PortTest {
             tested: listeners.keys().cloned().collect(),
             skipped,
             ..PortTest::default()
         };
-        let (required, mut passed) = (requirements(config, &test.tested), BTreeSet::new());
+        let required = requirements(config, &test.tested);
+        let mut passed = BTreeSet::new();
         for name in &test.tested {
             let own = required.iter().filter(|it| it.from == name);
             let probes: Vec<Probe> = own.flat_map(|it| it.probes.clone()).collect();
@@ -108,6 +112,7 @@ impl PortTest {
                 passed.extend(arrived);
             }
         }
+
         let mut firewalls = BTreeMap::new();
         for (name, listener) in listeners {
             if let Ok(NodeReply::Probes { arrived, firewall }) = listener.finish() {
@@ -115,6 +120,7 @@ impl PortTest {
                 firewalls.extend(firewall.map(|firewall| (name, firewall)));
             }
         }
+
         for Requirement { from, to, probes } in required {
             let failed: Vec<&Probe> = probes
                 .iter()
@@ -124,7 +130,8 @@ impl PortTest {
                 continue;
             };
             let links: Vec<&str> = failed.iter().map(|probe| probe.host.as_str()).collect();
-            let (protocol, port) = (if first.tcp { "TCP" } else { "UDP" }, first.port);
+            let protocol = if first.tcp { "TCP" } else { "UDP" };
+            let port = first.port;
             let text = format!(
                 "{from} cannot reach {protocol} port {port} of {to} at {}",
                 links.join(" or ")
@@ -181,13 +188,12 @@ impl PortTest {
     }
 
     /// Opens the firewalls that block a port, and repeats the test.
-    pub fn open(&self, config: &Config, text: &str) -> Result<(), Failure> {
+    pub fn open(&self, config: &Config, text: &str) -> Result {
         if self.firewalls.is_empty() {
             return Ok(());
         }
         for node in self.firewalls.keys() {
-            call(node, &NodeRequest::OpenPorts { text: text.into() })
-                .map_err(|error| error.into_failure(node))?;
+            call(node, &NodeRequest::OpenPorts { text: text.into() })?;
         }
         let mut again = PortTest::run(config, &self.tested.iter().cloned().collect::<Vec<_>>());
         again.firewalls.clear();
@@ -197,13 +203,11 @@ impl PortTest {
             .for_each(|text| eprintln!("hotspare: warning: {text}"));
         match again.problems().as_slice() {
             [] => Ok(()),
-            lines => Err(Failure::new(
-                Exit::No,
-                format!(
-                    "the configuration was not changed:\n  {}",
-                    lines.join("\n  ")
-                ),
-            )),
+            lines => fail!(
+                No,
+                "the configuration was not changed:\n  {}",
+                lines.join("\n  ")
+            ),
         }
     }
 }

@@ -1,11 +1,10 @@
 //! What this node's daemons have heard from the other nodes, for commands that depend on a node being off.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::voter::{ClusterStatus, ReportedCandidate};
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
-use hotspare_node::edit::refusal;
 use hotspare_node::{active, control};
 use std::time::Duration;
 
@@ -26,9 +25,8 @@ pub struct Observation {
 impl Observation {
     /// Listens until every running node must have sent something, because a daemon that has just started knows nothing.
     ///
-    /// # Errors
     /// Fails if the lease client of a candidate does not answer, or the arbiter of any other node.
-    pub fn listen(config: &Config, me: &str) -> Result<Observation, Failure> {
+    pub fn listen(config: &Config, me: &str) -> Result<Observation> {
         let groups = config.groups_of(me).filter(|group| !group.is_lock());
         let round = groups.map(|group| group.timetable.hello_every()).min();
         let round = round.or_else(|| {
@@ -48,29 +46,24 @@ impl Observation {
         Observation::read(config, me, window)
     }
 
-    fn read(config: &Config, me: &str, window: Duration) -> Result<Observation, Failure> {
-        let unknown = |failure: Failure| {
-            Failure::new(
-                failure.exit,
-                format!("cannot check which nodes are running: {}", failure.message),
-            )
-        };
+    fn read(config: &Config, me: &str, window: Duration) -> Result<Observation> {
+        let unknown = |failure: Failure| failure.prefix("cannot check which nodes are running");
         let lease = match control::call(&ControlRequest::Status) {
             Ok(ControlReply::Status(status)) => Some(*status),
             _ if config.groups_of(me).next().is_none() => None,
             Ok(other) => {
-                return Err(unknown(Failure::new(
-                    Exit::Protocol,
-                    format!("unexpected reply {other:?}"),
-                )));
+                return Err(unknown(failure!(Protocol, "unexpected reply {other:?}")));
             }
             Err(failure) => return Err(unknown(failure)),
         };
+
         let voter = active::voter_status();
         if lease.is_none() && voter.is_none() {
             control::arbiter_status().map_err(unknown)?;
-            return Err(unknown(refusal(
-                "this node is neither a candidate nor a voter\nRun the command on one.",
+            return Err(unknown(failure!(
+                No,
+                "this node is neither a candidate nor a voter",
+                help = "Run the command on one."
             )));
         }
         Ok(Observation {

@@ -10,19 +10,21 @@
 //! fails, or by itself when the command disappears. Before the commit it undoes the steps, and afterwards it starts the
 //! service on the new state. If the service does not start there, a second plan reverses the first.
 
-pub mod cluster;
-pub mod wait;
+mod cluster;
+mod wait;
 
-use cluster::Cluster;
-use hotspare_daemon::{Exit, Failure, print};
-use hotspare_remote::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
-use hotspare_remote::{NodeReply, NodeRequest};
+pub use cluster::{Cluster, SshCluster};
+pub use wait::{Condition, group_status, service_failure};
+
+use hotspare_daemon::print;
+use hotspare_host::prelude::*;
+use hotspare_protocol::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
+use hotspare_remote::NodeRequest;
 use hotspare_ui::args::Confirmation;
 use std::collections::{BTreeMap, BTreeSet};
-use wait::Condition;
 
 /// Plans the reversal of a committed change from the state that it has left.
-pub type Reversal = Box<dyn Fn(&dyn Cluster) -> Result<Plan, Failure>>;
+pub type Reversal = Box<dyn Fn(&dyn Cluster) -> Result<Plan>>;
 
 enum Step {
     Run {
@@ -64,8 +66,14 @@ pub struct Plan {
     pub keeps_early_steps: bool,
     steps: Vec<Step>,
     recoveries: BTreeMap<String, Recovery>,
-    /// The position of the commit among the steps, its node and its configuration.
-    commit: Option<(usize, String, String)>,
+    commit: Option<CommitPoint>,
+}
+
+/// The step at which `node` commits the configuration `text`.
+struct CommitPoint {
+    position: usize,
+    node: String,
+    text: String,
 }
 
 impl Plan {
@@ -150,7 +158,11 @@ impl Plan {
                 self.run(&standby, HostAction::StopGroup { group });
             }
         }
-        self.commit = Some((self.steps.len(), node.into(), commit.text.clone()));
+        self.commit = Some(CommitPoint {
+            position: self.steps.len(),
+            node: node.into(),
+            text: commit.text.clone(),
+        });
         self.recovery(node).commit = Some(commit.clone());
         self.run(node, commit.request);
         self.resume(node);
@@ -192,11 +204,7 @@ impl Plan {
     }
 
     /// Shows the plan, asks for confirmation, and carries it out.
-    pub fn execute(
-        &self,
-        cluster: &dyn Cluster,
-        confirmation: Confirmation,
-    ) -> Result<(), Failure> {
+    pub fn execute(&self, cluster: &dyn Cluster, confirmation: Confirmation) -> Result {
         if confirmation.approve(&self.summary)? {
             self.carry_out(cluster)
         } else {
@@ -205,7 +213,7 @@ impl Plan {
     }
 
     /// Carries out a plan that has been confirmed.
-    pub fn carry_out(&self, cluster: &dyn Cluster) -> Result<(), Failure> {
+    pub fn carry_out(&self, cluster: &dyn Cluster) -> Result {
         self.run_steps(cluster, None)?;
         print(&self.result);
         self.way_back.lines().for_each(|line| say!("{line}"));
@@ -213,7 +221,7 @@ impl Plan {
     }
 
     /// `original` is the plan that this one reverses, if any.
-    fn run_steps(&self, cluster: &dyn Cluster, original: Option<&Plan>) -> Result<(), Failure> {
+    fn run_steps(&self, cluster: &dyn Cluster, original: Option<&Plan>) -> Result {
         let last_change = self
             .steps
             .iter()
@@ -226,6 +234,7 @@ impl Plan {
                 );
                 cluster.close(); // A long resync must not block other commands.
             }
+
             let result = match step {
                 Step::Run {
                     node,
@@ -249,7 +258,7 @@ impl Plan {
                 },
                 Step::Distribute { base, text } => cluster.distribute(base, text),
                 Step::CheckService { nodes, group } => {
-                    match wait::service_failure(cluster, nodes, group.as_deref()) {
+                    match service_failure(cluster, nodes, group.as_deref()) {
                         Ok(Some(failure)) if original.is_some() => {
                             return Err(self.with_way_back(failure));
                         }
@@ -258,11 +267,12 @@ impl Plan {
                     }
                 }
             };
+
             let Err(mut failure) = result else { continue };
             if is_complete {
-                failure.message +=
-                    "\nThe change has been made, but the replicas are not in sync yet.";
-                return Err(self.with_way_back(failure));
+                return Err(self.with_way_back(
+                    failure.help("The change has been made, but the replicas are not in sync yet."),
+                ));
             }
             let is_committed = self.recover(cluster, position, original.is_some(), &mut failure);
             if let Some(original) = original {
@@ -273,26 +283,25 @@ impl Plan {
                 }
                 .with_way_back(failure));
             }
-            failure.message += &format!("\n{}", self.advice(cluster, is_committed).trim_end());
-            return Err(failure);
+            return Err(failure.help(self.advice(cluster, is_committed).trim_end()));
         }
         Ok(())
     }
 
     fn advice(&self, cluster: &dyn Cluster, is_committed: Option<bool>) -> String {
-        let is_up =
-            |nodes, group| matches!(wait::service_failure(cluster, nodes, Some(group)), Ok(None));
+        let is_up = |nodes, group| matches!(service_failure(cluster, nodes, Some(group)), Ok(None));
         match (is_committed, &self.running_on) {
-            (Some(false), Some((nodes, group))) if !is_up(nodes, group) => format!(
-                "The change was not made, but {group} does not run on {}. For the cause, run: hotspare status",
-                nodes.join(" or ")
-            ),
-            (Some(false), _) if self.keeps_early_steps => {
-                "Some nodes may have the new configuration already. To finish the change, run the command again.".into()
+            (Some(false), Some((nodes, group))) if !is_up(nodes, group) => {
+                format!("The change was not made, but {group} does not run on {}. For the \
+                         cause, run: hotspare status", nodes.join(" or "))
             }
-            (Some(false), _) => "The change was rolled back. Correct the cause, and run the command again.".into(),
+            (Some(false), _) if self.keeps_early_steps => "Some nodes may have the new configuration already. To finish the change, run \
+                the command again.".into(),
+            (Some(false), _) => "The change was rolled back. Correct the cause, and run the \
+                                 command again.".into(),
             (Some(true), _) => {
-                format!("The change is incomplete. To finish it, run the command again.\n{}", self.way_back)
+                format!("The change is incomplete. To finish it, run the \
+                         command again.\n{}", self.way_back)
             }
             (None, _) => "Not every node has confirmed its recovery; one that lost contact recovers by itself. Check \
                           `hotspare status`, and run the command again."
@@ -309,36 +318,39 @@ impl Plan {
         is_reversal: bool,
         failure: &mut Failure,
     ) -> Option<bool> {
-        let mut succeeds = |result: Result<(), Failure>| {
-            let new = result
-                .as_ref()
-                .err()
-                .filter(|it| !failure.message.contains(&it.message));
-            failure
-                .message
-                .extend(new.map(|it| format!("\n{}", it.message)));
+        let mut succeeds = |result: Result| {
+            if let Err(error) = &result
+                && !failure.to_string().contains(&error.to_string())
+            {
+                *failure = failure.clone().help(error);
+            }
             result.is_ok()
         };
+
         let mut touched = BTreeSet::new();
         for step in &self.steps[..=position] {
             if let Step::Run { node, .. } = step {
                 touched.insert(node);
             }
         }
+
         let mut is_committed = Some(true);
-        if let Some((at, node, text)) = &self.commit {
+        if let Some(CommitPoint {
+            position: at,
+            node,
+            text,
+        }) = &self.commit
+        {
             let is_resumed = !touched.remove(node)
                 || succeeds(cluster.send(node, SessionAction::Resume { force: true }));
-            is_committed =
-                match (position == *at).then(|| cluster.call(node, &NodeRequest::ConfigState)) {
-                    _ if !is_resumed => None,
-                    None => Some(position > *at),
-                    Some(Ok(NodeReply::ConfigState(state))) => {
-                        Some(state.edit.unwrap_or(state.active) == *text)
-                    }
-                    Some(_) => None,
-                };
+            is_committed = match (position == *at).then(|| cluster.node(node).config_state()) {
+                _ if !is_resumed => None,
+                None => Some(position > *at),
+                Some(Ok(state)) => Some(state.edit.unwrap_or(state.active) == *text),
+                Some(_) => None,
+            };
         }
+
         // A reversal that fails leaves the first change in place, and the standbys may lack its data.
         let is_rolled_back = is_committed == Some(false) && !is_reversal;
         let mut is_confirmed = true;
@@ -367,7 +379,7 @@ impl Plan {
     fn with_way_back(&self, failure: Failure) -> Failure {
         Failure::new(
             failure.exit,
-            format!("{}\n{}", failure.message, self.way_back).trim_end(),
+            format!("{failure}\n{}", self.way_back).trim_end(),
         )
     }
 
@@ -380,16 +392,13 @@ impl Plan {
         });
         let text = match outcome {
             Some(Ok(result)) => format!("The change was rolled back. {result}"),
-            Some(Err(second)) => format!("The rollback did not finish: {}", second.message),
+            Some(Err(second)) => format!("The rollback did not finish: {second}"),
             None => format!(
                 "Correct the cause, and run the command again.\n{}",
                 self.way_back
             ),
         };
-        Failure::new(
-            failure.exit,
-            format!("{}\n{}", failure.message, text.trim_end()),
-        )
+        failure.help(text.trim_end())
     }
 }
 

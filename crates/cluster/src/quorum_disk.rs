@@ -1,11 +1,12 @@
 //! Prepares a quorum disk for `hotspare setup` and `hotspare voters`.
 
-use super::distribute::preflight_error;
+use crate::preflight_error;
 use hotspare_config::{Config, quoted};
-use hotspare_daemon::{Exit, Failure, shell_quote};
-use hotspare_node::edit::{parse, refusal};
-use hotspare_remote::quorum_disk::DiskAction;
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_daemon::shell_quote;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
+use hotspare_protocol::quorum_disk::DiskAction;
+use hotspare_remote::{Node, NodeRequest};
 use hotspare_voter::quorum_disk::format::{DiskContent, DiskState};
 use kdl::KdlDocument;
 
@@ -29,19 +30,18 @@ pub struct DiskPlan {
 
 impl DiskPlan {
     /// Checks without writing that both `nodes` see the same disk, and that it can vote in the configuration `text`.
-    pub fn inspect(text: &str, nodes: [String; 2], device: &str) -> Result<DiskPlan, Failure> {
+    pub fn inspect(text: &str, nodes: [String; 2], device: &str) -> Result<DiskPlan> {
         let plan = DiskPlan {
             device: device.into(),
             name: None,
             nodes,
             text: text.into(),
         };
-        let read = |node: &str| -> Result<DiskState, Failure> {
+        let read = |node: &str| -> Result<DiskState> {
             let reply = plan
                 .run(node, DiskAction::Inspect)
-                .map_err(|failure| preflight_error(&[failure.message]))?;
-            serde_json::from_str(&reply)
-                .map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
+                .map_err(|failure| preflight_error(&[failure.to_string()]))?;
+            serde_json::from_str(&reply).context(Exit::Protocol, format!("{node}: invalid reply"))
         };
         let states = [read(&plan.nodes[0])?, read(&plan.nodes[1])?];
         let name =
@@ -51,7 +51,11 @@ impl DiskPlan {
 
     /// Describes the plan for the confirmation prompt.
     pub fn summary(&self) -> String {
-        let (device, [first, second]) = (&self.device, &self.nodes);
+        let Self {
+            device,
+            nodes: [first, second],
+            ..
+        } = self;
         match &self.name {
             Some(name) => {
                 format!(
@@ -65,9 +69,13 @@ impl DiskPlan {
     }
 
     /// Formats the disk if it is blank, tests it on both nodes, and returns its name.
-    pub fn prepare(&self) -> Result<String, Failure> {
-        let (device, [first, second]) = (&self.device, &self.nodes);
-        let name_on = |node: &str, action: DiskAction| -> Result<String, Failure> {
+    pub fn prepare(&self) -> Result<String> {
+        let Self {
+            device,
+            nodes: [first, second],
+            ..
+        } = self;
+        let name_on = |node: &str, action: DiskAction| -> Result<String> {
             let verb = if action == DiskAction::Format {
                 "formatting"
             } else {
@@ -75,13 +83,9 @@ impl DiskPlan {
             };
             eprintln!("hotspare: {node}: {verb} {device}");
             let reply = self.run(node, action)?;
-            name_in(&reply).ok_or_else(|| {
-                Failure::new(
-                    Exit::Protocol,
-                    format!("{node}: unexpected reply {reply:?}"),
-                )
-            })
+            name_in(&reply).ok_or_else(|| failure!(Protocol, "{node}: unexpected reply {reply:?}"))
         };
+
         let name = name_on(
             first,
             if self.name.is_none() {
@@ -93,29 +97,26 @@ impl DiskPlan {
         if self.name.as_ref().is_some_and(|planned| *planned != name)
             || name_on(second, DiskAction::Test)? != name
         {
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "{device} is no longer the same disk on {first} and {second}"
-            )));
+            );
         }
         Ok(name)
     }
 
-    fn run(&self, node: &str, act: DiskAction) -> Result<String, Failure> {
+    fn run(&self, node: &str, act: DiskAction) -> Result<String> {
         let request = NodeRequest::QuorumDisk {
             text: self.text.clone(),
             device: self.device.clone(),
             act,
         };
-        match call(node, &request) {
-            Ok(NodeReply::Text { text }) => Ok(text),
-            Ok(other) => Err(Failure::new(
-                Exit::Protocol,
-                format!("{node}: unexpected reply {other:?}"),
-            )),
-            Err(error) if error.exit == Exit::Usage => Err(refusal(format!(
+        match Node::ssh(node).text(&request) {
+            Err(error) if error.exit == Exit::Usage => fail!(
+                No,
                 "{node} runs an earlier release that has no quorum disks; upgrade it first"
-            ))),
-            Err(error) => Err(error.into_failure(node)),
+            ),
+            result => Ok(result?),
         }
     }
 }
@@ -140,6 +141,7 @@ fn reusable_name(
             "{device} is a different disk on each node; use its name in /dev/disk/by-id"
         ));
     }
+
     let erase = format!(
         "if no cluster uses it, erase it with: dd if=/dev/zero of={} bs=1M count=1 oflag=direct",
         shell_quote(device)

@@ -4,11 +4,12 @@ use super::distribute::{Rollout, RolloutOptions};
 use super::voters::obstacle;
 use hotspare_config::Config;
 use hotspare_core::voter_change::ChangeStage;
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use hotspare_node::edit::{edited, parse};
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_remote::Node;
 use kdl::{KdlDocument, KdlNode};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the voter may take to join, which normally takes 66 s.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -39,14 +40,15 @@ pub fn add_to_list(document: &mut KdlDocument, list: &str, name: &str) {
 }
 
 /// Waits until the voter of `name` has caught up under the configuration `text`, and makes its vote count.
-pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
+pub fn restore_vote(text: &str, name: &str) -> Result<Exit> {
     let retry = |why: &str| {
-        let help = format!("Fix the cause, and run again: hotspare replace-node {name}");
-        Failure::new(
-            Exit::TempFail,
-            format!("cannot restore the vote of {name}: {why}\n{help}"),
+        failure!(
+            TempFail,
+            "cannot restore the vote of {name}: {why}",
+            help = "Fix the cause, and run again: hotspare replace-node {name}"
         )
     };
+
     let next = edited(text, |document| add_to_list(document, "votes", name))?;
     let rollout = Rollout::begin(&parse(&next)?)?;
     // Only lists that differ by one voter are compatible, so no node may miss a step.
@@ -56,43 +58,31 @@ pub fn restore_vote(text: &str, name: &str) -> Result<Exit, Failure> {
     if let Some((node, _)) = rollout.nodes.iter().find(|(_, state)| !state.runs(text)) {
         return Err(retry(&format!("{node} has a different configuration")));
     }
+
     eprintln!("hotspare: waiting for {name} to copy the voters' state, which takes 66 s");
-    let deadline = Instant::now() + JOIN_TIMEOUT;
-    while let Some(why) = join_obstacle(name).map_err(|failure| retry(&failure.message))? {
-        if Instant::now() > deadline {
-            return Err(retry(&why));
-        }
-        std::thread::sleep(Duration::from_secs(1));
+    let join_obstacle = || -> Result<_> {
+        Ok(obstacle(
+            ChangeStage::Prepare,
+            Node::ssh(name).voter_status()?.as_ref(),
+        ))
+    };
+    let last = wait::poll(JOIN_TIMEOUT, 1000, join_obstacle, |result| {
+        !matches!(result, Ok(Some(_)))
+    });
+    if let Some(why) = last.unwrap_or_else(|failure| Some(failure.into())) {
+        return Err(retry(&why));
     }
+
     rollout
         .apply(
             &next,
             RolloutOptions {
                 yes: true,
                 is_step: true,
-                ..RolloutOptions::default()
+                ..Default::default()
             },
         )
-        .map_err(|failure| {
-            Failure::new(
-                failure.exit,
-                format!(
-                    "{}\nFix the cause, and run: hotspare config sync",
-                    failure.message
-                ),
-            )
-        })?;
+        .help("Fix the cause, and run: hotspare config sync")?;
     say!("{name} is a voter again");
     Ok(Exit::Done)
-}
-
-fn join_obstacle(name: &str) -> Result<Option<String>, Failure> {
-    let status =
-        match call(name, &NodeRequest::VoterStatus).map_err(|error| error.into_failure(name))? {
-            NodeReply::Text { text } => {
-                serde_json::from_str(&text).map_err(Exit::Protocol.context("invalid reply"))?
-            }
-            _ => None,
-        };
-    Ok(obstacle(ChangeStage::Prepare, status.as_ref()))
 }

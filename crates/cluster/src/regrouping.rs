@@ -2,9 +2,9 @@
 //!
 //! The voters keep every resource exclusive without these checks (G1).
 
-use super::distribute::preflight_error;
+use crate::ensure_no_problems;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use hotspare_node::{active, control};
 
 /// Returns whether `after` drops the group `name` but keeps some of its resources.
@@ -25,37 +25,49 @@ fn becomes_lock(before: &Config, after: &Config, name: &str) -> bool {
 /// Lists the reasons why a node that is primary for `primary_for` must not change from `before` to `after`.
 pub fn refusals(before: &Config, after: &Config, primary_for: &[&str]) -> Vec<String> {
     let moved = before.moved_resources(after);
-    let refusals = before.groups.iter().filter(|_| before.cluster == after.cluster).filter_map(|group| {
+
+    let mut lines = Vec::new();
+    for group in before
+        .groups
+        .iter()
+        .filter(|_| before.cluster == after.cluster)
+    {
         let name = group.name.as_str();
         // A node that has missed the removal of the data may catch up.
-        let was_removed = after.group(name).is_some_and(|it| it.removed_data.is_some());
-        let data = group.replicated_resource_names().find_map(|data| moved.iter().find(|it| it.name == data));
+        let was_removed = after
+            .group(name)
+            .is_some_and(|it| it.removed_data.is_some());
+        let data = group
+            .replicated_resource_names()
+            .find_map(|data| moved.iter().find(|it| it.name == data));
         if let Some(data) = data.filter(|_| !was_removed) {
-            return Some(format!(
+            lines.push(format!(
                 "{data}, which does not know which replicas are in sync\nKeep it in group {name}, or remove it there \
                  first and add it to the other group afterwards."
             ));
+            continue;
         }
+
         let change = if is_renamed(before, after, name) {
             "rename"
         } else if becomes_lock(before, after, name) {
             "remove the last unit or address of"
         } else {
-            return None;
+            continue;
         };
-        primary_for.contains(&name).then(|| {
-            format!(
+        if primary_for.contains(&name) {
+            lines.push(format!(
                 "cannot {change} group {name} while it runs on this node\nStop it here with `hotspare pause && \
                  systemctl start {}`, repeat the change, and run `hotspare resume`.",
                 group.unit_name("cluster-standby", "target")
-            )
-        })
-    });
-    refusals.collect()
+            ));
+        }
+    }
+    lines
 }
 
 /// Checks a configuration that is applied on this node alone.
-pub fn check_local(after: &Config) -> Result<(), Failure> {
+pub fn check_local(after: &Config) -> Result {
     let is_affected = |before: &Config| {
         !before.moved_resources(after).is_empty()
             || before
@@ -72,11 +84,7 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
         after,
         &super::impact::primary_groups(status.as_deref()),
     );
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(preflight_error(&problems))
-    }
+    ensure_no_problems(&problems)
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! Keeps a group's units from starting at boot on a node on which hotspare no longer gates them.
 
+use hotspare_bus::Unit;
 use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Mount};
-use hotspare_daemon::{Exit, Failure, shell_quote};
-use hotspare_host::atomic_file;
+use hotspare_daemon::shell_quote;
+use hotspare_host::paths::{self, GATED_UNITS};
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, systemctl};
 use hotspare_local::{gate_files, mount_point};
-use hotspare_node::process::{output, systemctl};
-use hotspare_node::units::{is_running, property};
+use hotspare_node::units::is_running;
 use hotspare_units::{former, membership, mounts};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +17,7 @@ use std::path::{Path, PathBuf};
 /// `systemctl disable` has no effect on a unit that another unit or a generator pulls in, such as a quadlet or Debian's
 /// `postgresql@.service`. Such a unit gets a drop-in instead, which does no harm if the node rejoins the cluster. So does
 /// an implicit member, because its group would no longer start it once it is disabled.
-pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
+pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>> {
     let before = LoadedUnits::prefetch(groups);
     let members = membership::resolve(&before, groups);
     let mut enabled = Vec::new();
@@ -27,14 +29,16 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
                 .map(|unit| (&group.name, unit)),
         );
     }
+
     // The outcome is checked below.
     for (_, unit) in enabled
         .iter()
         .filter(|(_, unit)| groups.iter().any(|group| group.units.contains(unit)))
     {
-        output("systemctl", &["disable", "--no-reload", "--", unit]);
+        let _ = systemctl::run("disable --no-reload", unit);
     }
-    output("systemctl", &["daemon-reload"]);
+    let _ = systemctl::daemon_reload();
+
     let after = LoadedUnits::prefetch(groups);
     let mut changes = Vec::new();
     for (group, unit) in enabled {
@@ -51,11 +55,12 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
 
 /// Records the units of `groups`, so that the generator blocks them if they move to other nodes. Also removes the
 /// drop-ins of [`disable_units`] that name another group's gate, and returns whether there were any.
-pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Failure> {
-    let failed = || Exit::CantCreate.context(format!("cannot write to {}", former::DIRECTORY));
+pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool> {
+    let failed = || Exit::CantCreate.context(format!("cannot write to {}", GATED_UNITS));
     let members = membership::resolve(loaded, groups);
     let mut has_unblocked = false;
-    atomic_file::create_directory(Path::new(former::DIRECTORY)).map_err(failed())?;
+    atomic_file::create_directory(Path::new(GATED_UNITS)).map_err(failed())?;
+
     for group in groups {
         let gate = gate_files::open_file(&group.name).display().to_string();
         for unit in group.units.iter().chain(members[&group.name].keys()) {
@@ -64,7 +69,7 @@ pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Fai
             }
             if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
                 std::fs::remove_file(drop_in(unit))
-                    .map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
+                    .context(Exit::IoErr, format!("cannot unblock {unit}"))?;
                 has_unblocked = true;
             }
         }
@@ -73,13 +78,17 @@ pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Fai
 }
 
 fn record(unit: &str) -> PathBuf {
-    Path::new(former::DIRECTORY).join(unit)
+    Path::new(GATED_UNITS).join(unit)
 }
 
 fn is_gated(unit: &str) -> bool {
     // Only systemd knows all aliases.
     has_generated(unit, "50-hotspare.conf")
-        || property(unit, "DropInPaths").contains("/50-hotspare.conf")
+        || Unit::read(unit)
+            .unwrap_or_default()
+            .list(&["DropInPaths"])
+            .iter()
+            .any(|path| path.contains("/50-hotspare.conf"))
 }
 
 fn has_generated(unit: &str, drop_in: &str) -> bool {
@@ -89,21 +98,16 @@ fn has_generated(unit: &str, drop_in: &str) -> bool {
 /// Returns the names of `unit` and of all units that start it, except through the targets of a boot or the units
 /// that `foreign` lists.
 fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
-    let properties = format!("Names,TriggeredBy,{}", membership::PULLED_IN_BY.join(","));
+    let properties = [&["Names", "TriggeredBy"][..], &membership::PULLED_IN_BY].concat();
     let mut users = vec![unit.to_owned()];
     let mut next = 0;
     while let Some(unit) = users.get(next) {
-        for user in property(unit, &properties).split_whitespace() {
-            let is_boot = ["sysinit.target", "basic.target", "multi-user.target"].contains(&user);
-            let is_foreign = foreign
-                .iter()
-                .flat_map(|group| &group.units)
-                .any(|listed| listed == user);
-            if !is_boot
-                && (!is_foreign || is_gated(user))
-                && !users.iter().any(|known| known == user)
-            {
-                users.push(user.to_owned());
+        for user in Unit::read(unit).unwrap_or_default().list(&properties) {
+            let is_boot =
+                ["sysinit.target", "basic.target", "multi-user.target"].contains(&user.as_str());
+            let is_foreign = foreign.iter().any(|group| group.units.contains(&user));
+            if !is_boot && (!is_foreign || is_gated(&user)) && !users.contains(&user) {
+                users.push(user);
             }
         }
         next += 1;
@@ -114,17 +118,15 @@ fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
 /// Describes the blocked units that one of `units` would start. Those that another group lists are meant to run there.
 pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec<String> {
     let foreign = former::foreign_groups(config, me);
-    let mut blocked = former::restricted(Path::new(former::DIRECTORY), config, me);
+    let mut blocked = former::restricted(Path::new(GATED_UNITS), config, me);
     blocked.retain(|unit| has_generated(unit, "50-hotspare-former.conf"));
+
     // A node that has left and returned still has its drop-ins.
-    let entries = std::fs::read_dir("/etc/systemd/system")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let names = entries
-        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".d")?.to_owned()));
+    let names = files::names("/etc/systemd/system")
+        .filter_map(|name| name.strip_suffix(".d").map(str::to_owned));
     blocked.extend(names.filter(|unit| drop_in(unit).exists() && !is_gated(unit)));
     blocked.retain(|unit| !foreign.iter().any(|it| it.units.contains(unit)));
+
     let describe = |unit: &String| {
         let user = users_of(unit, &foreign)
             .into_iter()
@@ -147,8 +149,8 @@ pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec
 }
 
 /// Stops and names the units that the generator blocks.
-pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
-    for unit in former::restricted(Path::new(former::DIRECTORY), config, me)
+pub fn stop_former_units(config: &Config, me: &str) -> Result {
+    for unit in former::restricted(Path::new(GATED_UNITS), config, me)
         .iter()
         .filter(|unit| !is_gated(unit))
     {
@@ -158,7 +160,7 @@ pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
              daemon-reload"
         );
         if is_running(unit) {
-            systemctl(&["stop", "--", unit])?;
+            systemctl::run("stop", unit).with_exit(Exit::Unavailable)?;
         }
     }
     Ok(())
@@ -166,8 +168,8 @@ pub fn stop_former_units(config: &Config, me: &str) -> Result<(), Failure> {
 
 /// Blocks the units that have moved to other nodes with drop-ins that outlast the configuration. Also disables those
 /// of a group that only an unapplied edit has taken from this node or changed.
-pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Failure> {
-    let mut units = former::restricted(Path::new(former::DIRECTORY), config, me);
+pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>> {
+    let mut units = former::restricted(Path::new(GATED_UNITS), config, me);
     units.retain(|unit| !is_gated(unit));
     // No group has an empty name, so this gate never opens.
     let mut lines: Vec<_> = units
@@ -183,25 +185,21 @@ pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Fail
     if !edited.is_empty() {
         lines.extend(disable_units(&Vec::from_iter(&edited))?);
     }
-    let _ = std::fs::remove_dir_all(former::DIRECTORY);
+    let _ = std::fs::remove_dir_all(GATED_UNITS);
     Ok(lines)
 }
 
 /// Returns the groups as the generator last rendered them.
 fn generated_groups() -> Vec<Group> {
-    let sources = std::fs::read_dir("/run/systemd/generator/hotspare-sources")
-        .into_iter()
-        .flatten()
-        .flatten();
     let load = |path: PathBuf| {
         let name = path.file_name()?.to_str()?.strip_suffix(".kdl")?;
         hotspare_config::load(&path).ok()?.group(name).cloned()
     };
-    sources.map(|entry| entry.path()).filter_map(load).collect()
+    files::list(paths::UNIT_SOURCES).filter_map(load).collect()
 }
 
 /// Makes the mount points of `groups` writable again. The groups must already be stopping.
-pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
+pub fn release_mount_points(groups: &[&Group]) -> Result {
     // Stopping a group's target does not wait for its mounts, which hide the protected directories. A reconciliation
     // that is still running would protect them again.
     let mounts = groups
@@ -209,7 +207,7 @@ pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
         .flat_map(|group| mounts::all(group))
         .map(Mount::unit);
     for unit in mounts.chain(["hotspare-reconcile.service".into()]) {
-        output("systemctl", &["stop", "--", &unit]);
+        let _ = systemctl::run("stop", &unit);
     }
     mount_point::release_except(&[])
 }
@@ -230,16 +228,15 @@ fn drop_in(unit: &str) -> PathBuf {
 }
 
 /// Returns a line for the operator.
-fn block(group: &str, unit: &str) -> Result<String, Failure> {
+fn block(group: &str, unit: &str) -> Result<String> {
     let path = drop_in(unit);
     let text = format!(
         "# This unit belonged to a hotspare group and may be running on another node.\n\
          # Delete this file to let it start here.\n[Unit]\nConditionPathExists={}\n",
         gate_files::open_file(group).display()
     );
-    let directory = atomic_file::create_directory(&path.with_file_name(""));
-    let written = directory.and_then(|()| atomic_file::write(&path, text.as_bytes(), 0o644));
-    written.map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    atomic_file::create_directory(&path.with_file_name("")).writing(&path)?;
+    files::write(&path, text, 0o644)?;
     Ok(format!(
         "blocked {unit}, because it may be running on another node. To undo: rm {}",
         shell_quote(path.display())

@@ -2,13 +2,17 @@
 //!
 //! The volume commands themselves, and the manual procedures, which write a new configuration, are not affected.
 
-use super::distribute::{Rollout, preflight_error, primary_groups};
+use super::distribute::Rollout;
+use crate::ensure_no_problems;
 use hotspare_config::{Config, Group, Volume};
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::RevisionStore;
 use hotspare_node::{active, local_data};
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_remote::Node;
+
+const REMINDER: &str =
+    "Undo this edit of the configuration first, because a node loads the file when it restarts.";
 
 /// How a configuration is being activated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,15 +64,11 @@ fn changed_groups<'a>(
 }
 
 impl Transition<'_> {
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result {
         let problems: Vec<String> = changed_groups(self.before, self.after)
             .filter_map(|(old, new)| self.problem(old, new))
             .collect();
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(preflight_error(&problems))
-        }
+        ensure_no_problems(&problems)
     }
 
     fn problem(&self, old: &Group, new: &Group) -> Option<String> {
@@ -79,6 +79,7 @@ impl Transition<'_> {
                 .iter()
                 .any(|it| it.group(group) == Some(new) && it.forced == self.after.forced);
         let is_rollback = is_earlier && self.route != Route::Manual;
+
         let is_outdated = |volume: &Volume| {
             self.history
                 .iter()
@@ -113,6 +114,7 @@ impl Transition<'_> {
                  list the candidates and run: hotspare volume add {name} --group {group}{data}\n{manual}"
             ));
         }
+
         if is_earlier
             && old.removed_data.is_some()
             && new.replica.is_some()
@@ -123,6 +125,7 @@ impl Transition<'_> {
                  `first` naming the node that has the data, and run: hotspare push --force"
             ));
         }
+
         if let Some(Volume { name, .. }) = old
             .volumes
             .iter()
@@ -134,6 +137,7 @@ impl Transition<'_> {
                  and run: hotspare push --force"
             ));
         }
+
         if is_earlier
             && new.has_data()
             && old.abandoned().is_some()
@@ -144,6 +148,7 @@ impl Transition<'_> {
                  the current `abandon` lines. To return a volume to other data, use `hotspare volume restore`."
             ));
         }
+
         new.volumes.iter().filter(|_| is_rollback).find_map(|Volume { name, backings, .. }| {
             let current = &old.volumes.iter().find(|it| it.name == *name)?.backings;
             let (node, backing) = backings.iter().find(|(node, to)| current.get(*node).is_some_and(|it| it.path != to.path))?;
@@ -158,7 +163,7 @@ impl Transition<'_> {
 }
 
 /// Checks `hotspare config rollback`.
-pub fn check_rollback(before: &Config, after: &Config) -> Result<(), Failure> {
+pub fn check_rollback(before: &Config, after: &Config) -> Result {
     Transition {
         before,
         after,
@@ -167,24 +172,27 @@ pub fn check_rollback(before: &Config, after: &Config) -> Result<(), Failure> {
         has_files: |_| false,
     }
     .check()?;
+
     // `volume remove` records a revision without `removed-data`, in which nothing marks the data as local.
-    let unmarked = before.groups.iter().find_map(|old| {
-        let node = local_data::holder(old)?;
-        let new = after.group(&old.name)?;
-        (new.removed_data.is_none() && !new.has_data()).then(|| {
-            format!(
+    for old in &before.groups {
+        if let Some(node) = local_data::holder(old)
+            && let Some(new) = after.group(&old.name)
+            && new.removed_data.is_none()
+            && !new.has_data()
+        {
+            refuse!(
                 "that revision lacks the `removed-data` line of group {}, which records that only {node} has its \
                  data\n  {}",
                 old.name,
                 local_data::advice(old, node).join("\n  ")
-            )
-        })
-    });
-    unmarked.map_or(Ok(()), |problem| Err(preflight_error(&[problem])))
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Checks a configuration that is applied on this node alone.
-pub fn check_local(after: &Config) -> Result<(), Failure> {
+pub fn check_local(after: &Config) -> Result {
     let Some(before) = active::last_applied() else {
         return Ok(());
     };
@@ -193,8 +201,9 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
         .iter()
         .find_map(|group| local_data::check(&before, group, after))
     {
-        return Err(preflight_error(&[problem]));
+        refuse!("{problem}");
     }
+
     if changed_groups(&before, after).next().is_none() {
         return Ok(());
     }
@@ -214,11 +223,11 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
         has_files,
     }
     .check()
-    .map_err(with_reminder)
+    .help(REMINDER)
 }
 
 /// Checks `push` or `config sync`. A node that has merely missed a volume command may catch up.
-pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result<(), Failure> {
+pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result {
     let after = &parse(text)?;
     let is_new = rollout.nodes.iter().all(|(_, state)| state.active != text);
     for (name, state) in &rollout.nodes {
@@ -228,8 +237,9 @@ pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result<(), 
         if changed_groups(before, after).next().is_none() {
             continue;
         }
+
         // No volume command completes without the node that has the data.
-        let primary_for = primary_groups(name).map_err(|error| error.into_failure(name))?;
+        let primary_for = Node::ssh(name).primary_groups()?;
         let has_data = |group: &Group| {
             primary_for.contains(&group.name) || group.candidates == [name.as_str()]
         };
@@ -237,17 +247,10 @@ pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result<(), 
         if !is_origin && !changed_groups(before, after).any(|(old, _)| has_data(old)) {
             continue;
         }
+
         let mut history = Vec::new();
         for revision in &state.revisions {
-            let reply = call(
-                name,
-                &NodeRequest::Revision {
-                    number: revision.number,
-                },
-            );
-            if let NodeReply::Text { text } = reply.map_err(|error| error.into_failure(name))? {
-                history.extend(parse(&text).ok());
-            }
+            history.extend(parse(&Node::ssh(name).revision(revision.number)?).ok());
         }
         Transition {
             before,
@@ -257,14 +260,9 @@ pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result<(), 
             has_files: |_| false,
         }
         .check()
-        .map_err(with_reminder)?;
+        .help(REMINDER)?;
     }
     Ok(())
-}
-
-fn with_reminder(failure: Failure) -> Failure {
-    let reminder = "Undo this edit of the configuration first, because a node loads the file when it restarts.";
-    Failure::new(failure.exit, format!("{}\n{reminder}", failure.message))
 }
 
 #[cfg(test)]
@@ -302,7 +300,7 @@ mod tests {
         }
         .check()
         .err()
-        .map(|it| it.message)
+        .map(|it| it.to_string())
     }
 
     #[test]
@@ -350,7 +348,7 @@ mod tests {
         let rollback = |before: &Config, after: &str| {
             check_rollback(before, &config(after))
                 .err()
-                .map(|it| it.message)
+                .map(|it| it.to_string())
         };
         let mut before = config(REMOVED);
         assert!(

@@ -1,18 +1,18 @@
 //! Refuses the changes of the configuration that are unsafe only in the cluster's current state.
 
-use super::distribute::preflight_error;
+use crate::ensure_no_problems;
 use hotspare_config::Config;
-use hotspare_daemon::{Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{GroupStatus, NodeStatus};
-use hotspare_node::node::REGISTERS;
 use hotspare_node::{active, control};
-pub use hotspare_voter::safeguards::holder_is_replaced;
 use hotspare_voter::safeguards::{register_refusals, voter_refusals};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const STATE_DIRECTORY: &str = "/var/lib/hotspare";
+pub use hotspare_voter::safeguards::holder_is_replaced;
 
 /// Lists the reasons why a node with these daemons must not change from `before` to `after`.
 pub fn refusals(
@@ -25,6 +25,7 @@ pub fn refusals(
     if before.cluster != after.cluster {
         return lines;
     }
+
     let is_promised =
         |group: &&GroupStatus| group.pin.as_ref().is_some_and(|pin| pin.node.is_some());
     let promised = lease
@@ -42,9 +43,10 @@ pub fn refusals(
         lines.extend(stored_promise_refusals(
             before,
             after,
-            Path::new(STATE_DIRECTORY),
+            Path::new(paths::STATE),
         ));
     }
+
     let is_connected_and_paused =
         |group: &GroupStatus| group.paused && group.voters.iter().all(|it| it.answering);
     if changes_pair_mode(before, after)
@@ -57,6 +59,7 @@ pub fn refusals(
                 .into(),
         );
     }
+
     // A quorum override has accepted the loss.
     for seen in lease
         .iter()
@@ -131,18 +134,16 @@ pub fn outdated_registers(before: &Config, after: &Config) -> Vec<String> {
     let Ok(me) = identity::this_node(after, None) else {
         return Vec::new();
     };
-    register_refusals(before, after, me, Path::new(REGISTERS))
+    register_refusals(before, after, me, Path::new(paths::ARBITER_STATE))
 }
 
 /// Checks a configuration that is applied on this node alone.
-pub fn check_local(after: &Config) -> Result<(), Failure> {
+pub fn check_local(after: &Config) -> Result {
     let Some(before) = active::last_applied() else {
         return Ok(());
     };
-    let outdated = outdated_registers(&before, after);
-    if !outdated.is_empty() {
-        return Err(preflight_error(&outdated));
-    }
+    ensure_no_problems(&outdated_registers(&before, after))?;
+
     let candidates = |config: &Config| {
         config
             .groups
@@ -161,6 +162,7 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
     {
         return Ok(());
     }
+
     let lease = control::status(control::call);
     let problems = refusals(
         &before,
@@ -168,11 +170,7 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
         lease.as_deref(),
         active::voter_status_of(&before.cluster).as_ref(),
     );
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(preflight_error(&problems))
-    }
+    ensure_no_problems(&problems)
 }
 
 /// Returns a refusal if none of the nodes in `remaining` has an in-sync replica of the group.

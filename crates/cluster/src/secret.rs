@@ -1,7 +1,6 @@
 //! Detects a running daemon that has an outdated cluster secret.
 
-use hotspare_daemon::identity::SECRET;
-use hotspare_node::process::output;
+use hotspare_host::{paths, systemctl};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -20,8 +19,8 @@ fn credentials(unit: &str) -> PathBuf {
 
 /// Returns whether `unit` would get another secret as its credential now. Only a restart renews credentials.
 pub fn has_old_credential(unit: &str) -> bool {
-    output("systemctl", &["cat", unit])
-        .is_some_and(|settings| is_outdated(&credentials(unit), &settings, &STORES))
+    systemctl::read("cat", &[unit])
+        .is_ok_and(|settings| is_outdated(&credentials(unit), &settings, &STORES))
 }
 
 /// Compares the secret among a unit's `credentials`, if those are visible, with the one that its `settings` name.
@@ -55,8 +54,8 @@ fn is_outdated(credentials: &Path, settings: &str, stores: &[&str]) -> bool {
 /// Returns whether the lease client `unit` reads the secret from its file, and that has changed since the last load.
 pub fn has_changed_since_load(unit: &str) -> bool {
     // The lease client writes this file whenever it starts or reloads.
-    let digest = Path::new(hotspare_local::page::DIRECTORY).join("digest");
-    !credentials(unit).join(CREDENTIAL).exists() && is_newer(Path::new(SECRET), &digest)
+    let digest = Path::new(paths::RUNTIME).join("digest");
+    !credentials(unit).join(CREDENTIAL).exists() && is_newer(Path::new(paths::SECRET), &digest)
 }
 
 /// Compares the change times of two files. Unlike the modification time, a copy or a rename does not preserve them.

@@ -1,6 +1,6 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
 use hotspare_local::{ControlReply, ControlRequest, Role};
 use hotspare_node::control::{call, follow, group_status, into_result};
 
@@ -13,18 +13,20 @@ enum Progress {
 }
 
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
-pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
+pub fn switchover(group: String, to: Option<String>) -> Result<Exit> {
     // The request would join the pending takeover, which cannot finish.
     if let Some(status) =
         group_status(&group).filter(|status| status.role == Role::Starting && !status.quorum)
     {
         let answering = status.voters.iter().filter(|voter| voter.answering).count();
-        let message = format!(
-            "refused: no quorum: only {answering} of {} voters are reachable from this node\nFor ways to recover, run: hotspare status",
-            status.voters.len()
+        fail!(
+            TempFail,
+            "refused: no quorum: only {answering} of {} voters are reachable from this node",
+            status.voters.len(),
+            help = "For ways to recover, run: hotspare status"
         );
-        return Err(Failure::new(Exit::TempFail, message));
     }
+
     let reply = call(&ControlRequest::Switchover {
         group: group.clone(),
         to: to.clone(),
@@ -44,31 +46,30 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
 }
 
 /// Switches `group` over to `to`. A node that is not a candidate forwards the request to `to` over ssh.
-pub fn switchover_to(group: String, to: String) -> Result<Exit, Failure> {
+pub fn switchover_to(group: String, to: String) -> Result<Exit> {
     let candidates = hotspare_node::node::config_and_name().and_then(|(config, me)| {
         Some(config.group(&group)?.candidates.clone()).filter(|all| !all.contains(&me))
     });
     let Some(candidates) = candidates else {
         return switchover(group, Some(to));
     };
-    if !candidates.contains(&to) {
-        let message = format!(
-            "\"{to}\" is not a candidate of {group} (candidates: {})",
-            candidates.join(", ")
-        );
-        return Err(Failure::new(Exit::Usage, message));
-    }
+    ensure!(
+        candidates.contains(&to),
+        Usage,
+        "\"{to}\" is not a candidate of {group} (candidates: {})",
+        candidates.join(", ")
+    );
     let request = hotspare_remote::NodeRequest::Switchover {
         group,
         to: Some(to.clone()),
     };
-    hotspare_remote::call(&to, &request).map_err(|error| error.into_failure(&to))?;
+    hotspare_remote::call(&to, &request)?;
     say!("{to} is now primary");
     Ok(Exit::Done)
 }
 
 /// Waits until `group` is up on `to`, by default its holder. `moved` describes the completed handover.
-pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit, Failure> {
+pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit> {
     let mut message = String::new();
     let reply = follow(
         &ControlRequest::Start {
@@ -86,14 +87,12 @@ pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Resul
             end => Some(end),
         },
     );
+
     // Not a temporary failure: a retry would switch the group back.
-    let end =
-        reply.unwrap_or_else(|failure| unknown_state(&group, Exit::Unavailable, &failure.message));
+    let end = reply
+        .unwrap_or_else(|failure| unknown_state(&group, Exit::Unavailable, &failure.to_string()));
     if let Progress::Failed(failure) = end {
-        return Err(Failure::new(
-            failure.exit,
-            format!("{moved}, but {}", failure.message),
-        ));
+        return Err(failure.annotate(|it| it.message.insert_str(0, &format!("{moved}, but "))));
     }
     say!("{moved}");
     Ok(Exit::Done)
@@ -126,10 +125,11 @@ fn progress(group: &str, reply: ControlReply) -> Progress {
                 } else {
                     &units
                 };
-                let message = format!(
-                    "{group} failed to start: {why}\nFor details, run on {node}: {command}"
-                );
-                Progress::Failed(Failure::new(Exit::No, message))
+                Progress::Failed(failure!(
+                    No,
+                    "{group} failed to start: {why}",
+                    help = "For details, run on {node}: {command}"
+                ))
             }
             _ => {
                 let why = format!(
@@ -161,7 +161,7 @@ mod tests {
             units: units.into(),
         };
         match progress("default", reply) {
-            Progress::Failed(failure) => (failure.exit, failure.message),
+            Progress::Failed(failure) => (failure.exit, failure.to_string()),
             other => panic!("{other:?}"),
         }
     }

@@ -1,16 +1,14 @@
 //! The current state of a volume across the cluster, and the steps that several volume commands share.
 
 use super::distribute::newest;
-use super::procedure::Plan;
-use super::procedure::cluster::Cluster;
-use super::procedure::wait::{Condition, query};
+use super::procedure::{Cluster, Condition, Plan};
 use super::volume_config;
 use hotspare_config::{Group, Volume};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_node::edit::{parse, refusal};
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
 use hotspare_node::revisions::ConfigState;
-use hotspare_remote::volume::{CopyPass, DiskFacts, VolumeAction, VolumeState};
-use hotspare_remote::{NodeReply, NodeRequest};
+use hotspare_protocol::volume::{CopyPass, DiskFacts, VolumeAction, VolumeState};
+use hotspare_remote::NodeRequest;
 use hotspare_ui::format::bytes;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -29,16 +27,12 @@ pub struct Configurations {
 
 impl Configurations {
     /// Reads the nodes that `text` names. Unless this is a dry run, their sessions are opened first.
-    pub fn read(
-        cluster: &dyn Cluster,
-        text: &str,
-        dry_run: bool,
-    ) -> Result<Configurations, Failure> {
+    pub fn read(cluster: &dyn Cluster, text: &str, dry_run: bool) -> Result<Configurations> {
         let mut nodes = Vec::new();
         for name in parse(text)?.active_nodes().map(|node| &node.name) {
             let opened = if dry_run { Ok(()) } else { cluster.open(name) };
-            match opened.and_then(|()| cluster.call(name, &NodeRequest::ConfigState)) {
-                Ok(NodeReply::ConfigState(state)) => nodes.push((name.clone(), state)),
+            match opened.and_then(|()| cluster.node(name).config_state()) {
+                Ok(state) => nodes.push((name.clone(), state)),
                 // A witness is not needed, and the command fails later without a candidate.
                 Err(failure)
                     if failure.exit != Exit::Unavailable
@@ -49,6 +43,7 @@ impl Configurations {
                 _ => {}
             }
         }
+
         let newest = newest(&nodes)?.clone();
         // The node that commits numbers its revision by itself, so it must not start from a lower number than another.
         for (name, state) in nodes
@@ -98,7 +93,7 @@ pub struct ClusterVolume {
 }
 
 impl ClusterVolume {
-    pub fn read(cluster: &dyn Cluster, text: &str, name: &str) -> Result<ClusterVolume, Failure> {
+    pub fn read(cluster: &dyn Cluster, text: &str, name: &str) -> Result<ClusterVolume> {
         let config = parse(text)?;
         let Some((group, volume)) = config.volume(name) else {
             let known: Vec<&str> = config
@@ -110,11 +105,9 @@ impl ClusterVolume {
             } else {
                 known.join(", ")
             };
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("there is no volume \"{name}\" (volumes: {known})"),
-            ));
+            fail!(Usage, "there is no volume \"{name}\" (volumes: {known})");
         };
+
         let mut found = ClusterVolume {
             text: text.into(),
             group: group.clone(),
@@ -151,12 +144,12 @@ impl ClusterVolume {
         cluster: &dyn Cluster,
         node: &str,
         action: VolumeAction,
-    ) -> Result<T, Failure> {
-        query(cluster, node, &self.request(node, action))
+    ) -> Result<T> {
+        cluster.node(node).json(&self.request(node, action))
     }
 
     /// Identifies the disk of a node, once.
-    pub fn survey(&mut self, cluster: &dyn Cluster, node: &str) -> Result<DiskFacts, Failure> {
+    pub fn survey(&mut self, cluster: &dyn Cluster, node: &str) -> Result<DiskFacts> {
         if !self.disks.contains_key(node) {
             self.disks.insert(
                 node.into(),
@@ -177,18 +170,20 @@ impl ClusterVolume {
         node: &str,
         size: u64,
         overwrite: bool,
-    ) -> Result<String, Failure> {
+    ) -> Result<String> {
         let disk = self.survey(cluster, node)?;
         let capacity: u64 =
             self.query(cluster, node, VolumeAction::CheckDisk { size, overwrite })?;
         let backing = self.backing(node);
         if capacity < size {
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "{node}: {backing} has {}, but {} is needed",
                 bytes(capacity),
                 bytes(size)
-            )));
+            );
         }
+
         let content = match (disk.content, disk.capacity) {
             (Some(content), _) => format!("This overwrites: {content}"),
             (None, Some(_)) => "It is blank".into(),
@@ -204,17 +199,19 @@ impl ClusterVolume {
         self.nodes.iter().filter(move |other| *other != node)
     }
 
-    pub fn primary(&self) -> Result<String, Failure> {
+    pub fn primary(&self) -> Result<String> {
         let primary = self
             .states
             .iter()
             .find(|(_, state)| state.is_primary())
             .map(|(node, _)| node.clone());
         primary.ok_or_else(|| {
-            refusal(format!(
-                "group {} has no primary\nFor the reason, run: hotspare status",
-                self.group.name
-            ))
+            failure!(
+                No,
+                "group {} has no primary",
+                self.group.name,
+                help = "For the reason, run: hotspare status"
+            )
         })
     }
 
@@ -244,7 +241,7 @@ impl ClusterVolume {
     }
 
     /// Completes `text`, which no longer has this volume, so that the voters' in-sync set stops restricting the group.
-    pub fn confirm_removal(&self, cluster: &dyn Cluster, text: &str) -> Result<String, Failure> {
+    pub fn confirm_removal(&self, cluster: &dyn Cluster, text: &str) -> Result<String> {
         match self
             .generation(cluster)
             .filter(|_| self.group.volumes.len() == 1)
@@ -255,22 +252,27 @@ impl ClusterVolume {
     }
 
     /// Fails during `volume repair`, which keeps the group's mounts and services from starting.
-    pub fn ensure_not_repairing(&self) -> Result<(), Failure> {
+    pub fn ensure_not_repairing(&self) -> Result {
         let Some((node, _)) = self.states.iter().find(|(_, state)| state.repairing) else {
             return Ok(());
         };
         let group = &self.group.name;
-        Err(refusal(format!(
-            "group {group} is being repaired\nRestore a backup, or first run on {node}: hotspare volume repair --done {group}"
-        )))
+        Err(failure!(
+            No,
+            "group {group} is being repaired",
+            help =
+                "Restore a backup, or first run on {node}: hotspare volume repair --done {group}"
+        ))
     }
 
     /// Fails if failover is paused, because a group that is stopped would then not start again.
-    pub fn ensure_not_paused(&self) -> Result<(), Failure> {
+    pub fn ensure_not_paused(&self) -> Result {
         if self.states.values().any(|state| state.paused) {
-            return Err(refusal(
-                "cannot restart the group while failover is paused\nRun this first: hotspare resume",
-            ));
+            fail!(
+                No,
+                "cannot restart the group while failover is paused",
+                help = "Run this first: hotspare resume"
+            );
         }
         Ok(())
     }

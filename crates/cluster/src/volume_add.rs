@@ -1,15 +1,14 @@
 //! Plans the move of a directory of a running group to a new volume.
 
 use crate::migration::{Migration, interrupted_source, reclaim};
-use crate::procedure::cluster::Cluster;
-use crate::procedure::{Plan, start_primary};
+use crate::procedure::{Cluster, Plan, start_primary};
 use crate::volume::{ClusterVolume, Configurations};
 use crate::volume_config;
 use hotspare_config::PATH;
-use hotspare_daemon::Failure;
-use hotspare_node::edit::{parse, refusal};
-use hotspare_remote::session::HostAction;
-use hotspare_remote::volume::VolumeAction;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
+use hotspare_protocol::session::HostAction;
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_ui::args::DataOptions;
 
 /// Plans the addition of volume `name` to the configuration `base`.
@@ -20,7 +19,7 @@ pub fn plan(
     group: &str,
     name: &str,
     options: &DataOptions,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let storage = |text| {
         let groups = parse(text)?
             .groups
@@ -33,10 +32,13 @@ pub fn plan(
         )
     };
     if base != configs.newest && storage(base)? != storage(&configs.newest)? {
-        return Err(refusal(format!(
-            "an unapplied edit of {PATH} changes volumes or replicas\nPush or undo it first."
-        )));
+        fail!(
+            No,
+            "an unapplied edit of {PATH} changes volumes or replicas",
+            help = "Push or undo it first."
+        );
     }
+
     let mut volume = ClusterVolume::read(
         cluster,
         &volume_config::add(base, group, name, options)?,
@@ -44,6 +46,7 @@ pub fn plan(
     )?;
     volume.ensure_not_repairing()?;
     volume.ensure_not_paused()?;
+
     let group = &volume.group.name.clone();
     let primary = volume.primary();
     let is_running = primary.is_ok();
@@ -55,9 +58,11 @@ pub fn plan(
         .flatten()
         .find(|node| !volume.group.candidates.contains(node))
     {
-        return Err(refusal(format!(
-            "an unapplied edit of {PATH} removes the candidate {node}\nPush or undo it first."
-        )));
+        fail!(
+            No,
+            "an unapplied edit of {PATH} removes the candidate {node}",
+            help = "Push or undo it first."
+        );
     }
     let only_candidate = candidates
         .filter(|all| all.len() == 1)
@@ -67,6 +72,7 @@ pub fn plan(
         Some(source) if volume.states[&source].configured => source,
         _ => primary.or_else(|failure| only_candidate.ok_or(failure))?,
     };
+
     // The voters still record the data of a volume that the group had earlier.
     if parse(base)?
         .group(group)
@@ -81,11 +87,14 @@ pub fn plan(
             "the previous volume was removed",
         )?;
     }
+
     let active = parse(configs.of(source))?;
     if volume.states[source].configured && active.volume(name).is_none() {
-        return Err(refusal(format!(
-            "{source}: an unapplied edit of {PATH} already has volume {name}\nRemove it there; this command adds it."
-        )));
+        fail!(
+            No,
+            "{source}: an unapplied edit of {PATH} already has volume {name}",
+            help = "Remove it there; this command adds it."
+        );
     }
     let migration = Migration::check(cluster, volume, source, options)?;
     let volume = &migration.volume;
@@ -101,11 +110,14 @@ pub fn plan(
         .filter(is_new)
         .find(|unit| migration.running.contains(unit))
     {
-        return Err(refusal(format!(
-            "{unit} runs on {source}, but is not part of group {group} yet\nStop it first."
-        )));
+        fail!(
+            No,
+            "{unit} runs on {source}, but is not part of group {group} yet",
+            help = "Stop it first."
+        );
     }
     cluster.preview(&volume.text)?;
+
     let mut plan = Plan::default();
     if !migration.is_committed {
         plan.open_ports(&volume.text);
@@ -118,6 +130,7 @@ pub fn plan(
         migration.last_pass(&mut plan);
         volume.ensure_current(&mut plan, source);
     }
+
     if !migration.is_committed && is_running {
         let [before, text, name, source] =
             [configs.of(source), &volume.text, name, source].map(str::to_owned);
@@ -125,6 +138,7 @@ pub fn plan(
             reverse(cluster, &before, &text, &name, &source)
         }));
     }
+
     let finish = vec![
         volume.request(source, VolumeAction::SetAside),
         start_primary(group),
@@ -147,6 +161,7 @@ pub fn plan(
         plan.run_with_undo(node, volume.request(node, VolumeAction::SetAside), start);
         plan.resume(node);
     }
+
     migration.initial_sync(&mut plan);
     plan.result = format!(
         "volume {name} is replicated on {}\n",
@@ -161,7 +176,7 @@ fn reverse(
     text: &str,
     name: &str,
     source: &str,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let mut volume = ClusterVolume::read(cluster, text, name)?;
     let before = &volume.confirm_removal(cluster, before)?;
     let mut plan = Plan::default();

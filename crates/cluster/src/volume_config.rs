@@ -1,25 +1,15 @@
 //! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
 
+use crate::lines::Line;
 use hotspare_config::{Volume, quoted};
-use hotspare_daemon::{Exit, Failure, shell_quote};
-use hotspare_node::edit::{parse, refusal};
+use hotspare_daemon::shell_quote;
+use hotspare_host::paths::VOLUMES;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
 use hotspare_storage::directories::{common_mount_point, data_directories};
 use hotspare_ui::args::DataOptions;
 use kdl::{KdlDocument, KdlNode};
 use std::path::Path;
-
-fn argument(node: &KdlNode) -> Option<&str> {
-    node.get(0)?.as_string()
-}
-
-/// Returns the node to which a line is restricted.
-fn host(node: &KdlNode) -> Option<&str> {
-    node.get("node")?.as_string()
-}
-
-fn is(node: &KdlNode, keyword: &str) -> bool {
-    node.name().value() == keyword
-}
 
 /// Appends `text` to a block, on a line of its own.
 fn append(block: &mut Vec<KdlNode>, text: &str) {
@@ -38,21 +28,17 @@ fn append(block: &mut Vec<KdlNode>, text: &str) {
 }
 
 /// Applies `edit` to the lines of a group, and validates the result.
-fn edit_group(
-    text: &str,
-    group: &str,
-    edit: impl FnOnce(&mut Vec<KdlNode>),
-) -> Result<String, Failure> {
+fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> Result<String> {
     let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(text))
-        .map_err(Exit::Config.context("cannot parse the configuration"))?;
+        .context(Exit::Config, "cannot parse the configuration")?;
     let node = document
         .nodes_mut()
         .iter_mut()
-        .find(|node| is(node, "group") && argument(node) == Some(group));
+        .find(|node| node.is("group") && node.argument() == Some(group));
     let node = node.ok_or_else(|| {
-        Failure::new(
-            Exit::Usage,
-            format!("there is no group \"{group}\"; choose one with --group"),
+        failure!(
+            Usage,
+            "there is no group \"{group}\"; choose one with --group"
         )
     })?;
     edit(node.ensure_children().nodes_mut());
@@ -87,7 +73,7 @@ pub fn data_arguments(volume: &Volume) -> String {
 }
 
 /// Adds a volume. If it exists already, as after an interrupted run, it must match the options.
-pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
+pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String> {
     let config = parse(text)?;
     let mut directories: Vec<&str> = options.data.iter().map(String::as_str).collect();
     directories.sort_by_key(|dir| Path::new(*dir));
@@ -95,8 +81,9 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         .windows(2)
         .find(|pair| Path::new(pair[1]).starts_with(pair[0]))
     {
-        return Err(refusal(format!("--data {outer} already includes {inner}")));
+        fail!(No, "--data {outer} already includes {inner}");
     }
+
     if let Some((_, volume)) = config.volume(name) {
         let has_disk = |disk: &String| {
             let (node, path) = split_disk(disk);
@@ -111,30 +98,35 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
             .as_ref()
             .filter(|_| data_directories(volume) == directories)
         {
-            None => Err(refusal(format!(
+            None => fail!(
+                No,
                 "volume {name} already exists and is not mounted on {}",
                 directories.join(" and ")
-            ))),
+            ),
             Some(mount) if has_format(&mount.kind) && options.disk.iter().all(has_disk) => {
                 Ok(text.into())
             }
-            Some(_) => Err(refusal(format!(
-                "volume {name} already exists with other disks or another file system\n\
-                 Omit --disk and --format. To move it afterwards, use: hotspare volume replace-disk"
-            ))),
+            Some(_) => fail!(
+                No,
+                "volume {name} already exists with other disks or another file system",
+                help = "Omit --disk and --format. To move it afterwards, use: hotspare volume replace-disk"
+            ),
         };
     }
+
     for mount in config.volumes().flat_map(|(_, volume)| volume.mounts()) {
         if let Some(dir) = directories
             .iter()
             .find(|dir| Path::new(dir).starts_with(&mount.mount_point))
         {
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "{dir} is already replicated as part of {}",
                 mount.mount_point
-            )));
+            );
         }
     }
+
     let mut lines = Vec::new();
     for disk in &options.disk {
         lines.push(match split_disk(disk) {
@@ -145,12 +137,10 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
     if options.disk.iter().all(|disk| split_disk(disk).0.is_some()) {
         lines.insert(
             0,
-            format!(
-                "backing {}",
-                quoted(&format!("/var/lib/hotspare-volumes/{name}.img"))
-            ),
+            format!("backing {}", quoted(&format!("{VOLUMES}/{name}.img"))),
         );
     }
+
     let root = if let [only] = directories[..] {
         only.into()
     } else {
@@ -166,9 +156,11 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
             .iter()
             .find(|dir| Path::new(&root).starts_with(dir) || Path::new(dir).starts_with(&root))
         {
-            return Err(refusal(format!(
-                "{dir} overlaps the volume's own mount point, {root}\nChoose other directories."
-            )));
+            fail!(
+                No,
+                "{dir} overlaps the volume's own mount point, {root}",
+                help = "Choose other directories."
+            );
         }
         lines.extend(
             directories
@@ -176,16 +168,17 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
                 .map(|dir| format!("bind {} {}", quoted(&format!("{root}{dir}")), quoted(dir))),
         );
     }
+
     edit_group(text, group, |block| {
         // These settings must be the same in all volumes of a group (D0).
         let sibling = block
             .iter()
-            .find(|node| is(node, "volume"))
+            .find(|node| node.is("volume"))
             .into_iter()
             .flat_map(KdlNode::iter_children);
-        let shared = sibling.filter(|node| is(node, "asynchronous") || is(node, "abandon"));
+        let shared = sibling.filter(|node| node.is("asynchronous") || node.is("abandon"));
         lines.extend(shared.map(|node| node.to_string().trim().to_owned()));
-        block.retain(|node| !is(node, "removed-data"));
+        block.retain(|node| !node.is("removed-data"));
         append(
             block,
             &format!(
@@ -198,18 +191,13 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
 }
 
 /// Removes a volume. With `only_candidate`, the group is restricted to that node.
-pub fn remove(
-    text: &str,
-    group: &str,
-    name: &str,
-    only_candidate: Option<&str>,
-) -> Result<String, Failure> {
+pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>) -> Result<String> {
     let mut outcome = Ok(());
     let text = edit_group(text, group, |block| {
-        block.retain(|node| !is(node, "volume") || argument(node) != Some(name));
+        block.retain(|node| !node.is("volume") || node.argument() != Some(name));
         let Some(kept) = only_candidate else { return };
         outcome = hotspare_node::edit::remove_node_lines(block, |node| node != kept);
-        for candidates in block.iter_mut().filter(|node| is(node, "candidates")) {
+        for candidates in block.iter_mut().filter(|node| node.is("candidates")) {
             candidates
                 .entries_mut()
                 .retain(|entry| entry.name().is_some() || entry.value().as_string() == Some(kept));
@@ -219,21 +207,15 @@ pub fn remove(
 }
 
 /// Records that the data of `generation` was removed, so that the voters' in-sync set no longer restricts the group.
-pub fn confirm_removal(text: &str, group: &str, generation: &str) -> Result<String, Failure> {
+pub fn confirm_removal(text: &str, group: &str, generation: &str) -> Result<String> {
     edit_group(text, group, |block| {
-        block.retain(|node| !is(node, "removed-data"));
+        block.retain(|node| !node.is("removed-data"));
         append(block, &format!("    removed-data {}\n", quoted(generation)));
     })
 }
 
 /// Sets the backing of one node, keeping the path of its external metadata.
-pub fn set_backing(
-    text: &str,
-    group: &str,
-    name: &str,
-    node: &str,
-    path: &str,
-) -> Result<String, Failure> {
+pub fn set_backing(text: &str, group: &str, name: &str, node: &str, path: &str) -> Result<String> {
     let metadata = parse(text)?
         .volume(name)
         .and_then(|(_, volume)| volume.backings.get(node)?.metadata.clone());
@@ -243,10 +225,10 @@ pub fn set_backing(
     edit_group(text, group, |block| {
         for volume in block
             .iter_mut()
-            .filter(|line| is(line, "volume") && argument(line) == Some(name))
+            .filter(|line| line.is("volume") && line.argument() == Some(name))
         {
             let lines = volume.ensure_children().nodes_mut();
-            lines.retain(|line| !is(line, "backing") || host(line) != Some(node));
+            lines.retain(|line| !line.is("backing") || line.property("node") != Some(node));
             append(
                 lines,
                 &format!(
@@ -266,7 +248,7 @@ pub fn abandon(
     generation: &str,
     node: &str,
     reason: &str,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let line = format!(
         "        abandon {} for={} reason={}\n",
         quoted(generation),
@@ -274,9 +256,9 @@ pub fn abandon(
         quoted(reason)
     );
     edit_group(text, group, |block| {
-        for volume in block.iter_mut().filter(|line| is(line, "volume")) {
+        for volume in block.iter_mut().filter(|line| line.is("volume")) {
             let lines = volume.ensure_children().nodes_mut();
-            lines.retain(|line| !is(line, "abandon"));
+            lines.retain(|line| !line.is("abandon"));
             append(lines, &line);
         }
     })
@@ -316,7 +298,7 @@ mod tests {
         assert!(
             remove(&text, "default", "data", Some("alpha"))
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("Move the block")
         );
         assert!(

@@ -2,11 +2,12 @@
 //!
 //! The voters enforce safety by themselves (C2 to C6). The conditions here only keep a change from costing quorum.
 
-use hotspare_config::{Config, FenceKind, PATH, QuorumOverride, quoted};
+use crate::lines::{Line, parse_line, quoted_list};
+use hotspare_config::{Config, FenceKind, PATH, QuorumOverride};
 use hotspare_core::NodeId;
 use hotspare_core::membership::Phase;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use hotspare_node::edit::{parse, set_string};
 use kdl::{KdlDocument, KdlNode};
@@ -14,6 +15,17 @@ use kdl::{KdlDocument, KdlNode};
 /// The fix for a configuration whose voters cannot be applied.
 pub const HELP: &str =
     "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md.";
+
+/// Builds the error for a voter list that is not the next stage of a change.
+pub(crate) fn unsafe_change(before: &[&str], after: &[&str]) -> Failure {
+    failure!(
+        No,
+        "cannot change the voters from {} to {}: the old and new majorities might not overlap",
+        before.join(", "),
+        after.join(", "),
+        help = "{HELP}"
+    )
+}
 
 /// Orders the configurations of a cluster by how far they have come in changing the voters.
 pub fn progress(config: &Config) -> (u32, ChangeStage) {
@@ -71,7 +83,8 @@ pub fn obstacle(stage: ChangeStage, status: Option<&ClusterStatus>) -> Option<St
                 "it is copying the state of {name} from a majority of the previous voters; if {name} has no primary \
                  and this persists, start or lock it once"
             )),
-            _ => Some("it waits until no candidate has used the previous voters for one lease".into()),
+            _ => Some("it waits until no candidate has used the previous voters \
+                       for one lease".into()),
         }
     })
 }
@@ -107,18 +120,13 @@ pub fn next_list(current: &[String], target: &[String], unreachable: &[String]) 
         .collect()
 }
 
-pub fn document(text: &str) -> Result<KdlDocument, Failure> {
-    KdlDocument::parse_v2(text).map_err(Exit::Config.context(format!("cannot edit {PATH}")))
+pub fn document(text: &str) -> Result<KdlDocument> {
+    KdlDocument::parse_v2(text).context(Exit::Config, format!("cannot edit {PATH}"))
 }
 
 /// Replaces the line that starts with `keyword` and keeps its comments, or adds it below the nodes and voters.
 fn set_line(document: &mut KdlDocument, keyword: &str, names: &[String], property: &str) {
-    let names: Vec<String> = names.iter().map(|name| quoted(name)).collect();
-    let line = format!("{keyword} {}{property}\n", names.join(" "));
-    let fresh = KdlDocument::parse_v2(&line)
-        .expect("the line is valid KDL")
-        .nodes()[0]
-        .clone();
+    let fresh = parse_line(&format!("{keyword} {}{property}\n", quoted_list(names)));
     if let Some(existing) = document.get_mut(keyword) {
         *existing.entries_mut() = fresh.entries().to_vec();
         return;
@@ -150,11 +158,7 @@ fn remove_witnesses(document: &mut KdlDocument, config: &Config, from: &[NodeId]
         let id = NodeId::from_name(name);
         from.contains(&id) && !to.contains(&id) && config.groups_of(name).next().is_none()
     };
-    let is_leaving = |node: &KdlNode| {
-        node.get(0)
-            .and_then(|name| name.as_string())
-            .is_some_and(leaves)
-    };
+    let is_leaving = |node: &KdlNode| node.argument().is_some_and(leaves);
     document
         .nodes_mut()
         .retain(|node| !declares_voter(node) || !is_leaving(node));
@@ -162,12 +166,11 @@ fn remove_witnesses(document: &mut KdlDocument, config: &Config, from: &[NodeId]
 
 /// Adds a `quorum-disk` line below the nodes and the other disks.
 pub fn insert_disk_line(document: &mut KdlDocument, name: &str, device: &str) {
-    let fresh = KdlDocument::parse_v2(&super::quorum_disk::line(name, device))
-        .expect("the line is valid KDL");
+    let fresh = parse_line(&super::quorum_disk::line(name, device));
     let above = document.nodes().iter().rposition(declares_voter);
     document
         .nodes_mut()
-        .insert(above.map_or(0, |at| at + 1), fresh.nodes()[0].clone());
+        .insert(above.map_or(0, |at| at + 1), fresh);
 }
 
 /// Turns the document of `config` into the first stage of a change to `voters`.
@@ -194,7 +197,8 @@ pub fn begin(mut document: KdlDocument, config: &Config, voters: &[String]) -> S
 
 /// Returns the next stage of the unfinished change in `text`.
 pub fn advance(text: &str) -> Option<String> {
-    let (config, mut document) = (parse(text).ok()?, document(text).ok()?);
+    let config = parse(text).ok()?;
+    let mut document = document(text).ok()?;
     let change = config.voter_change.as_ref()?;
     let stage = change.stage.next()?;
     set_string(
@@ -224,7 +228,7 @@ pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) 
     );
     document
         .nodes_mut()
-        .retain(|node| node.name().value() != "previous-voters");
+        .retain(|node| !node.is("previous-voters"));
     remove_witnesses(
         &mut document,
         config,
@@ -268,22 +272,23 @@ pub fn end_joint_stage(
     forced: &mut QuorumOverride,
 ) -> Option<Vec<String>> {
     let previous = document.get("previous-voters")?;
-    let is_joint = previous.get("stage").and_then(|stage| stage.as_string())
-        == Some(ChangeStage::Joint.as_str());
+    let is_joint = previous.property("stage") == Some(ChangeStage::Joint.as_str());
     if !is_joint || (config.voter_change.is_some() && forced.lost.is_empty()) {
         return None;
     }
+
     let old: Vec<&str> = arguments(previous).collect();
     let new: Vec<&str> = arguments(document.get("voters")?).collect();
     let lines = document
         .nodes()
         .iter()
-        .filter(|node| node.name().value() == "group")
+        .filter(|node| node.is("group"))
         .flat_map(KdlNode::iter_children);
     let candidates: Vec<&str> = lines
-        .filter(|line| line.name().value() == "candidates")
+        .filter(|line| line.is("candidates"))
         .flat_map(arguments)
         .collect();
+
     let mut voters = roster(config);
     let can_be_fenced = |name: &String| {
         config
@@ -310,6 +315,7 @@ pub fn end_joint_stage(
             list.retain(|name| *name != left_out);
         }
     }
+
     set_voters(
         document,
         &voters,
@@ -318,13 +324,14 @@ pub fn end_joint_stage(
     );
     document
         .nodes_mut()
-        .retain(|node| node.name().value() != "previous-voters");
+        .retain(|node| !node.is("previous-voters"));
     Some(voters)
 }
 
 /// Checks whether `after` has an override that ends the joint stage of `before`, as [`end_joint_stage`] writes it.
 pub fn ends_joint_stage(before: &Config, after: &Config) -> bool {
-    let (old, new) = (roster(before), roster(after));
+    let old = roster(before);
+    let new = roster(after);
     after.era() > before.era()
         && after.voter_change.is_none()
         && old.len().is_multiple_of(2)
@@ -335,6 +342,7 @@ pub fn ends_joint_stage(before: &Config, after: &Config) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_config::quoted;
     use hotspare_core::joining::JoinStage;
     use hotspare_daemon::identity::voter_list;
     use hotspare_local::status::voter::{VoterGroup, VoterRecord};

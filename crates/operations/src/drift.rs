@@ -1,30 +1,32 @@
 //! `hotspare drift`: show, copy or accept the differences between the candidates' files.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hotspare_cluster::distribute::preflight_error;
+use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
-use hotspare_daemon::{Exit, Failure, print, shell_quote};
+use hotspare_daemon::{print, shell_quote};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
 use hotspare_footprint::{independent_mounts, is_replicated, monitor, places};
+use hotspare_host::prelude::*;
 use hotspare_node::node;
-use hotspare_remote::footprint::{
+use hotspare_protocol::footprint::{
     Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots,
 };
-use hotspare_remote::login;
+use hotspare_remote::{Node, login};
 use hotspare_storage::service::DEPTH_MAX;
 use hotspare_ui::args::Drift;
 use hotspare_ui::diff::difference;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-pub fn run(mut args: Drift) -> Result<Exit, Failure> {
+pub fn run(mut args: Drift) -> Result<Exit> {
     if let Some(every) = args.every {
         return monitor::run(every);
     }
     for path in &mut args.paths {
-        *path = std::path::absolute(&path).map_err(Exit::Usage.context("invalid path"))?;
+        *path = std::path::absolute(&path).context(Exit::Usage, "invalid path")?;
     }
+
     let config = node::load(Path::new(PATH))?;
     login::register(&config);
     let is_chosen = |group: &&Group| {
@@ -37,39 +39,41 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
     };
     let groups: Vec<&Group> = config.groups.iter().filter(is_chosen).collect();
     if groups.is_empty() {
-        return Err(Failure::new(
-            Exit::Usage,
-            "no group with a service has this name or candidate\nSee: hotspare status",
-        ));
+        fail!(
+            Usage,
+            "no group with a service has this name or candidate",
+            help = "See: hotspare status"
+        );
     }
+
     let nodes: BTreeSet<BTreeSet<&String>> = groups
         .iter()
         .map(|group| group.candidates.iter().collect())
         .collect();
     if args.copy_from.is_some() && nodes.len() > 1 {
-        return Err(Failure::new(
-            Exit::Usage,
-            "the groups have different candidates\nChoose one with --group.",
-        ));
+        fail!(
+            Usage,
+            "the groups have different candidates",
+            help = "Choose one with --group."
+        );
     }
     let comparisons = groups
         .iter()
         .map(|group| Comparison::read(group, &args))
-        .collect::<Result<Vec<_>, _>>()?;
+        .collect::<Result<Vec<_>>>()?;
     if let Some(path) = args
         .paths
         .iter()
         .find(|path| !comparisons.iter().any(|it| it.covers(path)))
     {
-        let help = "Name a service's local file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists.";
-        return Err(Failure::new(
-            Exit::Usage,
-            format!(
-                "{} does not exist or is not compared\n{help}",
-                path.display()
-            ),
-        ));
+        fail!(
+            Usage,
+            "{} does not exist or is not compared",
+            path.display(),
+            help = "Name a service's local file below /etc or /usr/local/etc by its real directory, or a path that `hotspare drift` lists."
+        );
     }
+
     let mut is_clean = true;
     for (position, mut comparison) in comparisons.into_iter().enumerate() {
         if position > 0 && args.copy_from.is_some() {
@@ -85,10 +89,9 @@ pub fn run(mut args: Drift) -> Result<Exit, Failure> {
     // Status should show the result at once.
     if (args.accept || args.copy_from.is_some()) && !args.confirmation.dry_run {
         for group in groups.iter().filter(|group| group.enforces_footprint) {
-            group
-                .candidates
-                .iter()
-                .try_for_each(|node| FootprintAction::Refresh.call::<()>(node, &group.name))?;
+            group.candidates.iter().try_for_each(|node| {
+                Node::ssh(node).footprint::<()>(&group.name, FootprintAction::Refresh, None)
+            })?;
         }
     }
     Ok(yes_or_no(is_clean))
@@ -108,7 +111,7 @@ struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    fn read(group: &'a Group, args: &'a Drift) -> Result<Comparison<'a>, Failure> {
+    fn read(group: &'a Group, args: &'a Drift) -> Result<Comparison<'a>> {
         let is_chosen = |path: &str| {
             args.paths.is_empty() || args.paths.iter().any(|it| Path::new(path).starts_with(it))
         };
@@ -120,8 +123,10 @@ impl<'a> Comparison<'a> {
         let mut accepted = Vec::new();
         let mut data = BTreeMap::new();
         let mut failed_rehearsals = BTreeMap::new();
+
         for node in &group.candidates {
-            let footprint: Footprint = FootprintAction::Describe.call(node, &group.name)?;
+            let footprint: Footprint =
+                Node::ssh(node).footprint(&group.name, FootprintAction::Describe, None)?;
             if let Some(limitation) = footprint.limitation {
                 eprintln!("hotspare: {} on {node}: {limitation}", group.name);
             }
@@ -145,6 +150,7 @@ impl<'a> Comparison<'a> {
             accepted.push(footprint.accepted);
         }
         data.retain(|directory, _| is_chosen(directory));
+
         let entries = scan_nodes(group, None, roots)?;
         let mut differences = BTreeMap::new();
         for path in entries.values().flat_map(Entries::keys) {
@@ -181,17 +187,19 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the content of a regular file in base64, and nothing for any other entry.
-    fn content(&self, node: &str, path: &str) -> Result<String, Failure> {
+    fn content(&self, node: &str, path: &str) -> Result<String> {
         match self.entries[node].get(path).map(|entry| &entry.content) {
-            Some(Content::File(_)) => {
-                FootprintAction::Read { path: path.into() }.call(node, &self.group.name)
-            }
+            Some(Content::File(_)) => Ok(Node::ssh(node).footprint(
+                &self.group.name,
+                FootprintAction::Read { path: path.into() },
+                None,
+            )?),
             _ => Ok(String::new()),
         }
     }
 
     /// Prints the findings, and returns whether there are none.
-    fn show(&self, config: &Config) -> Result<bool, Failure> {
+    fn show(&self, config: &Config) -> Result<bool> {
         let name = &self.group.name;
         for path in self.differences.keys() {
             say!("{name}: {path} differs");
@@ -202,6 +210,7 @@ impl<'a> Comparison<'a> {
                 self.show_content(path)?;
             }
         }
+
         for (path, entry) in self
             .entries
             .values()
@@ -221,6 +230,7 @@ impl<'a> Comparison<'a> {
                 say!("{name}: {path} is on a volume or a network file system, and is not compared");
             }
         }
+
         if self.differences.is_empty() {
             let count = self
                 .entries
@@ -234,7 +244,26 @@ impl<'a> Comparison<'a> {
                 "Name a path to see its content, and add --copy-from NODE or --accept to resolve the difference."
             );
         }
+
+        self.show_data(config);
+        for (node, cause) in &self.failed_rehearsals {
+            say!("{name}: the last rehearsal on {node} failed: {cause}");
+            say!(
+                "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
+            );
+        }
+        Ok(
+            self.differences.is_empty()
+                && self.data.is_empty()
+                && self.failed_rehearsals.is_empty(),
+        )
+    }
+
+    /// Prints the unreplicated directories, each with its fixes.
+    fn show_data(&self, config: &Config) {
+        let name = &self.group.name;
         let independent = independent_mounts(config, self.group);
+
         let mut taken: BTreeSet<String> = config
             .volumes()
             .map(|(_, volume)| volume.name.clone())
@@ -253,6 +282,7 @@ impl<'a> Comparison<'a> {
                 );
                 continue;
             }
+
             say!("{name}: the data in {directory} is not replicated, for example {example}");
             let has_mount = self
                 .group
@@ -274,24 +304,13 @@ impl<'a> Comparison<'a> {
                 "  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}"
             );
         }
-        for (node, cause) in &self.failed_rehearsals {
-            say!("{name}: the last rehearsal on {node} failed: {cause}");
-            say!(
-                "  Correct the cause and run `hotspare rehearse {name}`, or run: hotspare drift --group {name} --accept"
-            );
-        }
-        Ok(
-            self.differences.is_empty()
-                && self.data.is_empty()
-                && self.failed_rehearsals.is_empty(),
-        )
     }
 
-    fn show_content(&self, path: &str) -> Result<(), Failure> {
+    fn show_content(&self, path: &str) -> Result {
         let text = |node: &str| {
             let bytes = BASE64_STANDARD
                 .decode(self.content(node, path)?)
-                .map_err(Exit::Protocol.context("invalid reply"))?;
+                .context(Exit::Protocol, "invalid reply")?;
             Ok::<_, Failure>(String::from_utf8(bytes).unwrap_or_else(|_| "(binary data)".into()))
         };
         let first = &self.group.candidates[0];
@@ -305,7 +324,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    fn accept(self) -> Result<(), Failure> {
+    fn accept(self) -> Result {
         let data = self
             .data
             .into_keys()
@@ -330,29 +349,38 @@ impl<'a> Comparison<'a> {
             .keys()
             .map(|node| format!("{name}: the failed rehearsal on {node} will be forgotten.\n"));
         let plan: String = files.chain(data).chain(rehearsals).collect();
+
         if plan.is_empty() {
             say!("{name}: there is nothing to accept");
         } else if self.args.confirmation.approve(&plan)? {
             for node in &self.group.candidates {
-                FootprintAction::Accept {
-                    accepted: accepted.clone(),
-                }
-                .call::<()>(node, name)?;
+                Node::ssh(node).footprint::<()>(
+                    name,
+                    FootprintAction::Accept {
+                        accepted: accepted.clone(),
+                    },
+                    None,
+                )?;
                 if self.failed_rehearsals.contains_key(node) {
-                    FootprintAction::Rehearsed { failure: None }.call::<()>(node, name)?;
+                    Node::ssh(node).footprint::<()>(
+                        name,
+                        FootprintAction::Rehearsed { failure: None },
+                        None,
+                    )?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Makes the other candidates match `source`.
-    fn copy_from(&self, source: &str) -> Result<(), Failure> {
+    /// Returns the paths to copy from `source` in order, or fails if any cannot be copied.
+    fn paths_to_copy(&self, source: &str) -> Result<Vec<&String>> {
         if let Some(directory) = self.data.keys().next() {
-            return Err(preflight_error(&[format!(
+            refuse!(
                 "{directory} holds data, and only configuration is copied; run `hotspare drift` to see how to replicate it"
-            )]));
+            );
         }
+
         let wanted = &self.entries[source];
         let (mut paths, skipped): (Vec<&String>, Vec<&String>) =
             self.differences.keys().partition(|path| {
@@ -375,6 +403,7 @@ impl<'a> Comparison<'a> {
                 &skipped.iter().map(describe).collect::<Vec<_>>(),
             ));
         }
+
         // The former target of a link may have other users.
         paths.retain(|path| {
             wanted.contains_key(*path)
@@ -403,9 +432,8 @@ impl<'a> Comparison<'a> {
                 .then(|| format!("{path} differs too; name it to copy it, or accept it")),
         };
         let problems: Vec<String> = paths.iter().filter_map(problem).collect();
-        if !problems.is_empty() {
-            return Err(preflight_error(&problems));
-        }
+        ensure_no_problems(&problems)?;
+
         // Files follow their directories, and links follow in the given order. Removals come last, from the inside out.
         paths.sort_by_key(|path| match wanted.get(*path) {
             Some(Entry {
@@ -415,11 +443,16 @@ impl<'a> Comparison<'a> {
             Some(_) => 0,
             None => usize::MAX - path.len(),
         });
+        Ok(paths)
+    }
+
+    /// Makes the other candidates match `source`.
+    fn copy_from(&self, source: &str) -> Result {
         let mut plan = String::new();
         let mut steps = Vec::new();
-        for path in paths {
+        for path in self.paths_to_copy(source)? {
             let content = self.content(source, path)?;
-            let new = wanted.get(path);
+            let new = self.entries[source].get(path);
             for (node, old) in self
                 .entries
                 .iter()
@@ -432,11 +465,9 @@ impl<'a> Comparison<'a> {
                     [None, _] => "created",
                     [_, None] => "removed",
                     [old, new] if old == new => "replaced",
-                    _ => {
-                        return Err(preflight_error(&[format!(
-                            "{path} is a directory on only one of {source} and {node}; move it away on {node}"
-                        )]));
-                    }
+                    _ => refuse!(
+                        "{path} is a directory on only one of {source} and {node}; move it away on {node}"
+                    ),
                 };
                 plan += &format!("{node}: {path} will be {verb}.\n");
                 let [old, new] = [old, new].map(|entry| entry.cloned().map(Box::new));
@@ -451,15 +482,19 @@ impl<'a> Comparison<'a> {
                 ));
             }
         }
+
         if steps.is_empty() {
             say!("{}: there is nothing to copy", self.group.name);
         } else if self.args.confirmation.approve(&plan)? {
             for (node, step) in steps {
-                let help = "The copy is incomplete. Correct the cause and repeat it, with each link after its target.";
-                let result = step.call::<Option<String>>(node, &self.group.name);
-                if let Some(backup) =
-                    result.map_err(|it| Failure::new(it.exit, format!("{}\n{help}", it.message)))?
-                {
+                let backup: Option<String> = Node::ssh(node)
+                    .footprint(&self.group.name, step, None)
+                    .map_err(Failure::from)
+                    .help(
+                        "The copy is incomplete. Correct the cause and repeat it, with each \
+                         link after its target.",
+                    )?;
+                if let Some(backup) = backup {
                     say!("{node}: the previous file is kept as {backup}");
                 }
             }

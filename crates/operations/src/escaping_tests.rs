@@ -71,6 +71,7 @@ fn an_abandon_reason_is_one_kdl_value() {
         let mut document = KdlDocument::parse_v2(VOLUME).unwrap();
         force::abandon(
             &mut document,
+            "volume",
             "data",
             "ab",
             "alpha",

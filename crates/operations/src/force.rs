@@ -4,65 +4,76 @@
 mod checks;
 mod takeover;
 
-pub use takeover::take_over;
-
 use hotspare_cluster::apply;
+use hotspare_cluster::lines::{Line, group_blocks};
 use hotspare_cluster::observation::Observation;
 use hotspare_cluster::voters::end_joint_stage;
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
+use hotspare_daemon::{Priority, identity, journal, message_id};
+use hotspare_host::paths;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest};
-use hotspare_node::control::volume_status;
-use hotspare_node::edit::{self, change, load, refusal};
-use hotspare_node::node::REGISTERS;
+use hotspare_node::control::{arbiter_status, call, volume_status};
+use hotspare_node::edit::{self, change, load};
+use hotspare_ui::args::Force;
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 use std::path::Path;
 
 /// The minimum length of a meaningful reason.
 const REASON_MIN: usize = 8;
 
-fn validate_reason(reason: &str, question: &str) -> Result<(), Failure> {
-    let message = match reason.trim().len() {
-        0..REASON_MIN => format!("--reason \"{reason}\" is too short: {question}"),
-        REASON_MIN..=TEXT => return Ok(()),
-        length => format!("--reason is {length} bytes long; the limit is {TEXT}"),
-    };
-    Err(Failure::new(Exit::Usage, message))
+pub fn run(args: &Force) -> Result<Exit> {
+    let reason = &edit::plain(args.reason.as_deref().unwrap_or_default());
+    if let Some(node) = &args.takeover_from {
+        takeover::take_over(node, reason, args.yes)
+    } else if let Some(node) = &args.back {
+        rejoin(node)
+    } else if args.vote {
+        restore_vote(&arbiter_status()?)
+    } else if let Some(volume) = &args.volume {
+        promote_replica(volume, reason)
+    } else if let Some(group) = &args.replica {
+        promote_replica_unit(group, reason)
+    } else {
+        declare_lost(&args.lost, reason)
+    }
+}
+
+fn validate_reason(reason: &str, question: &str) -> Result {
+    match reason.trim().len() {
+        0..REASON_MIN => fail!(Usage, "--reason \"{reason}\" is too short: {question}"),
+        REASON_MIN..=TEXT => Ok(()),
+        length => fail!(
+            Usage,
+            "--reason is {length} bytes long; the limit is {TEXT}"
+        ),
+    }
 }
 
 /// `--lost`: continues without the voters in `names`.
-pub fn declare_lost(
-    names: &[String],
-    reason: &str,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+fn declare_lost(names: &[String], reason: &str) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?;
     validate_reason(
         reason,
         "state what happened and how you know that the nodes are powered off",
     )?;
+
     let votes = |name: &String| config.voters.contains(name);
     // A node that is already lost may be listed together with a new one.
     let may_be_named =
         |name: &String| votes(name) || config.is_lost(name) && names.iter().any(votes);
     for name in names {
         if *name == me.name {
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("cannot declare \"{name}\" lost: it is this node"),
-            ));
+            fail!(Usage, "cannot declare \"{name}\" lost: it is this node");
         }
         if !may_be_named(name) {
             let known = config.voters.join(", ");
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("\"{name}\" is not a voter (voters: {known})"),
-            ));
+            fail!(Usage, "\"{name}\" is not a voter (voters: {known})");
         }
     }
     checks::check_lost(
@@ -71,14 +82,16 @@ pub fn declare_lost(
         names,
         &Observation::listen(&config, &me.name)?,
     )?;
+
     let forced = write_override(&config, names, reason, |_| {})?;
     // A link to the lost nodes may have no carrier, and therefore no address (M4).
     for directory in [
-        Path::new("/var/lib/hotspare"),
-        &Path::new(REGISTERS).join(&config.cluster),
+        Path::new(paths::STATE),
+        &Path::new(paths::ARBITER_STATE).join(&config.cluster),
     ] {
         let _ = std::fs::remove_file(directory.join("machine"));
     }
+
     let undecided = checks::groups_with_choice(&config, names);
     let names = names.join(", ");
     log_decision(&forced, &format!("declared {names} lost: {reason}"));
@@ -100,17 +113,12 @@ pub fn declare_lost(
 }
 
 /// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
-pub fn rejoin(
-    name: &str,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+fn rejoin(name: &str) -> Result<Exit> {
     let config = load()?;
     let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) else {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("\"{name}\" has not been declared lost"),
-        ));
+        fail!(Usage, "\"{name}\" has not been declared lost");
     };
+
     forced.back.push(name.to_owned());
     write_forced(&forced)?;
     log_decision(
@@ -130,10 +138,7 @@ pub fn rejoin(
 }
 
 /// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
-pub fn restore_vote(
-    votes: &[ClusterStatus],
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+fn restore_vote(votes: &[ClusterStatus]) -> Result<Exit> {
     let config = load()?;
     let node = &identity::this_node(&config, None)?.name;
     // A node that votes acts for a quorum disk that is rejoining.
@@ -147,21 +152,16 @@ pub fn restore_vote(
             .any(|forced| forced.back.contains(&disk.name))
     });
     let me = disk.map_or(node, |disk| &disk.name).clone();
+
     let Some(mut forced) = config
         .forced
         .clone()
         .filter(|forced| forced.back.contains(&me))
     else {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("\"{me}\" is not rejoining the cluster"),
-        ));
+        fail!(Usage, "\"{me}\" is not rejoining the cluster");
     };
     if forced.votes.contains(&me) {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("\"{me}\" is already a voter"),
-        ));
+        fail!(Usage, "\"{me}\" is already a voter");
     }
     let of_disk: Vec<ClusterStatus> = votes
         .iter()
@@ -169,6 +169,7 @@ pub fn restore_vote(
         .cloned()
         .collect();
     ensure_caught_up(&config, if disk.is_some() { &of_disk } else { votes })?;
+
     forced.votes.push(me.clone());
     write_forced(&forced)?;
     log_decision(&forced, &format!("restored the vote of {me}"));
@@ -180,46 +181,54 @@ pub fn restore_vote(
 }
 
 /// Refuses unless the arbiter has copied the state of the voters that `config` lists (V11).
-fn ensure_caught_up(config: &Config, votes: &[ClusterStatus]) -> Result<(), Failure> {
+fn ensure_caught_up(config: &Config, votes: &[ClusterStatus]) -> Result {
     let digest = format!("{:016x}", config.digest);
-    let message = match votes.iter().find(|status| status.cluster == config.cluster) {
-        Some(status) if status.config.as_ref().is_some_and(|loaded| *loaded != digest) => {
-            format!("this node's arbiter has not loaded {PATH}\nRun `hotspare apply`, and try again in a minute.")
+    match votes.iter().find(|status| status.cluster == config.cluster) {
+        Some(status)
+            if status
+                .config
+                .as_ref()
+                .is_some_and(|loaded| *loaded != digest) =>
+        {
+            fail!(
+                TempFail,
+                "this node's arbiter has not loaded {PATH}",
+                help = "Run `hotspare apply`, and try again in a minute."
+            )
         }
-        Some(status) if status.groups.iter().all(|group| group.record().is_some()) => return Ok(()),
-        _ => "this node's arbiter has not caught up with the other voters yet\nTry again in a minute.".to_owned(),
-    };
-    Err(Failure::new(Exit::TempFail, message))
+        Some(status) if status.groups.iter().all(|group| group.record().is_some()) => Ok(()),
+        _ => fail!(
+            TempFail,
+            "this node's arbiter has not caught up with the other voters yet",
+            help = "Try again in a minute."
+        ),
+    }
 }
 
 /// `--volume`: promotes this node's replica of `name` when no in-sync replica is left.
-pub fn promote_replica(
-    name: &str,
-    reason: &str,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+fn promote_replica(name: &str, reason: &str) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
     let Some((group, _)) = config.volume(name) else {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the configuration has no volume \"{name}\""),
-        ));
+        fail!(Usage, "the configuration has no volume \"{name}\"");
     };
+
     let observation = Observation::listen(&config, &me)?;
     let seen = observation
         .groups()
         .iter()
         .find(|seen| seen.name == group.name);
     let seen = seen.ok_or_else(|| {
-        refusal(format!(
+        failure!(
+            No,
             "{me} is not a candidate of {} and has no replica",
             group.name
-        ))
+        )
     })?;
     let restored = volume_status(name).is_ok_and(|status| status.restored);
     checks::check_promotion(&config, &me, seen, name, restored, &observation)?;
+
     // A primary needs all of the group's volumes (D0), so they are forced together.
     let names: Vec<&str> = group
         .volumes
@@ -229,23 +238,24 @@ pub fn promote_replica(
     let generations = names
         .iter()
         .map(|name| generation(name))
-        .collect::<Result<Vec<_>, _>>()?;
+        .collect::<Result<Vec<_>>>()?;
     let generation = &generations[0];
     if let Some((name, other)) = names
         .iter()
         .zip(&generations)
         .find(|(_, other)| *other != generation)
     {
-        let message = format!(
+        fail!(
+            No,
             "the replicas on this node do not match: {name} has generation {other}, but {} has {generation}",
             names[0]
         );
-        return Err(refusal(message));
     }
+
     let forced = write_override(&config, &[], reason, |document| {
         names
             .iter()
-            .for_each(|name| abandon(document, name, generation, &me, reason.trim()));
+            .for_each(|name| abandon(document, "volume", name, generation, &me, reason.trim()));
     })?;
     let all = names.join(", ");
     log_decision(
@@ -279,28 +289,22 @@ fn recreate_commands(volumes: &[&str]) -> Vec<String> {
 }
 
 /// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
-pub fn promote_replica_unit(
-    name: &str,
-    reason: &str,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
+fn promote_replica_unit(name: &str, reason: &str) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
     let Some(Replica { unit, .. }) = config.group(name).and_then(|group| group.replica.as_ref())
     else {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the configuration has no group \"{name}\" with a `replica`"),
-        ));
+        fail!(
+            Usage,
+            "the configuration has no group \"{name}\" with a `replica`"
+        );
     };
+
     let observation = Observation::listen(&config, &me)?;
     let seen = observation.groups().iter().find(|seen| seen.name == name);
-    let seen = seen.ok_or_else(|| {
-        refusal(format!(
-            "{me} is not a candidate of {name} and has no replica"
-        ))
-    })?;
+    let seen =
+        seen.ok_or_else(|| failure!(No, "{me} is not a candidate of {name} and has no replica"))?;
     let reasons = seen
         .candidates
         .iter()
@@ -310,6 +314,7 @@ pub fn promote_replica_unit(
         .flatten()
         .any(|reason| reason.cause == Cause::Replica);
     checks::check_promotion(&config, &me, seen, unit, restored, &observation)?;
+
     let read = ControlRequest::Replica {
         group: name.into(),
         action: ReplicaAction::Read,
@@ -325,17 +330,20 @@ pub fn promote_replica_unit(
         ..
     } = record
     else {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "the in-sync set of {name} is unknown; there is nothing to force"
-        )));
+        );
     };
-    if !running {
-        return Err(refusal(format!(
-            "cannot promote {unit}: it is not running\nRun: systemctl restart {unit}"
-        )));
-    }
+    ensure!(
+        running,
+        No,
+        "cannot promote {unit}: it is not running",
+        help = "Run: systemctl restart {unit}"
+    );
+
     let forced = write_override(&config, &[], reason, |document| {
-        abandon_in(document, "replica", unit, &generation, &me, reason.trim());
+        abandon(document, "replica", unit, &generation, &me, reason.trim());
     })?;
     log_decision(
         &forced,
@@ -352,30 +360,26 @@ fn explain_distribution() {
 }
 
 /// Returns the data generation of this node's replica, which must be consistent.
-fn generation(name: &str) -> Result<String, Failure> {
+fn generation(name: &str) -> Result<String> {
     let status = volume_status(name)?;
     if !status.whole && !status.restored {
-        return Err(refusal(format!(
-            "cannot promote the replica of {name}: it is inconsistent because its resync did not finish\nIf no \
-             other replica exists, recover what you can from its backing device."
-        )));
+        fail!(
+            No,
+            "cannot promote the replica of {name}: it is inconsistent because its resync did not finish",
+            help = "If no other replica exists, recover what you can from its \
+                    backing device."
+        );
     }
-    Some(status.generation)
-        .filter(|generation| generation != "0")
-        .ok_or_else(|| {
-            refusal(format!(
-                "cannot promote the replica of {name}: it has never held data"
-            ))
-        })
+    ensure!(
+        status.generation != "0",
+        No,
+        "cannot promote the replica of {name}: it has never held data"
+    );
+    Ok(status.generation)
 }
 
-/// Records that `generation` of volume `name` is abandoned in favour of the replica on node `to`.
-pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &str, reason: &str) {
-    abandon_in(document, "volume", name, generation, to, reason);
-}
-
-/// Adds the `abandon` line to the block `keyword "name"` of a group.
-fn abandon_in(
+/// Records in the block `keyword "name"` that `generation` is abandoned in favour of the replica on node `to`.
+pub(crate) fn abandon(
     document: &mut KdlDocument,
     keyword: &str,
     name: &str,
@@ -383,17 +387,10 @@ fn abandon_in(
     to: &str,
     reason: &str,
 ) {
-    let groups = document
-        .nodes_mut()
-        .iter_mut()
-        .filter(|node| node.name().value() == "group");
-    let children = groups.filter_map(|group| group.children_mut().as_mut());
-    for volume in children.flat_map(|children| children.nodes_mut().iter_mut()) {
-        if volume.name().value() == keyword
-            && volume.get(0).and_then(|value| value.as_string()) == Some(name)
-        {
+    for volume in group_blocks(document).flatten() {
+        if volume.is(keyword) && volume.argument() == Some(name) {
             let mut node = KdlNode::new("abandon");
-            node.push(KdlEntry::new(generation));
+            node.push(generation);
             node.push(KdlEntry::new_prop("for", to));
             node.push(edit::reason(reason));
             node.autoformat();
@@ -401,11 +398,11 @@ fn abandon_in(
             let format = KdlNodeFormat {
                 leading: "\n        ".into(),
                 terminator: "\n".into(),
-                ..KdlNodeFormat::default()
+                ..Default::default()
             };
             node.set_format(format);
             let children = volume.ensure_children().nodes_mut();
-            children.retain(|child| child.name().value() != "abandon");
+            children.retain(|child| !child.is("abandon"));
             children.push(node);
         }
     }
@@ -417,7 +414,7 @@ fn write_override(
     lost: &[String],
     reason: &str,
     edit: impl FnOnce(&mut KdlDocument),
-) -> Result<QuorumOverride, Failure> {
+) -> Result<QuorumOverride> {
     let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
     // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
     let groups = hotspare_node::active::voter_status()
@@ -425,6 +422,7 @@ fn write_override(
         .flat_map(|status| status.groups);
     let counts = groups.filter_map(|group| u32::try_from((group.record()?.epoch >> 32) + 1).ok());
     forced.count = counts.fold(forced.count, u32::max);
+
     let mut voters = None;
     change(|document| {
         let mut written = forced.clone();
@@ -442,14 +440,12 @@ fn write_override(
 }
 
 /// Writes the `forced` node to the configuration file.
-fn write_forced(forced: &QuorumOverride) -> Result<(), Failure> {
+fn write_forced(forced: &QuorumOverride) -> Result {
     change(|document| set_forced(document, forced))
 }
 
 fn set_forced(document: &mut KdlDocument, forced: &QuorumOverride) {
-    document
-        .nodes_mut()
-        .retain(|node| node.name().value() != "forced");
+    document.nodes_mut().retain(|node| !node.is("forced"));
     document.nodes_mut().push(forced_node(forced));
 }
 
@@ -465,8 +461,7 @@ pub fn forced_node(forced: &QuorumOverride) -> KdlNode {
     ] {
         if !list.is_empty() {
             let mut child = KdlNode::new(name);
-            list.iter()
-                .for_each(|item| child.push(KdlEntry::new(item.as_str())));
+            list.iter().for_each(|item| child.push(item.as_str()));
             children.nodes_mut().push(child);
         }
     }
@@ -526,7 +521,7 @@ mod tests {
                 config: loaded,
                 ..ClusterStatus::default()
             };
-            ensure_caught_up(&config, &[status]).map_err(|failure| failure.message)
+            ensure_caught_up(&config, &[status]).map_err(String::from)
         };
         assert_eq!(check(config.digest), Ok(()));
         assert!(
@@ -545,7 +540,7 @@ mod tests {
         ] {
             let mut document =
                 KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
-            abandon(&mut document, "data", "ab", "alpha", "why");
+            abandon(&mut document, "volume", "data", "ab", "alpha", "why");
             let volume = document.nodes()[0].children().unwrap().nodes()[0].clone();
             let again = KdlDocument::parse_v2(&document.to_string()).unwrap();
             assert_eq!(
@@ -563,6 +558,7 @@ mod tests {
         for generation in ["ab", "cd"] {
             abandon(
                 &mut document,
+                "volume",
                 "data",
                 generation,
                 "alpha",
@@ -570,6 +566,7 @@ mod tests {
             );
             abandon(
                 &mut document,
+                "volume",
                 "other",
                 generation,
                 "alpha",

@@ -6,7 +6,7 @@
 mod faults;
 mod model;
 
-use crate::setup::plan_migration;
+use crate::setup::data::plan_migration;
 use crate::setup::rollout::Rollout;
 use crate::{replace_peer, volume};
 use clap::Parser;
@@ -122,7 +122,8 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
         Command::ReplacePeer {
             volume, old, new, ..
         } => replace_peer::plan(cluster, active, me, volume, old, new)?,
-        Command::Setup { data, database, .. } => {
+        Command::Setup(args) => {
+            let hotspare_ui::args::Setup { data, database, .. } = &**args;
             let nodes = include_str!("../../../kdl-examples/volume.kdl")
                 .split("group ")
                 .next()
@@ -242,9 +243,8 @@ fn every_command_survives_every_interruption() {
             cluster.end_command(Duration::ZERO);
             if let Err(failure) = result {
                 assert!(
-                    !(failure.message.contains("was rolled back") && has_taken_effect),
-                    "{}",
-                    failure.message
+                    !(failure.to_string().contains("was rolled back") && has_taken_effect),
+                    "{failure}"
                 );
                 // These say that nothing was left to do, which is checked below.
                 if let Err(failure) = run(&cluster, case.node, command) {
@@ -256,7 +256,7 @@ fn every_command_survives_every_interruption() {
                     assert!(
                         expected
                             .iter()
-                            .any(|it| it.0 == failure.exit && failure.message.contains(it.1)),
+                            .any(|it| it.0 == failure.exit && failure.to_string().contains(it.1)),
                         "{failure:?}"
                     );
                 }
@@ -274,10 +274,9 @@ fn a_change_is_reversed_if_the_service_does_not_start() {
         cluster.world.get_mut().is_broken = Some(case.is_result);
         let failure = run(&cluster, case.node, &parse_command(case.command)).unwrap_err();
         assert!(
-            failure.message.contains("was rolled back"),
-            "{}: {}",
-            case.command,
-            failure.message
+            failure.to_string().contains("was rolled back"),
+            "{}: {failure}",
+            case.command
         );
         cluster.end_command(Duration::ZERO);
         assert!(!case.check(&cluster), "{}", case.command);

@@ -1,6 +1,8 @@
 //! Operations on a whole cluster: setup, membership, volumes and emergency overrides.
 
 #[macro_use]
+extern crate hotspare_cluster;
+#[macro_use]
 extern crate hotspare_daemon;
 
 pub mod drift;
@@ -9,6 +11,7 @@ mod escaping_tests;
 pub mod force;
 #[cfg(test)]
 mod interruption_tests;
+mod legacy;
 pub mod maintenance;
 pub mod members;
 pub mod pause;

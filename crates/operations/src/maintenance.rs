@@ -1,9 +1,10 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
 use hotspare_cluster::switchover::wait_for_start;
-use hotspare_daemon::{Exit, Failure};
-use hotspare_host::atomic_file;
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
+use hotspare_host::paths::OUT_FILE;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, Role};
 use hotspare_node::control::{call, into_result};
 use hotspare_status::assessment::assess;
 use hotspare_status::shutdown::shutdown_warning;
@@ -17,25 +18,20 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
-pub fn enter() -> Result<Exit, Failure> {
+pub fn enter() -> Result<Exit> {
     let status = node_status()?;
     // hotspare-leased reads this file at startup.
-    let failed = || format!("cannot write {OUT_FILE}");
     atomic_file::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => Failure::new(Exit::NoPerm, "only root can run this command"),
-        _ => Exit::CantCreate.context(failed())(error),
+        ErrorKind::PermissionDenied => failure!(NoPerm, "only root can run this command"),
+        _ => failure!(CantCreate, "cannot write {OUT_FILE}: {error}"),
     })?;
+
     let noted = call(&ControlRequest::Out { on: true }).and_then(into_result);
     if let Err(failure) = noted.and_then(|_| evacuate(&status)) {
         clear_maintenance()?;
-        return Err(Failure::new(
-            failure.exit,
-            format!(
-                "cannot put {} into maintenance: {}",
-                status.node, failure.message
-            ),
-        ));
+        return Err(failure.prefix(format!("cannot put {} into maintenance", status.node)));
     }
+
     say!(
         "{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`",
         status.node
@@ -47,36 +43,30 @@ pub fn enter() -> Result<Exit, Failure> {
 }
 
 /// Leaves maintenance mode.
-pub fn leave() -> Result<Exit, Failure> {
+pub fn leave() -> Result<Exit> {
     say!("{}", clear_maintenance()?);
     Ok(Exit::Done)
 }
 
-fn clear_maintenance() -> Result<String, Failure> {
-    match std::fs::remove_file(OUT_FILE) {
+fn clear_maintenance() -> Result<String> {
+    match files::remove(OUT_FILE) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
+            fail!(NoPerm, "only root can run this command")
         }
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(Exit::CantCreate
-                .context(format!("cannot remove {OUT_FILE}"))(
-                error
-            ));
-        }
-        _ => {}
+        result => result.cannot(Exit::CantCreate, "remove", OUT_FILE)?,
     }
     into_result(call(&ControlRequest::Out { on: false })?)
 }
 
-fn node_status() -> Result<Box<NodeStatus>, Failure> {
+fn node_status() -> Result<Box<NodeStatus>> {
     match call(&ControlRequest::Status)? {
         ControlReply::Status(status) => Ok(status),
-        _ => Err(Failure::new(Exit::Protocol, "unexpected reply")),
+        _ => fail!(Protocol, "unexpected reply"),
     }
 }
 
 /// Moves all groups away. Followers go last, so that they can join the group that they follow.
-fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
+fn evacuate(status: &NodeStatus) -> Result {
     let config = Snapshot::collect()?.config;
     let follows = |name: &str| {
         config
@@ -98,7 +88,7 @@ fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
 }
 
 /// Moves one group away. Placement rules may move it at the same time, so its state is checked before each attempt.
-fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
+fn move_away(name: &str, follows: Option<&str>) -> Result {
     let mut deadline = Instant::now() + RETRY_PERIOD;
     loop {
         let status = node_status()?;
@@ -136,9 +126,7 @@ fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
                     Err(_) => {}
                 }
             }
-            None if Instant::now() > deadline => {
-                return Err(Failure::new(Exit::No, format!("no node took over {name}")));
-            }
+            None if Instant::now() > deadline => fail!(No, "no node took over {name}"),
             None => {}
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -146,7 +134,7 @@ fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
 }
 
 /// Implements `hotspare out --check`, which also runs at shutdown.
-pub fn check_quorum() -> Result<Exit, Failure> {
+pub fn check_quorum() -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
     let Some(warning) = shutdown_warning(&snapshot) else {
         return assess(&snapshot).unknown().map_or(Ok(Exit::Done), |it| {

@@ -1,71 +1,83 @@
 //! `hotspare pause` and `hotspare resume`.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use hotspare_local::{ControlRequest, GroupStatus, NodeStatus};
 use hotspare_node::control::{self, call, into_result};
-use hotspare_node::edit::refusal;
 use hotspare_status::snapshot::Snapshot;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time for the candidates' synced writes, in addition to the rounds of messages.
 const PIN_MARGIN: Duration = Duration::from_secs(10);
 
-pub fn set_paused(on: bool) -> Result<Exit, Failure> {
+pub fn set_paused(on: bool) -> Result<Exit> {
     say!("{}", into_result(call(&ControlRequest::Pause { on })?)?);
     Ok(Exit::Done)
 }
 
 /// `--pin`: pauses, and waits until the primaries of this node's groups need no quorum.
-pub fn pin() -> Result<Exit, Failure> {
+pub fn pin() -> Result<Exit> {
     let Snapshot { config, leased, .. } = Snapshot::collect()?;
     let before = leased?;
     if let Some(problem) = obstacle(&config, &before) {
-        return Err(refusal(format!("cannot pin the primary: {problem}")));
+        fail!(No, "cannot pin the primary: {problem}");
     }
+
     into_result(call(&ControlRequest::Pin)?)?;
     let lease = services(&config, &before)
         .map(|group| Duration::from_millis(group.lease_ms))
         .max();
-    let deadline = Instant::now() + lease.unwrap_or_default() * 2 + PIN_MARGIN;
-    let is_pending = |group: &&GroupStatus| !group.pin.as_ref().is_some_and(|pin| pin.effective);
-    loop {
-        let status = control::status(call);
-        let status = status
-            .ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased does not answer"))?;
-        let Some(pending) = services(&config, &status).find(is_pending) else {
-            for group in services(&config, &status) {
-                let node = group
-                    .pin
-                    .as_ref()
-                    .and_then(|pin| pin.node.as_deref())
-                    .unwrap_or("its primary");
-                say!("{} is pinned to {node} until `hotspare resume`", group.name);
-            }
-            for group in config
-                .groups
-                .iter()
-                .filter(|it| it.is_lock() || !it.candidates.contains(&status.node))
-            {
-                let why = if group.is_lock() {
-                    "it is a lock"
-                } else {
-                    "this node is not one of its candidates"
-                };
-                say!("{} is not pinned, because {why}", group.name);
-            }
-            return Ok(Exit::Done);
-        };
-        if Instant::now() > deadline {
-            let message = format!(
-                "{} is paused, but not pinned: {}\nFix the cause and repeat this command, or run `hotspare resume`.",
-                pending.name,
-                delay(pending)
-            );
-            return Err(Failure::new(Exit::TempFail, message));
-        }
-        std::thread::sleep(Duration::from_millis(100));
+    let timeout = lease.unwrap_or_default() * 2 + PIN_MARGIN;
+    let status = wait::poll(
+        timeout,
+        100,
+        || control::status(call),
+        |status| {
+            status
+                .as_ref()
+                .is_none_or(|it| unpinned(&config, it).next().is_none())
+        },
+    )
+    .context(Exit::Unavailable, "hotspare-leased does not answer")?;
+    if let Some(pending) = unpinned(&config, &status).next() {
+        fail!(
+            TempFail,
+            "{} is paused, but not pinned: {}",
+            pending.name,
+            delay(pending),
+            help = "Fix the cause and repeat this command, or run `hotspare resume`."
+        );
     }
+
+    for group in services(&config, &status) {
+        let node = group
+            .pin
+            .as_ref()
+            .and_then(|pin| pin.node.as_deref())
+            .unwrap_or("its primary");
+        say!("{} is pinned to {node} until `hotspare resume`", group.name);
+    }
+    for group in config
+        .groups
+        .iter()
+        .filter(|it| it.is_lock() || !it.candidates.contains(&status.node))
+    {
+        let why = if group.is_lock() {
+            "it is a lock"
+        } else {
+            "this node is not one of its candidates"
+        };
+        say!("{} is not pinned, because {why}", group.name);
+    }
+    Ok(Exit::Done)
+}
+
+fn unpinned<'a>(
+    config: &'a Config,
+    status: &'a NodeStatus,
+) -> impl Iterator<Item = &'a GroupStatus> {
+    services(config, status).filter(|group| !group.pin.as_ref().is_some_and(|pin| pin.effective))
 }
 
 fn services<'a>(
@@ -95,9 +107,8 @@ fn obstacle(config: &Config, status: &NodeStatus) -> Option<String> {
     if config.voters.len() < 3 {
         return Some("that requires at least three voters".into());
     }
-    let mut pending = services(config, status)
-        .filter(|group| !group.pin.as_ref().is_some_and(|pin| pin.effective));
-    pending.find_map(|group| {
+
+    unpinned(config, status).find_map(|group| {
         let name = &group.name;
         let Some(holder) = &group.holder else {
             return Some(format!("{name} has no primary"));

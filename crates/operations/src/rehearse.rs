@@ -1,16 +1,14 @@
 //! `hotspare rehearse`: run a group on each standby, compare it with the primary, and switch back.
 
-use hotspare_cluster::procedure::cluster::{Cluster, SshCluster};
-use hotspare_cluster::procedure::wait::{group_status, service_failure};
+use hotspare_cluster::procedure::{Cluster, SshCluster, group_status, service_failure};
 use hotspare_config::{Group, PATH};
 use hotspare_daemon::exit::yes_or_no;
-use hotspare_daemon::{Exit, Failure};
 use hotspare_footprint::{can_rehearse_on, followers, is_replicated};
+use hotspare_host::prelude::*;
 use hotspare_local::Role;
-use hotspare_node::edit::refusal;
 use hotspare_node::node;
-use hotspare_remote::footprint::{Activity, Footprint, FootprintAction};
-use hotspare_remote::{NodeRequest, login};
+use hotspare_protocol::footprint::{Activity, Footprint, FootprintAction};
+use hotspare_remote::{Node, NodeRequest, login};
 use hotspare_storage::service::is_named_after;
 use hotspare_ui::args::Rehearse;
 use std::collections::BTreeMap;
@@ -22,24 +20,21 @@ const ELIGIBLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a service may take to listen after systemd has started it.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
+pub fn run(args: &Rehearse) -> Result<Exit> {
     let config = node::load(Path::new(PATH))?;
     login::register(&config);
     let name = &args.group;
     let group = config
         .group(name)
         .filter(|group| !group.is_lock() && group.candidates.len() > 1);
-    let group = group.ok_or_else(|| {
-        Failure::new(
-            Exit::Usage,
-            format!("there is no group \"{name}\" with a standby"),
-        )
-    })?;
+    let group =
+        group.ok_or_else(|| failure!(Usage, "there is no group \"{name}\" with a standby"))?;
     let rehearsal = Rehearsal {
-        cluster: SshCluster::new(),
+        cluster: SshCluster::default(),
         group: name,
         eligible_timeout: group.hold_down + ELIGIBLE_TIMEOUT,
     };
+
     let mut primary = None;
     let mut standbys = Vec::new();
     for node in group
@@ -49,17 +44,20 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     {
         match rehearsal.obstacle(node)? {
             _ if rehearsal.is_primary(node)? => primary = Some(node),
-            Some(cause) => return Err(refusal(format!("cannot rehearse on {node}: {cause}"))),
+            Some(cause) => fail!(No, "cannot rehearse on {node}: {cause}"),
             None => standbys.push(node.as_str()),
         }
     }
     let primary = primary.filter(|_| !standbys.is_empty());
     let primary = primary.ok_or_else(|| {
-        refusal(format!(
-            "group {name} needs a primary and a standby\nSee: hotspare status"
-        ))
+        failure!(
+            No,
+            "group {name} needs a primary and a standby",
+            help = "See: hotspare status"
+        )
     })?;
-    let expected: Activity = FootprintAction::Observe.call(primary, name)?;
+
+    let expected: Activity = Node::ssh(primary).footprint(name, FootprintAction::Observe, None)?;
     let mut plan = format!(
         "Group {name} will switch over to {}, then back to {primary}. Each switchover interrupts its clients.\n",
         standbys.join(", then to ")
@@ -71,7 +69,8 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
             if group_status(&rehearsal.cluster, node, Some(moved.name.as_str()))?.role
                 == Role::Primary
             {
-                let activity: Activity = FootprintAction::Observe.call(node, &moved.name)?;
+                let activity: Activity =
+                    Node::ssh(node).footprint(&moved.name, FootprintAction::Observe, None)?;
                 ensure_not_named_after(node, moved, &activity)?;
             }
         }
@@ -88,6 +87,7 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
     if !args.confirmation.approve(&plan)? {
         return Ok(Exit::Done);
     }
+
     let mut outcomes = Vec::new();
     let result = standbys.iter().try_for_each(|node| {
         let result = rehearsal
@@ -95,24 +95,24 @@ pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
             .and_then(|()| rehearsal.compare(node, &expected));
         outcomes.push((
             node,
-            result.as_ref().err().map(|failure| failure.message.clone()),
+            result.as_ref().err().map(|failure| failure.to_string()),
         ));
         result
     });
     if let Err(failure) = &result {
-        say!("The rehearsal failed: {}", failure.message);
+        say!("The rehearsal failed: {failure}");
     }
 
     let returned = rehearsal.switch_to(primary);
     for (node, failure) in outcomes {
         record(group, node, failure);
     }
-    returned.map_err(|failure| {
-        refusal(format!(
-            "cannot switch back: {}\nTo retry, run: hotspare switchover {name} --to {primary}",
-            failure.message
+    returned
+        .prefix("cannot switch back")
+        .help(format!(
+            "To retry, run: hotspare switchover {name} --to {primary}"
         ))
-    })?;
+        .with_exit(Exit::No)?;
     if result.is_ok() {
         rehearsal.compare(primary, &expected)?;
         record(group, primary, None);
@@ -129,33 +129,34 @@ fn record(group: &Group, node: &str, failure: Option<String>) {
     if group.enforces_footprint
         && let Err(error) = steps
             .into_iter()
-            .try_for_each(|step| step.call::<()>(node, &group.name))
+            .try_for_each(|step| Node::ssh(node).footprint::<()>(&group.name, step, None))
     {
         eprintln!(
             "hotspare: cannot record the result of the rehearsal: {}",
-            error.message
+            Failure::from(error)
         );
     }
 }
 
 /// Returns the footprint, including what the monitor has seen since its last round.
-fn current_footprint(group: &str, node: &str) -> Result<Footprint, Failure> {
-    FootprintAction::Refresh.call::<()>(node, group)?;
-    FootprintAction::Describe.call(node, group)
+fn current_footprint(group: &str, node: &str) -> Result<Footprint> {
+    Node::ssh(node).footprint::<()>(group, FootprintAction::Refresh, None)?;
+    Ok(Node::ssh(node).footprint(group, FootprintAction::Describe, None)?)
 }
 
 /// Refuses a rehearsal in which clients are known to reach other data, because their writes would stay behind.
-fn ensure_data_follows(group: &Group, node: &str) -> Result<(), Failure> {
+fn ensure_data_follows(group: &Group, node: &str) -> Result {
     let footprint = current_footprint(&group.name, node)?;
     if let Some(directory) = footprint
         .data
         .keys()
         .find(|path| !is_replicated(group, path))
     {
-        return Err(refusal(format!(
-            "cannot rehearse: the data in {directory} on {node} is not replicated\n\
-             To replicate or accept it, run: hotspare drift"
-        )));
+        fail!(
+            No,
+            "cannot rehearse: the data in {directory} on {node} is not replicated",
+            help = "To replicate or accept it, run: hotspare drift"
+        );
     }
     if let Some(limitation) = footprint.limitation {
         say!("{node}: {limitation}. Data outside the group's volumes may go unnoticed.");
@@ -164,11 +165,7 @@ fn ensure_data_follows(group: &Group, node: &str) -> Result<(), Failure> {
 }
 
 /// A service that names its data after the host would start empty on the standby, and accept writes there.
-fn ensure_not_named_after(
-    primary: &str,
-    group: &Group,
-    activity: &Activity,
-) -> Result<(), Failure> {
+fn ensure_not_named_after(primary: &str, group: &Group, activity: &Activity) -> Result {
     // A `hostname` takes effect at the next start, so it helps only if the service already has data under that name.
     let is_covered = |path: &str| {
         let mut siblings = activity
@@ -185,10 +182,11 @@ fn ensure_not_named_after(
         .iter()
         .find(|path| is_named_after(path, primary) && !is_covered(path.as_str()))
     {
-        Some(path) => Err(refusal(format!(
-            "cannot rehearse: {path} is named after {primary}, so a standby would probably use separate data\n\
-             Set `hostname \"{primary}\"` in the group. If the name does not matter, test with `hotspare switchover`."
-        ))),
+        Some(path) => fail!(
+            No,
+            "cannot rehearse: {path} is named after {primary}, so a standby would probably use separate data",
+            help = "Set `hostname \"{primary}\"` in the group. If the name does not matter, test with `hotspare switchover`."
+        ),
         None => Ok(()),
     }
 }
@@ -200,12 +198,12 @@ struct Rehearsal<'a> {
 }
 
 impl Rehearsal<'_> {
-    fn is_primary(&self, node: &str) -> Result<bool, Failure> {
+    fn is_primary(&self, node: &str) -> Result<bool> {
         Ok(group_status(&self.cluster, node, Some(self.group))?.role == Role::Primary)
     }
 
     /// Returns why `node` would refuse a switchover. A switchover ends a backoff.
-    fn obstacle(&self, node: &str) -> Result<Option<String>, Failure> {
+    fn obstacle(&self, node: &str) -> Result<Option<String>> {
         let status = group_status(&self.cluster, node, Some(self.group))?;
         let mut reasons = status
             .candidates
@@ -218,7 +216,7 @@ impl Rehearsal<'_> {
             .map(|it| it.text))
     }
 
-    fn switch_to(&self, node: &str) -> Result<(), Failure> {
+    fn switch_to(&self, node: &str) -> Result {
         let deadline = self.cluster.now() + self.eligible_timeout;
         while self.obstacle(node)?.is_some() && self.cluster.now() < deadline {
             self.cluster.sleep();
@@ -233,23 +231,25 @@ impl Rehearsal<'_> {
         service_failure(&self.cluster, &[node.into()], Some(self.group))?.map_or(Ok(()), Err)
     }
 
-    fn compare(&self, node: &str, expected: &Activity) -> Result<(), Failure> {
+    fn compare(&self, node: &str, expected: &Activity) -> Result {
         let deadline = self.cluster.now() + LISTEN_TIMEOUT;
         let found = loop {
-            let found: Activity = FootprintAction::Observe.call(node, self.group)?;
+            let found: Activity =
+                Node::ssh(node).footprint(self.group, FootprintAction::Observe, None)?;
             if found.listeners.is_superset(&expected.listeners) || self.cluster.now() > deadline {
                 break found;
             }
             self.cluster.sleep();
         };
+
         let footprint = current_footprint(self.group, node)?;
         let differences = describe_differences(expected, &found, &footprint.data);
-        if !differences.is_empty() {
-            let help = "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5).";
-            return Err(refusal(format!(
-                "the service behaves differently on {node}.{differences}\n{help}"
-            )));
-        }
+        ensure!(
+            differences.is_empty(),
+            No,
+            "the service behaves differently on {node}.{differences}",
+            help = "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5)."
+        );
         let directories = if found.directories.is_empty() {
             ""
         } else {
@@ -274,11 +274,20 @@ fn describe_differences(
         .listeners
         .difference(&expected.listeners)
         .map(|it| format!("\n  It also listens on {it}."));
-    let created = found.directories.difference(&expected.directories).map(|it| {
-        format!("\n  It has created {it}; unless a client did that, move it away before you rehearse again.")
-    });
+    let created = found
+        .directories
+        .difference(&expected.directories)
+        .map(|it| {
+            format!(
+                "\n  It has created {it}; unless a client did that, move it away before you \
+                 rehearse again."
+            )
+        });
     let local = local.iter().map(|(directory, file)| {
-        format!("\n  It has written to {directory}, for example {file}. That data is not replicated and stays there.")
+        format!(
+            "\n  It has written to {directory}, for example {file}. That data is not \
+             replicated and stays there."
+        )
     });
     missing.chain(extra).chain(created).chain(local).collect()
 }
@@ -304,7 +313,7 @@ mod tests {
         assert!(
             check(&group, "/srv/data/mnesia/rabbit@alpha")
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("separate data")
         );
         assert!(check(&group, "/srv/data/mnesia").is_ok());

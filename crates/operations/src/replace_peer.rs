@@ -1,12 +1,12 @@
 //! `hotspare volume replace-peer`: move a group's replicas to another node. Redundancy never drops: the old replica
 //! stays until the new one is in sync, and running the command again then removes it.
 
-use hotspare_cluster::procedure::Plan;
-use hotspare_cluster::procedure::cluster::{Cluster, SshCluster};
-use hotspare_cluster::procedure::wait::group_status;
+use hotspare_cluster::lines::Line;
+use hotspare_cluster::procedure::{Cluster, Plan, SshCluster, group_status};
 use hotspare_config::{Group, PATH};
-use hotspare_daemon::{Exit, Failure, identity};
-use hotspare_node::edit::{edited, load, parse, refusal, remove_node_lines};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::{edited, load, parse, remove_node_lines};
 use hotspare_node::{active, control};
 use hotspare_remote::NodeRequest;
 use hotspare_ui::args::Confirmation;
@@ -32,7 +32,7 @@ fn next_step(
     new: &str,
     in_sync: &[String],
     primary: Option<&str>,
-) -> Result<Step, Failure> {
+) -> Result<Step> {
     let among = |list: &[String], name: &str| list.iter().any(|known| known == name);
     let is_synchronous = |node: &&String| {
         !group
@@ -41,66 +41,73 @@ fn next_step(
             .any(|volume| among(&volume.asynchronous.nodes, node))
     };
     let synchronous = group.candidates.iter().filter(is_synchronous).count();
+
     match (among(&group.candidates, old), among(&group.candidates, new)) {
         (false, true) => Ok(Step::Done),
         (false, false) => {
             let known = group.candidates.join(", ");
-            Err(Failure::new(
-                Exit::Usage,
-                format!("\"{old}\" has no replica of this volume (replicas: {known})"),
+            Err(failure!(
+                Usage,
+                "\"{old}\" has no replica of this volume (replicas: {known})"
             ))
         }
         (true, true) if old == new || (group.candidates.len() == 2 && among(in_sync, old)) => {
-            Err(refusal(format!(
-                "{new} already has a replica, so this would only remove that of {old}\n\
-             To rebuild a replica on the same node, run: hotspare volume replace-disk"
-            )))
+            fail!(
+                No,
+                "{new} already has a replica, so this would only remove that of {old}",
+                help = "To rebuild a replica on the same node, run: hotspare volume replace-disk"
+            )
         }
         (true, false) if in_sync.is_empty() || among(in_sync, old) => Ok(Step::Add),
         (true, false) => Ok(Step::Swap),
-        (true, true) if primary == Some(old) => Err(refusal(format!(
-            "{old} is the primary\nRun this first: hotspare switchover"
-        ))),
+        (true, true) if primary == Some(old) => fail!(
+            No,
+            "{old} is the primary",
+            help = "Run this first: hotspare switchover"
+        ),
         (true, true)
             if among(in_sync, old)
                 && among(in_sync, new)
                 && in_sync.len() == 2
                 && synchronous > 2 =>
         {
-            let why = format!(
-                "cannot remove the replica on {old}: only that on {new} would be in sync\nCheck the others with: hotspare status"
-            );
-            Err(Failure::new(Exit::TempFail, why))
+            fail!(
+                TempFail,
+                "cannot remove the replica on {old}: only that on {new} would be in sync",
+                help = "Check the others with: hotspare status"
+            )
         }
         (true, true) if among(in_sync, new) => Ok(Step::Remove),
         (true, true) if !in_sync.is_empty() && !among(in_sync, old) => Ok(Step::Remove), // No data is lost.
-        (true, true) => {
-            let why = format!(
-                "cannot remove the replica on {old}: {new} is not in sync yet\nCheck its progress with: hotspare status"
-            );
-            Err(Failure::new(Exit::TempFail, why))
-        }
+        (true, true) => Err(failure!(
+            TempFail,
+            "cannot remove the replica on {old}: {new} is not in sync yet",
+            help = "Check its progress with: hotspare status"
+        )),
     }
 }
 
 /// Performs the next step of moving all replicas of `volume`'s group from `old` to `new`.
-pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit, Failure> {
+pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit> {
     let me = identity::this_node(&load()?, None)?.name.clone();
-    let cluster = SshCluster::new();
+    let cluster = SshCluster::default();
     let file = active::file_text().unwrap_or_default();
     let mut plan = plan(&cluster, &file, &me, volume, old, new).map_err(|failure| {
         let is_down = failure.exit == Exit::No && control::status(control::call).is_none();
         if is_down {
-            Failure::new(Exit::Unavailable, "hotspare-leased is not running here")
+            failure!(Unavailable, "hotspare-leased is not running here")
         } else {
             failure
         }
     })?;
+
     let candidates = |text: &str| Some(parse(text).ok()?.volume(volume)?.0.candidates.clone());
     if candidates(&file) != candidates(&active::text()) {
-        return Err(refusal(format!(
-            "an unapplied edit of {PATH} changes the candidates\nApply or undo it first."
-        )));
+        fail!(
+            No,
+            "an unapplied edit of {PATH} changes the candidates",
+            help = "Apply or undo it first."
+        );
     }
     if !plan.summary.is_empty() && file != active::text() {
         hotspare_cluster::reversal::check_local(&parse(&file)?)?;
@@ -110,6 +117,7 @@ pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit, Fa
             difference(&active::text(), &file)
         );
     }
+
     plan.execute(
         &cluster,
         Confirmation {
@@ -128,30 +136,23 @@ pub fn plan(
     volume: &str,
     old: &str,
     new: &str,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let config = parse(before)?;
     let Some((group, _)) = config.volume(volume) else {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the configuration has no volume \"{volume}\""),
-        ));
+        fail!(Usage, "the configuration has no volume \"{volume}\"");
     };
     if config.node(new).is_none() {
-        let help = format!(
-            "Run `hotspare keygen` on {new}, then add `node \"{new}\" key=\"...\" {{ link \"...\"; }}`."
+        fail!(
+            Usage,
+            "{PATH} has no node \"{new}\"",
+            help = "Run `hotspare keygen` on {new}, then add `node \"{new}\" key=\"...\" {{ link \"...\"; }}`."
         );
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("{PATH} has no node \"{new}\"\n{help}"),
-        ));
     }
     if config.node(old).is_none() {
         let known = group.candidates.join(", ");
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("{PATH} has no node \"{old}\" (replicas: {known})"),
-        ));
+        fail!(Usage, "{PATH} has no node \"{old}\" (replicas: {known})");
     }
+
     let seen = group_status(cluster, me, Some(&group.name))?;
     let step = next_step(group, old, new, &seen.copies, seen.holder.as_deref())?;
     let names: Vec<&str> = group
@@ -182,6 +183,7 @@ pub fn plan(
         }
         return Ok(plan);
     }
+
     let runs_elsewhere = seen.holder.as_ref().is_some_and(|holder| holder != old);
     let mut outcome = Ok(());
     let text = edited(before, |document| {
@@ -197,6 +199,7 @@ pub fn plan(
             "The replica on {old} is not in the in-sync set, and stops receiving writes now.\n"
         );
     }
+
     // Reading the state records the new revision.
     plan.commit(me, before, &text, vec![NodeRequest::ConfigState]);
     if step == Step::Remove {
@@ -230,15 +233,11 @@ fn edit(
     new: &str,
     step: Step,
     runs_elsewhere: bool,
-) -> Result<(), Failure> {
-    let text = |node: &KdlNode| {
-        node.get(0)
-            .and_then(|value| value.as_string())
-            .map(str::to_owned)
-    };
-    let groups = document.nodes_mut().iter_mut();
-    let groups = groups
-        .filter(|node| node.name().value() == "group" && text(node).as_deref() == Some(group));
+) -> Result {
+    let groups = document
+        .nodes_mut()
+        .iter_mut()
+        .filter(|node| node.is("group") && node.argument() == Some(group));
     for children in groups.filter_map(|group| group.children_mut().as_mut()) {
         if step != Step::Add {
             remove_node_lines(children.nodes_mut(), |node| node == old)?;
@@ -250,21 +249,18 @@ fn edit(
                     let Some(children) = node.children_mut() else {
                         continue;
                     };
-                    let theirs = |node: &KdlNode, key: &str| {
-                        node.get(key).and_then(|value| value.as_string()) == Some(old)
-                    };
                     let lists = children
                         .nodes_mut()
                         .iter_mut()
-                        .filter(|node| node.name().value() == "asynchronous");
+                        .filter(|node| node.is("asynchronous"));
                     lists.for_each(|node| update_node_list(node, old, new, step));
                     if step != Step::Add {
                         children
                             .nodes_mut()
                             .retain(|node| match node.name().value() {
-                                "asynchronous" => text(node).is_some(),
-                                "backing" => !theirs(node, "node"),
-                                "abandon" => !(runs_elsewhere && theirs(node, "for")),
+                                "asynchronous" => node.argument().is_some(),
+                                "backing" => node.property("node") != Some(old),
+                                "abandon" => !(runs_elsewhere && node.property("for") == Some(old)),
                                 _ => true,
                             });
                     }
@@ -411,7 +407,7 @@ mod tests {
         assert!(
             last_standby
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("only that on alpha would be in sync")
         );
         let with_block = text.replace(
@@ -429,7 +425,7 @@ mod tests {
         assert!(
             refused
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("its block applies to all nodes")
         );
         let mut document = KdlDocument::parse_v2(&text).unwrap();
@@ -455,7 +451,7 @@ mod tests {
                 &["alpha".into(), "beta".into()],
                 Some("alpha"),
             );
-            assert!(refused.unwrap_err().message.contains("replace-disk"));
+            assert!(refused.unwrap_err().to_string().contains("replace-disk"));
         }
     }
 

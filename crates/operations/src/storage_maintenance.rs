@@ -3,22 +3,22 @@
 //! The node stays primary, so writes are replicated and the lease still excludes other writers. A flag file makes
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
+use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure};
-use hotspare_host::atomic_file;
-use hotspare_local::{ControlReply, ControlRequest, GATES, NodeStatus, gate_files};
+use hotspare_host::paths::GATES;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, systemctl};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
 use hotspare_node::node;
-use hotspare_node::process::{output, systemctl};
 use hotspare_ui::args::Confirmation;
-use hotspare_host::systemctl::split_list;
 use std::path::{Path, PathBuf};
 
 /// The content of a flag file if maintenance mode paused failover and has to resume it.
 const RESUME: &str = "resume";
 
 /// `hotspare maintenance on|off`, which never asks.
-pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
+pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit> {
     if on {
         let group = name.map(|name| format!(" {name}")).unwrap_or_default();
         eprintln!(
@@ -37,23 +37,20 @@ pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit, Failure>
     )
 }
 
-pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit, Failure> {
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(
-            Exit::NoPerm,
-            "changing maintenance mode requires root",
-        ));
-    }
+pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit> {
+    ensure!(
+        hotspare_host::is_root(),
+        NoPerm,
+        "changing maintenance mode requires root"
+    );
     let ControlReply::Status(status) = call(&ControlRequest::Status)? else {
-        return Err(Failure::new(
-            Exit::Protocol,
-            "unexpected reply from hotspare-leased",
-        ));
+        fail!(Protocol, "unexpected reply from hotspare-leased");
     };
     let config = node::config().ok_or_else(|| {
-        Failure::new(
-            Exit::Config,
-            "cannot load the configuration\nRun: hotspare check",
+        failure!(
+            Config,
+            "cannot load the configuration",
+            help = "Run: hotspare check"
         )
     })?;
     let groups: Vec<&Group> = config
@@ -61,6 +58,7 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
         .filter(|group| !group.storage_units().is_empty())
         .collect();
     let group = select(&groups, name)?;
+
     let flags: Vec<String> = groups
         .iter()
         .filter_map(|group| std::fs::read_to_string(flag(group)).ok())
@@ -102,7 +100,7 @@ fn is_pinned(status: &NodeStatus) -> bool {
         .any(|group| group.paused && group.pin.is_some())
 }
 
-fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group, Failure> {
+fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group> {
     let found = groups
         .iter()
         .find(|group| name.map_or(groups.len() == 1, |name| group.name == name));
@@ -121,36 +119,40 @@ fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group, Fai
         } else {
             format!("Name one of: {}", names.join(", "))
         };
-        Failure::new(
-            Exit::Usage,
-            format!("maintenance mode applies to one group with a volume or shared disk\n{hint}"),
+        failure!(
+            Usage,
+            "maintenance mode applies to one group with a volume or shared disk",
+            help = "{hint}"
         )
     })
 }
 
-fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failure> {
+fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
     set_paused(true)?;
     let acquired = write_flag(group, owns_pause || !was_paused)
-        .and_then(|()| systemctl(&["start", &primary_target(group)]));
+        .and_then(|()| control_units("start", &[primary_target(group)]));
     if let Err(failure) = acquired {
         let _ = std::fs::remove_file(flag(group));
         set_paused(was_paused)?;
-        let message = format!(
-            "cannot make this node the primary of {}: {}\nRun: hotspare status",
-            group.name, failure.message
-        );
-        return Err(Failure::new(failure.exit, message));
+        return Err(failure
+            .prefix(format!(
+                "cannot make this node the primary of {}",
+                group.name
+            ))
+            .help("Run: hotspare status"));
     }
+
     let mut devices = group.storage_units();
     devices.retain(|unit| !unit.ends_with(".mount"));
     let role = [
         group.unit_name("cluster-lease", "service"),
         group.unit_name("cluster-up", "service"),
     ];
-    let mut units = dependencies(group, "ConsistsOf");
+    let mut units = dependencies(group, "ConsistsOf")?;
     units.retain(|unit| !devices.contains(unit) && !role.contains(unit));
     control_units("stop", &units)?;
     control_units("start", &devices)?;
+
     say!(
         "{} is in storage maintenance mode: its services are stopped and failover is paused",
         group.name
@@ -172,24 +174,19 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failur
     Ok(())
 }
 
-fn leave(group: &Group, owns_pause: bool) -> Result<(), Failure> {
-    std::fs::remove_file(flag(group))
-        .map_err(Exit::OsErr.context(format!("cannot remove {}", flag(group).display())))?;
+fn leave(group: &Group, owns_pause: bool) -> Result {
+    std::fs::remove_file(flag(group)).cannot(Exit::OsErr, "remove", flag(group))?;
     if !gate_files::open_file(&group.name).exists() {
         return Ok(());
     }
     // Storage comes first, so that no address is announced if a file system is still damaged.
     let started = control_units("start", &group.storage_units())
-        .and_then(|()| control_units("start", &dependencies(group, "Wants")));
+        .and_then(|()| control_units("start", &dependencies(group, "Wants")?));
     started.or_else(|failure| {
         enter(group, true, owns_pause)?;
-        Err(Failure::new(
-            failure.exit,
-            format!(
-                "cannot start {}: {}\nRun: journalctl -e",
-                group.name, failure.message
-            ),
-        ))
+        Err(failure
+            .prefix(format!("cannot start {}", group.name))
+            .help("Run: journalctl -e"))
     })
 }
 
@@ -197,14 +194,13 @@ fn flag(group: &Group) -> PathBuf {
     gate_files::file(&group.name, "maintenance")
 }
 
-fn write_flag(group: &Group, owns_pause: bool) -> Result<(), Failure> {
+fn write_flag(group: &Group, owns_pause: bool) -> Result {
     let content = if owns_pause { RESUME } else { "" };
-    let written = atomic_file::create_directory(Path::new(GATES))
-        .and_then(|()| atomic_file::write(&flag(group), content.as_bytes(), 0o644));
-    written.map_err(Exit::CantCreate.context(format!("cannot write {}", flag(group).display())))
+    atomic_file::create_directory(Path::new(GATES)).writing(flag(group))?;
+    files::write(flag(group), content, 0o644)
 }
 
-fn set_paused(on: bool) -> Result<(), Failure> {
+fn set_paused(on: bool) -> Result {
     into_result(call(&ControlRequest::Pause { on })?).map(drop)
 }
 
@@ -212,24 +208,12 @@ fn primary_target(group: &Group) -> String {
     group.unit_name("cluster-primary", "target")
 }
 
-fn dependencies(group: &Group, property: &str) -> Vec<String> {
-    split_list(
-        &output(
-            "systemctl",
-            &["show", "-P", property, &primary_target(group)],
-        )
-        .unwrap_or_default(),
-    )
-    .collect()
+fn dependencies(group: &Group, property: &str) -> Result<Vec<String>> {
+    Ok(Unit::read(&primary_target(group))?.list(&[property]))
 }
 
-fn control_units(verb: &str, units: &[String]) -> Result<(), Failure> {
-    systemctl(
-        &[verb, "--"]
-            .into_iter()
-            .chain(units.iter().map(String::as_str))
-            .collect::<Vec<_>>(),
-    )
+fn control_units(verb: &str, units: &[String]) -> Result {
+    systemctl::run_all(verb, units).with_exit(Exit::Unavailable)
 }
 
 #[cfg(test)]

@@ -5,50 +5,43 @@ mod remove;
 mod replace_disk;
 mod restore;
 
-use hotspare_cluster::procedure::Plan;
-use hotspare_cluster::procedure::cluster::{Cluster, SshCluster};
+use hotspare_cluster::procedure::{Cluster, Plan, SshCluster};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_add;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_node::{active, node};
 use hotspare_ui::args::VolumeCommand;
 use hotspare_ui::prompt::is_interactive;
-use std::ffi::OsString;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 
-pub fn run(mut command: VolumeCommand) -> Result<Exit, Failure> {
+pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     let config = node::load(Path::new(PATH))?;
     let me = identity::this_node(&config, None)
         .map(|me| me.name.as_str())
         .unwrap_or_default();
     let confirmation = command.confirmation();
     if let VolumeCommand::Restore { from, .. } = &mut command {
-        *from = from
-            .canonicalize()
-            .map_err(Exit::Usage.context(format!("cannot read {}", from.display())))?;
+        *from = from.canonicalize().cannot(Exit::Usage, "read", &from)?;
         if !(confirmation.yes || confirmation.dry_run || is_interactive()) {
-            return Err(Failure::new(
-                Exit::Usage,
-                "a restore replaces the current data; confirm it with --yes",
-            ));
+            fail!(
+                Usage,
+                "a restore replaces the current data; confirm it with --yes"
+            );
         }
     }
-    let cluster = SshCluster::new();
+
+    let cluster = SshCluster::default();
     plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
     Ok(Exit::Done)
 }
 
 /// Plans a command that was given on node `me`, whose active configuration is `text`.
-pub fn plan(
-    cluster: &dyn Cluster,
-    text: &str,
-    me: &str,
-    command: &VolumeCommand,
-) -> Result<Plan, Failure> {
+pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand) -> Result<Plan> {
     let configs = &Configurations::read(cluster, text, command.confirmation().dry_run)?;
+
     match command {
         VolumeCommand::Add {
             volume,
@@ -107,38 +100,4 @@ pub fn plan(
         } => replace_disk::plan(cluster, configs, volume, node, disk.as_deref(), *overwrite),
         VolumeCommand::Repair { .. } => unreachable!("main runs it on this node alone"),
     }
-}
-
-/// Runs `hotspare help volume COMMAND` as `hotspare volume COMMAND --help`, because clap knows no forwarded command.
-pub fn forward_help() {
-    let arguments: Vec<OsString> = std::env::args_os().collect();
-    if let [program, help, volume, command] = arguments.as_slice()
-        && help == "help"
-        && volume == "volume"
-    {
-        let error = std::process::Command::new(program)
-            .args([volume, command])
-            .arg("--help")
-            .exec();
-        eprintln!("hotspare: cannot run {}: {error}", program.display());
-    }
-}
-
-/// Executes the program that implements a single-node volume command. Returns only if that fails.
-pub fn forward(arguments: &[OsString]) -> Failure {
-    let (program, first, rest): (_, &[&str], _) = match arguments.split_first() {
-        Some((command, rest @ [flag, ..]))
-            if command == "force" && (flag == "--help" || flag == "-h") =>
-        {
-            ("hotspare", &["force"], rest)
-        }
-        Some((command, rest)) if command == "force" => ("hotspare", &["force", "--volume"], rest),
-        Some((command, rest)) if command == "replace-peer" => ("hotspare", &["replace-peer"], rest),
-        _ => ("hotspare-replicate", &[], arguments),
-    };
-    let error = std::process::Command::new(program)
-        .args(first)
-        .args(rest)
-        .exec();
-    Failure::new(Exit::Unavailable, format!("cannot run {program}: {error}"))
 }

@@ -3,7 +3,8 @@
 //! The command keeps no state. Every step starts from the most advanced configuration that a node has, so running it
 //! again on any node resumes an interrupted change.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, preflight_error};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions};
+use hotspare_cluster::ensure_no_problems;
 use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::quorum_disk::{DiskPlan, UNNAMED};
 use hotspare_cluster::voters::{
@@ -13,11 +14,12 @@ use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_daemon::active_config::is_equivalent;
-use hotspare_daemon::{Exit, Failure, identity, say, shell_quote};
+use hotspare_daemon::{identity, shell_quote};
+use hotspare_host::prelude::*;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_node::active;
-use hotspare_node::edit::{insert_node_line, load, parse, refusal, set_node_property};
-use hotspare_remote::{NodeReply, NodeRequest, call, identify, witness_facts};
+use hotspare_node::edit::{insert_node_line, load, parse, set_node_property};
+use hotspare_remote::{Node, NodeRequest, call, identify, witness_facts};
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::prompt::explain_undo;
 use std::collections::BTreeMap;
@@ -28,7 +30,7 @@ use std::time::{Duration, Instant};
 const STAGE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Prints the voters. During a change, it exits with status 75 until this node is ready for the next stage.
-pub fn show() -> Result<Exit, Failure> {
+pub fn show() -> Result<Exit> {
     let config = parse(&active::text()).or_else(|_| hotspare_node::node::load(PATH.as_ref()))?;
     let Some(change) = config.unfinished_voter_change() else {
         say!(
@@ -38,16 +40,15 @@ pub fn show() -> Result<Exit, Failure> {
         );
         return Ok(Exit::Done);
     };
-    let (old, new) = (
-        names(&config, change.old_voters()),
-        names(&config, change.new_voters()),
-    );
+    let old = names(&config, change.old_voters());
+    let new = names(&config, change.new_voters());
     say!(
         "voters: changing from {} to {} (stage {})",
         old.join(", "),
         new.join(", "),
         change.stage.as_str()
     );
+
     let me = &identity::this_node(&config, None)?.name;
     let waiting = node_obstacle(&config, change, me, active::voter_status().as_ref())
         .filter(|_| new.contains(me));
@@ -108,7 +109,7 @@ struct Cluster {
 }
 
 /// Makes the machines at `destinations` the voters.
-pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exit, Failure> {
+pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     // Naming the voters in use cancels a change that has only been prepared.
     let cancels = config
@@ -117,10 +118,14 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
         && destinations.len() == config.voters.len()
         && destinations.iter().all(|name| config.voters.contains(name));
     if !cancels && (destinations.len() < 3 || destinations.len().is_multiple_of(2)) {
-        let message = "the voters must be an odd number of nodes, at least three\nName all of them, including those \
-                       that already vote.";
-        return Err(Failure::new(Exit::Usage, message));
+        fail!(
+            Usage,
+            "the voters must be an odd number of nodes, at least three",
+            help = "Name all of them, including those that \
+                    already vote."
+        );
     }
+
     let mut cluster = Cluster::lock(active::text())?;
     let mut target = Target::resolve(&cluster, destinations)?;
     cluster.preflight(&target)?;
@@ -137,6 +142,7 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
     if !confirmation.approve(&cluster.describe_plan(&target))? {
         return Ok(Exit::Done);
     }
+
     target.prepare_disk()?;
     let old = cluster
         .config
@@ -166,12 +172,11 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
         _ => format!("To undo this, run: hotspare voters {}", old.join(" ")),
     };
     explain_undo(confirmation.yes, &undo);
-    let resume = |failure: Failure| {
-        let help = "The cluster keeps running. To continue, fix the cause and repeat this command.";
-        Failure::new(failure.exit, format!("{}\n{help}", failure.message))
-    };
+
     while !cluster.is_finished(&target) {
-        cluster = cluster.step(&target).map_err(resume)?;
+        cluster = cluster.step(&target).help(
+            "The cluster keeps running. To continue, fix the cause and repeat this command.",
+        )?;
     }
     say!("the voters are now {}", target.voters.join(", "));
     Ok(Exit::Done)
@@ -186,29 +191,9 @@ fn explain_lost(config: &Config, lost: &str) -> String {
     format!("{lost} was declared lost; restore its vote first ({how})")
 }
 
-fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
-    call(name, request).map_err(|error| error.into_failure(name))
-}
-
-fn call_for_text(name: &str, request: &NodeRequest) -> Result<String, Failure> {
-    match call_node(name, request)? {
-        NodeReply::Text { text } => Ok(text),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("{name}: unexpected reply {other:?}"),
-        )),
-    }
-}
-
-/// Returns the status of a node's arbiter, or null if it does not run.
-fn voter_status(name: &str) -> Result<Option<ClusterStatus>, Failure> {
-    serde_json::from_str(&call_for_text(name, &NodeRequest::VoterStatus)?)
-        .map_err(Exit::Protocol.context(format!("{name}: invalid reply")))
-}
-
 impl Target {
     /// Maps node names and ssh destinations to nodes, and inspects the machines that are not in the cluster yet.
-    fn resolve(cluster: &Cluster, arguments: &[String]) -> Result<Target, Failure> {
+    fn resolve(cluster: &Cluster, arguments: &[String]) -> Result<Target> {
         let config = &cluster.config;
         let (devices, destinations): (Vec<&String>, Vec<&String>) =
             arguments.iter().partition(|it| it.starts_with('/'));
@@ -217,6 +202,7 @@ impl Target {
             witnesses: BTreeMap::new(),
             disk: None,
         };
+
         for destination in destinations {
             let known = config
                 .nodes
@@ -228,18 +214,20 @@ impl Target {
                 None => target.inspect(config, destination)?,
             };
             if target.voters.contains(&name) {
-                return Err(Failure::new(Exit::Usage, format!("{name} is listed twice")));
+                fail!(Usage, "{name} is listed twice");
             }
             target.voters.push(name);
         }
+
         if let Some(device) = devices.first() {
             let nodes = <[String; 2]>::try_from(target.voters.clone()).ok();
             let nodes = nodes.filter(|nodes| {
                 devices.len() == 1 && nodes.iter().all(|it| config.node(it).is_some())
             });
-            let nodes = nodes.ok_or_else(|| {
-                refusal("a quorum disk votes with exactly two nodes of the cluster")
-            })?;
+            let nodes = nodes.context(
+                Exit::No,
+                "a quorum disk votes with exactly two nodes of the cluster",
+            )?;
             let disk = DiskPlan::inspect(&cluster.text, nodes, device)?;
             target
                 .voters
@@ -250,39 +238,43 @@ impl Target {
     }
 
     /// Formats and tests the quorum disk, which is the last of the voters.
-    fn prepare_disk(&mut self) -> Result<(), Failure> {
+    fn prepare_disk(&mut self) -> Result {
         if let Some((disk, name)) = self.disk.as_ref().zip(self.voters.last_mut()) {
             *name = disk.prepare()?;
         }
         Ok(())
     }
 
-    fn inspect(&mut self, config: &Config, destination: &str) -> Result<String, Failure> {
+    fn inspect(&mut self, config: &Config, destination: &str) -> Result<String> {
         let request = NodeRequest::Facts {
             units: Vec::new(),
             addresses: Vec::new(),
             port: config.port,
         };
-        let (name, facts) =
-            identify(destination, &request).map_err(|error| error.into_failure(destination))?;
+        let (name, facts) = identify(destination, &request)?;
         if config.node(&name).is_some() {
             return Ok(name);
         }
-        let facts =
-            witness_facts(&name, facts, &request).map_err(|error| error.into_failure(&name))?;
+
+        let facts = witness_facts(&name, facts, &request)?;
         if facts.runs {
-            return Err(refusal(format!(
-                "cannot add {name}: it already runs hotspare\nIf it is a former voter of this cluster, run there: \
-                 systemctl disable --now hotspare.target hotspare-arbiter hotspare-heartbeat\nIf it is the witness of \
-                 another cluster, upgrade it instead."
-            )));
+            fail!(
+                No,
+                "cannot add {name}: it already runs hotspare",
+                help = "If it is a former voter of this cluster, run there: systemctl disable \
+                        --now hotspare.target hotspare-arbiter hotspare-heartbeat\nIf it is the \
+                        witness of another cluster, upgrade it instead."
+            );
         }
+
         let links = find_links(&config.nodes[0], &facts, config)
             .or_else(|| Some(vec![ssh_address(&name)?]));
         let links = links.ok_or_else(|| {
-            refusal(format!(
-                "cannot add {name}: its address is unknown\nName it by its IP address instead."
-            ))
+            failure!(
+                No,
+                "cannot add {name}: its address is unknown",
+                help = "Name it by its IP address instead."
+            )
         })?;
         self.witnesses.insert(
             name.clone(),
@@ -316,7 +308,8 @@ impl Target {
 
     /// Checks whether `change` should be withdrawn, because it has only been prepared and leads elsewhere.
     fn cancels(&self, change: &VoterChange) -> bool {
-        let (old, new) = (change.old_voters(), change.new_voters());
+        let old = change.old_voters();
+        let new = change.new_voters();
         let mut moved = old
             .iter()
             .chain(new)
@@ -328,7 +321,7 @@ impl Target {
 
 impl Cluster {
     /// Locks the nodes of `text`, and follows them to the most advanced configuration.
-    fn lock(mut text: String) -> Result<Cluster, Failure> {
+    fn lock(mut text: String) -> Result<Cluster> {
         loop {
             let config = parse(&text)?;
             let rollout = Rollout::begin(&config)?;
@@ -350,15 +343,18 @@ impl Cluster {
                 text = newer;
                 continue;
             }
+
             let differs = |other: &str| !is_equivalent(other, &text) && rank(other) == rank(&text);
             if let Some((name, _)) = rollout
                 .nodes
                 .iter()
                 .find(|(_, state)| differs(&state.active))
             {
-                return Err(refusal(format!(
-                    "{name} has a different configuration\nRun this first: hotspare config sync"
-                )));
+                fail!(
+                    No,
+                    "{name} has a different configuration",
+                    help = "Run this first: hotspare config sync"
+                );
             }
             return Ok(Cluster {
                 text,
@@ -395,13 +391,11 @@ impl Cluster {
         matches && self.config.unfinished_voter_change().is_none() && self.is_uniform()
     }
 
-    fn preflight(&self, target: &Target) -> Result<(), Failure> {
-        let (config, mut problems) = (&self.config, Vec::new());
-        if let Some(lost) = config
-            .forced
-            .iter()
-            .flat_map(|it| it.lost.iter().find(|name| !it.votes.contains(name)))
-            .next()
+    fn preflight(&self, target: &Target) -> Result {
+        let config = &self.config;
+        let mut problems = Vec::new();
+        if let Some(forced) = &config.forced
+            && let Some(lost) = forced.lost.iter().find(|name| !forced.votes.contains(name))
         {
             problems.push(explain_lost(config, lost));
         }
@@ -415,6 +409,7 @@ impl Cluster {
                     .into(),
             );
         }
+
         for (name, state) in &self.rollout.nodes {
             let is_own_edit =
                 |edit: &String| parse(edit).is_ok_and(|it| it.voter_change != config.voter_change);
@@ -428,6 +423,7 @@ impl Cluster {
                 ));
             }
         }
+
         for name in self
             .rollout
             .nodes
@@ -448,6 +444,7 @@ impl Cluster {
                 ),
             }
         }
+
         for name in self.unreachable() {
             if target.voters.contains(&name)
                 || !(config.runs_voter(&name) || config.voter_change.is_some())
@@ -465,11 +462,7 @@ impl Cluster {
         {
             problems.push("a quorum disk votes with exactly two nodes".into());
         }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(preflight_error(&problems))
-        }
+        ensure_no_problems(&problems)
     }
 
     fn describe_plan(&self, target: &Target) -> String {
@@ -490,6 +483,7 @@ impl Cluster {
                 names(config, change.new_voters()).join(", ")
             ));
         }
+
         for name in target
             .voters
             .iter()
@@ -526,7 +520,7 @@ impl Cluster {
     }
 
     /// Applies the next configuration on the way to `target`.
-    fn step(mut self, target: &Target) -> Result<Cluster, Failure> {
+    fn step(mut self, target: &Target) -> Result<Cluster> {
         let next = match self.config.unfinished_voter_change() {
             Some(change) if target.cancels(change) => {
                 cancel(document(&self.text)?, &self.config, change)
@@ -535,10 +529,11 @@ impl Cluster {
             Some(change) => {
                 self.wait_for_voters(change, target)?;
                 advance(&self.text)
-                    .ok_or_else(|| refusal(format!("cannot edit `previous-voters` in {PATH}")))?
+                    .ok_or_else(|| failure!(No, "cannot edit `previous-voters` in {PATH}"))?
             }
             None => self.begin_change(target)?,
         };
+
         let config = parse(&next)?;
         // The next configuration may have other nodes.
         self.rollout.release();
@@ -550,11 +545,13 @@ impl Cluster {
                 .iter()
                 .any(|(known, before)| known == name && before.active != state.active)
             {
-                return Err(refusal(format!(
+                fail!(
+                    No,
                     "another command has changed the configuration of {name}"
-                )));
+                );
             }
         }
+
         let after = Cluster {
             text: next,
             config,
@@ -563,10 +560,7 @@ impl Cluster {
         if let Some(change) = &after.config.voter_change {
             let new = names(&after.config, change.new_voters());
             if let Some(name) = after.unreachable().iter().find(|name| new.contains(name)) {
-                return Err(Failure::new(
-                    Exit::TempFail,
-                    format!("{name} is unreachable"),
-                ));
+                fail!(TempFail, "{name} is unreachable");
             }
             say!(
                 "stage {} of the change to {}",
@@ -579,9 +573,10 @@ impl Cluster {
             RolloutOptions {
                 yes: true,
                 is_step: true,
-                ..RolloutOptions::default()
+                ..Default::default()
             },
         )?;
+
         for node in self
             .config
             .nodes
@@ -597,19 +592,20 @@ impl Cluster {
                 ),
             }
         }
+
         let Cluster { text, rollout, .. } = after;
         drop(rollout);
         let cluster = Cluster::lock(text)?;
-        if !cluster.is_uniform() {
-            return Err(refusal(
-                "not all nodes run with the new configuration (see `hotspare config list`)",
-            ));
-        }
+        ensure!(
+            cluster.is_uniform(),
+            No,
+            "not all nodes run with the new configuration (see `hotspare config list`)"
+        );
         Ok(cluster)
     }
 
     /// Builds the first stage of the next change, and creates the keys of its new witnesses.
-    fn begin_change(&self, target: &Target) -> Result<String, Failure> {
+    fn begin_change(&self, target: &Target) -> Result<String> {
         let voters = next_list(&self.config.voters, &target.voters, &self.unreachable());
         let mut document = document(&self.text)?;
         for name in voters
@@ -627,13 +623,8 @@ impl Cluster {
             let witness = target
                 .witnesses
                 .get(name)
-                .ok_or_else(|| refusal(format!("{name} has left the cluster")))?;
-            insert_node_line(
-                &mut document,
-                name,
-                &call_for_text(name, &NodeRequest::Key)?,
-                &witness.links,
-            );
+                .ok_or_else(|| failure!(No, "{name} has left the cluster"))?;
+            insert_node_line(&mut document, name, &Node::ssh(name).key()?, &witness.links);
             if witness.destination != *name {
                 set_node_property(&mut document, name, "ssh", &witness.destination);
             }
@@ -642,30 +633,31 @@ impl Cluster {
     }
 
     /// Starts the new voters if necessary, and waits until all of them are ready for the next stage.
-    fn wait_for_voters(&self, change: &VoterChange, target: &Target) -> Result<(), Failure> {
+    fn wait_for_voters(&self, change: &VoterChange, target: &Target) -> Result {
         let mut voters = names(&self.config, change.new_voters());
         voters.retain(|name| self.config.node(name).is_some()); // Each node reports on its quorum disk.
         for name in &voters {
-            let status = voter_status(name)?;
+            let status = Node::ssh(name).voter_status()?;
             if status.is_none() {
-                call_node(name, &NodeRequest::Start)?;
+                call(name, &NodeRequest::Start)?;
             } else if status.and_then(|status| status.config)
                 != Some(format!("{:016x}", self.config.digest))
             {
-                call_node(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
+                call(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
             }
         }
+
         let deadline = Instant::now() + STAGE_TIMEOUT;
         for name in &voters {
             let mut shown = String::new();
-            while let Some(why) =
-                target.obstacle(&self.config, change, name, voter_status(name)?.as_ref())
-            {
+            while let Some(why) = target.obstacle(
+                &self.config,
+                change,
+                name,
+                Node::ssh(name).voter_status()?.as_ref(),
+            ) {
                 if Instant::now() > deadline {
-                    return Err(Failure::new(
-                        Exit::TempFail,
-                        format!("timed out waiting for {name}: {why}"),
-                    ));
+                    fail!(TempFail, "timed out waiting for {name}: {why}");
                 }
                 if why != shown {
                     eprintln!("hotspare: waiting for {name}: {why}");

@@ -13,6 +13,7 @@ pub use service::*;
 pub use volume::*;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use hotspare_config::PATH;
 use ipnetwork::IpNetwork;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -34,56 +35,7 @@ pub enum Command {
     /// Run it on one of the nodes. It checks every node, shows its plan and asks for confirmation. It is safe to run
     /// again.
     #[command(mut_args = help::group_setup_option)]
-    Setup {
-        /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
-        /// after its host name. Nodes that have the units become candidates, and the others become witnesses.
-        #[arg(value_name = "NODE", required = true, num_args = 1..)]
-        nodes: Vec<String>,
-        /// Floating address of the service, for example 192.0.2.10/24.
-        #[arg(long, value_name = "ADDRESS/PREFIX")]
-        address: Vec<IpNetwork>,
-        /// Interface for addresses outside the nodes' subnets [default for a /32 or /128: that of the default route].
-        #[arg(long, value_name = "NAME", requires = "address")]
-        interface: Option<String>,
-        /// Program that makes the provider deliver the addresses to the node that runs it.
-        #[arg(long, value_name = "PROGRAM", requires = "address")]
-        attach: Option<String>,
-        /// Unit to make highly available, for example nginx.service. Repeat in start order.
-        #[arg(long, value_name = "UNIT", required_unless_present_any = ["address", "database"])]
-        unit: Vec<String>,
-        /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
-        /// one that has data, unless they already are its replicas.
-        #[arg(long, value_name = "UNIT", conflicts_with_all = ["data", "by_hand"])]
-        database: Option<String>,
-        /// Make writes to the database wait rather than complete on one node alone.
-        #[arg(long, requires = "database")]
-        strict: bool,
-        /// Node that only votes.
-        #[arg(long, value_name = "NODE")]
-        witness: Vec<String>,
-        /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
-        /// that pause.
-        #[arg(long, value_name = "DURATION")]
-        outage_budget: Option<String>,
-        /// Cluster name [default: the name of the first unit].
-        #[arg(long, value_name = "TEXT")]
-        name: Option<String>,
-        #[command(flatten)]
-        group: Box<GroupOptions>,
-        #[command(flatten)]
-        pair: Box<PairOptions>,
-        #[command(flatten)]
-        data: DataOptions,
-        /// Show the plan without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-        /// Print manual instructions instead of using ssh.
-        #[arg(long, conflicts_with = "data")]
-        by_hand: bool,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-    },
+    Setup(Box<Setup>),
     /// Apply this node's configuration on all nodes.
     ///
     /// Shows the changes and asks for confirmation. If any reachable node rejects the configuration, no node is
@@ -129,7 +81,6 @@ pub enum Command {
     ///
     /// The node becomes a candidate of every group. It does not become a voter.
     AddNode {
-        #[arg(value_name = "NODE")]
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -137,7 +88,6 @@ pub enum Command {
     },
     /// Remove a non-voting node from the cluster.
     RemoveNode {
-        #[arg(value_name = "NODE")]
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -147,7 +97,6 @@ pub enum Command {
     ///
     /// NODE can be an ssh destination. If the machine has other addresses, the node's links are updated.
     ReplaceNode {
-        #[arg(value_name = "NODE")]
         node: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -174,20 +123,16 @@ pub enum Command {
     #[command(hide = true)]
     Node {
         /// Fault to inject for `hotspare drill`.
-        #[arg(value_name = "FAULT")]
         fault: Vec<String>,
     },
     /// List the configured nodes, groups or volumes for shell completion.
     #[command(hide = true)]
-    Names {
-        #[arg(value_name = "WHAT")]
-        what: String,
-    },
+    Names { what: String },
     /// Validate a configuration file.
     ///
     /// Reports all errors with suggested fixes, and exits with status 78 if there are any.
     Check {
-        #[arg(value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        #[arg(value_name = "FILE", default_value = PATH)]
         file: PathBuf,
     },
     /// Generate this node's private key and print the public key.
@@ -251,12 +196,7 @@ pub enum Command {
         #[arg(long)]
         dry_run: bool,
         /// File to evaluate with --dry-run.
-        #[arg(
-            long,
-            value_name = "FILE",
-            default_value = "/etc/hotspare/cluster.kdl",
-            requires = "dry_run"
-        )]
+        #[arg(long, value_name = "FILE", default_value = PATH, requires = "dry_run")]
         file: PathBuf,
     },
     /// Show the health of this node.
@@ -277,7 +217,7 @@ pub enum Command {
     /// also tests the cluster's ports with real packets, for which it reaches the other nodes over ssh. Exits with
     /// status 1 if something is broken or would prevent a failover.
     Doctor {
-        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        #[arg(long, value_name = "FILE", default_value = PATH)]
         config: PathBuf,
         /// Print JSON.
         #[arg(long)]
@@ -290,46 +230,16 @@ pub enum Command {
     ///
     /// Data that existed only on the lost nodes is lost. If one of them is still running, two nodes will be active at
     /// once. Read troubleshooting.md in the manual first.
-    Force {
-        /// Declare a powered-off node permanently lost. Repeat for each node.
-        #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica", "takeover_from"])]
-        lost: Vec<String>,
-        /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
-        #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
-        takeover_from: Option<String>,
-        /// Do not ask for confirmation of a takeover.
-        #[arg(long, requires = "takeover_from")]
-        yes: bool,
-        /// Promote this node's outdated replica when no in-sync replica is left. Writes that it missed are lost.
-        /// Applies to all volumes of the group.
-        #[arg(long, value_name = "VOLUME", conflicts_with_all = ["lost", "back", "vote"])]
-        volume: Option<String>,
-        /// Promote this node's outdated `replica` unit of GROUP when no in-sync replica is left. Writes that it missed
-        /// are lost.
-        #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume"])]
-        replica: Option<String>,
-        /// Let a lost node rejoin after it was reinstalled. It does not vote yet.
-        #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "vote"])]
-        back: Option<String>,
-        /// Restore this node's vote after it has rejoined and caught up.
-        #[arg(long, conflicts_with = "lost")]
-        vote: bool,
-        /// Reason to record in the configuration and the journal.
-        #[arg(long, value_name = "TEXT", required_unless_present_any = ["back", "vote", "takeover_from"])]
-        reason: Option<String>,
-    },
+    Force(Force),
     /// Move a group's replicas to another node.
     ///
     /// Edits the configuration and prints the steps for the other nodes. The old replicas stay until the new ones are
     /// in sync; run the command again to remove them.
     ReplacePeer {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Node that has the replica now.
-        #[arg(value_name = "OLD")]
         old: String,
         /// Node that receives the replica.
-        #[arg(value_name = "NEW")]
         new: String,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -464,6 +374,88 @@ pub enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+pub struct Setup {
+    /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
+    /// after its host name. Nodes that have the units become candidates, and the others become witnesses.
+    #[arg(value_name = "NODE", required = true, num_args = 1..)]
+    pub nodes: Vec<String>,
+    /// Floating address of the service, for example 192.0.2.10/24.
+    #[arg(id = "address", long = "address", value_name = "ADDRESS/PREFIX")]
+    pub addresses: Vec<IpNetwork>,
+    /// Interface for addresses outside the nodes' subnets [default for a /32 or /128: that of the default route].
+    #[arg(long, value_name = "NAME", requires = "address")]
+    pub interface: Option<String>,
+    /// Program that makes the provider deliver the addresses to the node that runs it.
+    #[arg(long, value_name = "PROGRAM", requires = "address")]
+    pub attach: Option<String>,
+    /// Unit to make highly available, for example nginx.service. Repeat in start order.
+    #[arg(id = "unit", long = "unit", value_name = "UNIT", required_unless_present_any = ["address", "database"])]
+    pub units: Vec<String>,
+    /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
+    /// one that has data, unless they already are its replicas.
+    #[arg(long, value_name = "UNIT", conflicts_with_all = ["data", "by_hand"])]
+    pub database: Option<String>,
+    /// Make writes to the database wait rather than complete on one node alone.
+    #[arg(long, requires = "database")]
+    pub strict: bool,
+    /// Node that only votes.
+    #[arg(id = "witness", long = "witness", value_name = "NODE")]
+    pub witnesses: Vec<String>,
+    /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
+    /// that pause.
+    #[arg(long, value_name = "DURATION")]
+    pub outage_budget: Option<String>,
+    /// Cluster name [default: the name of the first unit].
+    #[arg(long, value_name = "TEXT")]
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub group: GroupOptions,
+    #[command(flatten)]
+    pub pair: PairOptions,
+    #[command(flatten)]
+    pub data: DataOptions,
+    /// Show the plan without changing anything.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Print manual instructions instead of using ssh.
+    #[arg(long, conflicts_with = "data")]
+    pub by_hand: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Force {
+    /// Declare a powered-off node permanently lost. Repeat for each node.
+    #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica", "takeover_from"])]
+    pub lost: Vec<String>,
+    /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
+    pub takeover_from: Option<String>,
+    /// Do not ask for confirmation of a takeover.
+    #[arg(long, requires = "takeover_from")]
+    pub yes: bool,
+    /// Promote this node's outdated replica when no in-sync replica is left. Writes that it missed are lost.
+    /// Applies to all volumes of the group.
+    #[arg(long, value_name = "VOLUME", conflicts_with_all = ["lost", "back", "vote"])]
+    pub volume: Option<String>,
+    /// Promote this node's outdated `replica` unit of GROUP when no in-sync replica is left. Writes that it missed
+    /// are lost.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume"])]
+    pub replica: Option<String>,
+    /// Let a lost node rejoin after it was reinstalled. It does not vote yet.
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "vote"])]
+    pub back: Option<String>,
+    /// Restore this node's vote after it has rejoined and caught up.
+    #[arg(long, conflicts_with = "lost")]
+    pub vote: bool,
+    /// Reason to record in the configuration and the journal.
+    #[arg(long, value_name = "TEXT", required_unless_present_any = ["back", "vote", "takeover_from"])]
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
 pub struct Notify {
     /// Run the hook once with the event "test".
     #[arg(long)]
@@ -531,10 +523,7 @@ pub enum WhatIf {
         nodes: Vec<String>,
     },
     /// The volume disks on this node stop responding.
-    Stalled {
-        #[arg(value_name = "NODE")]
-        node: String,
-    },
+    Stalled { node: String },
     /// An operator switches this group over.
     Switchover {
         #[arg(default_value = "default")]
@@ -561,7 +550,7 @@ impl WhatIf {
 pub enum Explain {
     /// Show the timeouts derived from each group's outage budget.
     Timing {
-        #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
+        #[arg(long, value_name = "FILE", default_value = PATH)]
         config: PathBuf,
     },
 }

@@ -11,15 +11,19 @@ impl Paint {
             text.to_owned()
         }
     }
+
     pub fn bold(&self, text: &str) -> String {
         self.with("1", text)
     }
+
     pub fn good(&self, text: &str) -> String {
         self.with("1;32", text)
     }
+
     pub fn warn(&self, text: &str) -> String {
         self.with("33", text)
     }
+
     pub fn bad(&self, text: &str) -> String {
         self.with("1;31", text)
     }

@@ -5,15 +5,17 @@ const LINES_MAX: usize = 1 << 22;
 
 /// Returns the removed and added lines, in order.
 pub fn difference(before: &str, after: &str) -> String {
-    let (mut old, mut new): (Vec<&str>, Vec<&str>) =
-        (before.lines().collect(), after.lines().collect());
+    let mut old: Vec<&str> = before.lines().collect();
+    let mut new: Vec<&str> = after.lines().collect();
+
     // Strip the common prefix and suffix, which are usually most of the text.
     let head = old
         .iter()
         .zip(&new)
         .take_while(|(old, new)| old == new)
         .count();
-    (old, new) = (old.split_off(head), new.split_off(head));
+    old.drain(..head);
+    new.drain(..head);
     let tail = old
         .iter()
         .rev()
@@ -25,6 +27,7 @@ pub fn difference(before: &str, after: &str) -> String {
     if old.len().saturating_mul(new.len()) > LINES_MAX {
         return format!("({} lines in place of {})\n", new.len(), old.len());
     }
+
     // The length of the longest common subsequence of each pair of suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
     for (i, j) in (0..old.len())
@@ -38,15 +41,19 @@ pub fn difference(before: &str, after: &str) -> String {
             longest
         };
     }
-    let (mut i, mut j, mut text) = (0, 0, String::new());
+
+    let mut i = 0;
+    let mut j = 0;
+    let mut text = String::new();
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
-            (i, j) = (i + 1, j + 1);
+            i += 1;
+            j += 1;
         } else if j == new.len() || i < old.len() && common[i + 1][j] >= common[i][j + 1] {
-            text.push_str(&format!("- {}\n", old[i]));
+            text += &format!("- {}\n", old[i]);
             i += 1;
         } else {
-            text.push_str(&format!("+ {}\n", new[j]));
+            text += &format!("+ {}\n", new[j]);
             j += 1;
         }
     }

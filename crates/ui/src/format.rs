@@ -24,10 +24,7 @@ pub fn bytes(count: u64) -> String {
 
 pub fn span(ms: u64) -> String {
     match ms {
-        0..10_000 => format!(
-            "{:.1} s",
-            std::time::Duration::from_millis(ms).as_secs_f64()
-        ),
+        0..10_000 => format!("{:.1} s", Duration::from_millis(ms).as_secs_f64()),
         10_000..120_000 => format!("{} s", ms / 1000),
         120_000..7_200_000 => format!("{} min", ms / 60_000),
         _ => format!("{} h", ms / 3_600_000),

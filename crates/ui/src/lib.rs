@@ -1,4 +1,4 @@
-//! Terminal output and prompts.
+//! The command line of `hotspare`, terminal output and prompts.
 
 #[macro_use]
 extern crate hotspare_daemon;

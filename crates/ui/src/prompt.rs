@@ -1,7 +1,8 @@
 //! Confirmation prompts.
 
 use crate::args::Confirmation;
-use hotspare_daemon::{Exit, Failure, escape_controls, print};
+use hotspare_daemon::{escape_controls, print};
+use hotspare_host::prelude::*;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -39,7 +40,7 @@ pub fn explain_undo(yes: bool, text: &str) {
 }
 
 /// Asks a question on the terminal, and returns the trimmed answer.
-pub fn ask(question: &str) -> Result<String, Failure> {
+pub fn ask(question: &str) -> Result<String> {
     if !io::stderr().is_terminal() {
         show_on_terminal(&format!("{question}\n"));
     }
@@ -48,24 +49,24 @@ pub fn ask(question: &str) -> Result<String, Failure> {
     let mut answer = String::new();
     io::stdin()
         .read_line(&mut answer)
-        .map_err(Exit::IoErr.context("cannot read the answer"))?;
+        .context(Exit::IoErr, "cannot read the answer")?;
     Ok(answer.trim().to_owned())
 }
 
 /// Asks for confirmation on a terminal. Without a terminal the answer is yes.
-pub fn confirm(question: &str) -> Result<(), Failure> {
+pub fn confirm(question: &str) -> Result {
     if !is_interactive() {
         return Ok(());
     }
     match ask(&format!("{question} [y/N]"))?.to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::No, "no changes were made")),
+        _ => fail!(No, "no changes were made"),
     }
 }
 
 impl Confirmation {
     /// Prints `plan` and returns whether to carry it out. Fails if the user declines.
-    pub fn approve(self, plan: &str) -> Result<bool, Failure> {
+    pub fn approve(self, plan: &str) -> Result<bool> {
         print(plan);
         if !self.dry_run && !self.yes {
             reveal(plan);

@@ -2,65 +2,62 @@
 
 use hotspare_checks::components;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, permissions, print};
+use hotspare_daemon::permissions;
+use hotspare_host::prelude::*;
 use hotspare_node::active;
 use hotspare_ui::format;
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-pub fn check(file: &Path) -> Result<Exit, Failure> {
-    match hotspare_config::load(file) {
-        Ok(config) => {
-            let errors = hotspare_checks::devices::problems(&config);
-            if !errors.is_empty() {
-                return Err(Failure::new(
-                    Exit::Config,
-                    format!("{}: {}", file.display(), errors.join("\n")),
-                ));
-            }
-            hotspare_checks::locations::ensure_safe(&config)?;
-            hotspare_checks::ensure_gateable(&config, active::running_config().as_ref())?;
-            let groups: Vec<_> = config
-                .groups
-                .iter()
-                .map(|group| group.name.as_str())
-                .collect();
-            print(format!(
-                "{}: valid; cluster {}, {} nodes, {} voters, groups: {}\n",
-                file.display(),
-                config.cluster,
-                config.nodes.len(),
-                config.voters.len(),
-                groups.join(", ")
-            ));
-            print(caveats(&config));
-            hotspare_checks::locations::problems(&config)
-                .iter()
-                .for_each(|text| say!("note: {text}"));
-            print(
-                hotspare_checks::notes(&config)
-                    .iter()
-                    .map(|note| format!("note: {note}\n"))
-                    .collect::<String>(),
-            );
-            let missing = components::missing(&config);
-            if permissions::is_installed(file) && !missing.is_empty() {
-                return Err(Failure::new(Exit::Config, missing.join("\nhotspare: ")));
-            }
-            print(
-                missing
-                    .iter()
-                    .map(|line| format!("note: {line}\n"))
-                    .collect::<String>(),
-            );
-            Ok(check_permissions(file))
-        }
+pub fn check(file: &Path) -> Result<Exit> {
+    let config = match hotspare_config::load(file) {
         Err(hotspare_config::LoadError::Invalid(problems)) => {
             eprint!("{}", problems.render(std::io::stderr().is_terminal()));
-            Ok(Exit::Config)
+            return Ok(Exit::Config);
         }
-        Err(error) => Err(Failure::new(Exit::Config, error)),
+        result => result?,
+    };
+
+    let errors = hotspare_checks::devices::problems(&config);
+    ensure!(
+        errors.is_empty(),
+        Config,
+        "{}: {}",
+        file.display(),
+        errors.join("\n")
+    );
+    hotspare_checks::locations::ensure_safe(&config)?;
+    hotspare_checks::ensure_gateable(&config, active::running_config().as_ref())?;
+
+    let groups: Vec<_> = config
+        .groups
+        .iter()
+        .map(|group| group.name.as_str())
+        .collect();
+    say!(
+        "{}: valid; cluster {}, {} nodes, {} voters, groups: {}",
+        file.display(),
+        config.cluster,
+        config.nodes.len(),
+        config.voters.len(),
+        groups.join(", ")
+    );
+    print_caveats(&config);
+    print_notes(hotspare_checks::locations::problems(&config));
+    print_notes(hotspare_checks::notes(&config));
+
+    let missing = components::missing(&config);
+    if permissions::is_installed(file) && !missing.is_empty() {
+        return Err(Failure::new(Exit::Config, missing.join("\nhotspare: ")));
+    }
+    print_notes(missing);
+    Ok(check_permissions(file))
+}
+
+fn print_notes(notes: impl IntoIterator<Item = String>) {
+    for note in notes {
+        say!("note: {note}");
     }
 }
 
@@ -69,13 +66,15 @@ fn check_permissions(file: &Path) -> Exit {
     if !permissions::is_installed(file) {
         // A draft may have any owner, but copying it preserves its mode.
         if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.mode() & 0o004 == 0) {
-            print(format!(
-                "note: this file is not world-readable; the daemons must be able to read {PATH} (chmod a+r)\n"
-            ));
+            say!(
+                "note: this file is not world-readable; the daemons must be able to read {PATH} (chmod a+r)"
+            );
         }
         return Exit::Done;
     }
-    let (unreadable, writable) = (permissions::unreadable(file), permissions::writable(file));
+
+    let unreadable = permissions::unreadable(file);
+    let writable = permissions::writable(file);
     unreadable
         .iter()
         .chain(&writable)
@@ -88,21 +87,21 @@ fn check_permissions(file: &Path) -> Exit {
 }
 
 /// Describes the drawbacks of valid but risky configurations.
-fn caveats(config: &hotspare_config::Config) -> String {
-    let mut text = String::new();
+fn print_caveats(config: &hotspare_config::Config) {
     if let [voter] = config.voters.as_slice()
         && config.active_nodes().count() > 1
     {
-        text.push_str(&format!(
-            "note: {voter} is the only voter, so every group stops when it fails. Use three voters.\n"
-        ));
-    }
-    if config.is_manual_pair() {
-        text.push_str(
-            "note: failover is manual. If the primary fails, nothing runs until an operator runs `hotspare force \
-             --takeover-from NODE`. A cold start needs both nodes.\n",
+        say!(
+            "note: {voter} is the only voter, so every group stops when it fails. Use three voters."
         );
     }
+    if config.is_manual_pair() {
+        say!(
+            "note: failover is manual. If the primary fails, nothing runs until an operator runs `hotspare force \
+             --takeover-from NODE`. A cold start needs both nodes."
+        );
+    }
+
     for group in config.groups.iter().filter(|_| config.fence_votes()) {
         let [one, other] = config.voters.as_slice() else {
             continue;
@@ -115,22 +114,23 @@ fn caveats(config: &hotspare_config::Config) -> String {
                 .kill()
                 .saturating_sub(group.timetable.lease * 7 / 12),
         );
-        text.push_str(&format!(
+        say!(
             "note: {one} and {other} are the only voters, so quorum depends on fencing. If one fails, the other \
              continues only after fencing it, and {} stops if that takes longer than {time}. If the fence device \
              fails with the node, nothing runs until an operator runs `hotspare-fence confirm`. A cold start \
-             needs both nodes. A witness avoids these limits (hotspare-arbiter(8)).\n",
+             needs both nodes. A witness avoids these limits (hotspare-arbiter(8)).",
             group.name
-        ));
+        );
     }
+
     for (group, volume) in config
         .volumes()
         .filter(|(_, volume)| volume.backings.len() == 1)
     {
-        text.push_str(&format!(
-            "note: volume {} has only one replica, because {} has one candidate; failover is not possible\n",
-            volume.name, group.name
-        ));
+        say!(
+            "note: volume {} has only one replica, because {} has one candidate; failover is not possible",
+            volume.name,
+            group.name
+        );
     }
-    text
 }

@@ -1,25 +1,28 @@
 //! `hotspare config`: list, compare, restore and synchronise revisions of the configuration.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest, preflight_error, read_state};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions, newest, read_state};
+use hotspare_cluster::refuse;
 use hotspare_cluster::reversal::{self, Route};
-use hotspare_config::Node;
-use hotspare_daemon::{Exit, Failure, identity, print, say};
-use hotspare_node::edit::{parse, refusal, set_keys};
+use hotspare_daemon::{identity, print};
+use hotspare_host::prelude::*;
+use hotspare_node::edit::{parse, set_keys};
 use hotspare_node::revisions::ConfigState;
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_remote::Node;
 use hotspare_ui::args::{ConfigCommand, Confirmation};
 use hotspare_ui::diff::difference;
 use kdl::KdlDocument;
 
-pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
+pub fn run(command: ConfigCommand) -> Result<Exit> {
     let host = identity::host_name()?;
-    let local = read_state(&host).map_err(|error| error.into_failure(&host))?;
+    let local = read_state(&host)?;
     if local.active.is_empty() {
-        return Err(Failure::new(
-            Exit::Config,
-            "this node has no configuration\nCreate one with `hotspare setup`.",
-        ));
+        fail!(
+            Config,
+            "this node has no configuration",
+            help = "Create one with `hotspare setup`."
+        );
     }
+
     let text_of = |number: Option<u64>| {
         let previous = local
             .revisions
@@ -29,17 +32,10 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
             .map(|revision| revision.number);
         let number = number
             .or(previous)
-            .ok_or_else(|| refusal("this node has no earlier revision"))?;
-        match call(&host, &NodeRequest::Revision { number })
-            .map_err(|error| error.into_failure(&host))?
-        {
-            NodeReply::Text { text } => Ok(text),
-            other => Err(Failure::new(
-                Exit::Protocol,
-                format!("unexpected reply {other:?}"),
-            )),
-        }
+            .context(Exit::No, "this node has no earlier revision")?;
+        Node::ssh(&host).revision(number).map_err(Failure::from)
     };
+
     match command {
         ConfigCommand::List => list(&local),
         ConfigCommand::Diff { from, to } => {
@@ -63,7 +59,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
                 RolloutOptions {
                     dry_run,
                     yes,
-                    ..RolloutOptions::default()
+                    ..Default::default()
                 },
             )
         }
@@ -71,7 +67,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
     }
 }
 
-fn list(local: &ConfigState) -> Result<Exit, Failure> {
+fn list(local: &ConfigState) -> Result<Exit> {
     let mut active_on = Vec::new();
     for node in parse(&local.active)?.active_nodes() {
         match read_state(&node.name) {
@@ -79,6 +75,7 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
             Err(error) => eprintln!("hotspare: warning: {}: {}", node.name, error.reason),
         }
     }
+
     say!("revision  applied              active on");
     for revision in local.revisions.iter().rev() {
         let nodes = active_on.extract_if(.., |(_, it)| {
@@ -95,6 +92,7 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
             format!("{:<8}  {time}  {}", revision.number, names.join(", ")).trim_end()
         );
     }
+
     for (name, revision) in active_on {
         match revision {
             Some(revision) => say!(
@@ -110,23 +108,27 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
 }
 
 /// Puts the current keys into an earlier revision, because replaced private keys no longer exist.
-fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
+fn with_current_keys(text: &str, active: &str) -> Result<String> {
     let Ok(mut document) = KdlDocument::parse_v2(text) else {
         return Ok(text.into());
     };
+
     let current = parse(active)?;
     let earlier = parse(text)?;
-    let was_replaced = |it: &&Node| {
+    let replaced = current.nodes.iter().find(|it| {
         earlier
             .node(&it.name)
             .is_some_and(|old| old.key != it.key && old.fences != it.fences)
-    };
-    if let Some(Node { name, .. }) = current.nodes.iter().find(was_replaced) {
-        return Err(refusal(format!(
-            "cannot roll back: the `fence` lines of {name} in that revision may control its former machine\nCopy the \
-             other changes from `hotspare config diff`, and run: hotspare push"
-        )));
+    });
+    if let Some(name) = replaced.map(|node| &node.name) {
+        fail!(
+            No,
+            "cannot roll back: the `fence` lines of {name} in that revision may control its former machine",
+            help = "Copy the other changes from `hotspare config diff`, and run: \
+                    hotspare push"
+        );
     }
+
     let keys = current
         .nodes
         .iter()
@@ -136,7 +138,7 @@ fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
 }
 
 /// Applies the newest revision on the nodes that have missed it.
-fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Result<Exit, Failure> {
+fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Result<Exit> {
     let mut rollout = Rollout::begin(&parse(&local.active)?)?;
     let newest = newest(&rollout.nodes)?.clone();
     if newest.active != local.active {
@@ -148,11 +150,10 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
             .iter()
             .all(|(_, other)| newest.includes(other))
         {
-            return Err(preflight_error(&[
-                "the configuration has changed meanwhile; run this command again".into(),
-            ]));
+            refuse!("the configuration has changed meanwhile; run this command again");
         }
     }
+
     reversal::check_rollout(&rollout, &newest.active, Route::Push)?;
     rollout.apply_reversibly(
         &newest.active,
@@ -181,7 +182,7 @@ mod tests {
         assert!(
             with_current_keys(old, &rewired(&rotated))
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("former machine")
         );
     }

@@ -18,6 +18,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     let found = active_config::find(file, hotspare_config::load)?;
     let config = found.config;
     let me = identity::this_node(&config, None)?.clone();
+
     let mut report = Report::default();
     if let Some(why) = &found.refused {
         report.bad(
@@ -28,6 +29,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     if !only_start {
         check_all(&config, &me, &mut report);
     }
+
     if permissions::is_installed(file) {
         if !only_start {
             check_ports(&config, &mut report);
@@ -49,6 +51,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         }
         start::check(&config, &me, &mut report);
     }
+
     let worst = report
         .0
         .iter()

@@ -1,6 +1,7 @@
 //! `hotspare events`: run journalctl with a filter for hotspare's own records.
 
-use hotspare_daemon::{Exit, Failure, try_print};
+use hotspare_daemon::try_print;
+use hotspare_host::prelude::*;
 use hotspare_node::journal::{matches, units};
 use nix::unistd::User;
 use serde_json::Value;
@@ -11,7 +12,7 @@ use std::process::{Command, Stdio};
 /// The message catalog is embedded, because journalctl cannot find it on NixOS.
 const CATALOG: &str = include_str!("../../../../units/catalog/hotspare.catalog");
 
-pub fn show(follow: bool, group: Option<&str>, json: bool, explain: bool) -> Result<Exit, Failure> {
+pub fn show(follow: bool, group: Option<&str>, json: bool, explain: bool) -> Result<Exit> {
     let mut command = Command::new("journalctl");
     // Without --all, long fields are null in JSON. In text output it would let escape sequences through.
     command.args(if json || explain {
@@ -22,6 +23,7 @@ pub fn show(follow: bool, group: Option<&str>, json: bool, explain: bool) -> Res
     if follow {
         command.arg("--follow");
     }
+
     let user = User::from_name("hotspare")
         .ok()
         .flatten()
@@ -32,7 +34,7 @@ pub fn show(follow: bool, group: Option<&str>, json: bool, explain: bool) -> Res
     } else {
         Err(command.exec())
     };
-    result.map_err(Exit::Unavailable.context("cannot run journalctl"))
+    result.context(Exit::Unavailable, "cannot run journalctl")
 }
 
 fn print_explained(journalctl: &mut Command) -> std::io::Result<Exit> {
@@ -65,6 +67,7 @@ fn render(record: &Value) -> String {
         )
         .into(),
     };
+
     let time = field("__REALTIME_TIMESTAMP")
         .parse()
         .ok()
@@ -76,6 +79,7 @@ fn render(record: &Value) -> String {
         .to_string();
     let [host, program, pid, message] =
         ["_HOSTNAME", "SYSLOG_IDENTIFIER", "_PID", "MESSAGE"].map(field);
+
     let heading = field("MESSAGE_ID") + "\n";
     let entry = CATALOG
         .split("\n-- ")

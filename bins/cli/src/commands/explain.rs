@@ -21,6 +21,7 @@ pub fn explain(config: &Config) -> String {
             group.name,
             ms(table.lease)
         );
+
         let mut line = |at: Duration, what: &str| {
             let _ = writeln!(text, "  {:>9}  {what}", ms(at));
         };
@@ -52,7 +53,8 @@ pub fn explain(config: &Config) -> String {
             table.lease,
             "the voters may grant the lease to another node",
         );
-        let rest: [(Duration, &str); 6] = [
+
+        let rest = [
             (
                 table.lease * 2 / 3,
                 "minimum time from a power cut to the next lease grant",
@@ -76,14 +78,12 @@ pub fn explain(config: &Config) -> String {
             ),
         ];
         for (span, what) in rest {
-            let _ = writeln!(text, "  {:>9}  {what}", ms(span));
+            line(span, what);
         }
         text.push('\n');
     }
-    text.push_str(&backstops(
-        config,
-        &Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY)),
-    ));
+
+    text += &backstops(config, &Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY)));
     let beat = config.heartbeat;
     let _ = writeln!(
         text,
@@ -106,10 +106,8 @@ pub fn explain(config: &Config) -> String {
 
 /// Describes the layers that take over when a component that enforces the deadlines fails.
 fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
-    let (gate, daemon) = (
-        hotspare_config::GATE_WATCHDOG.as_secs(),
-        hotspare_config::DAEMON_WATCHDOG.as_secs(),
-    );
+    let gate = hotspare_config::GATE_WATCHDOG.as_secs();
+    let daemon = hotspare_config::DAEMON_WATCHDOG.as_secs();
     let mut text = String::from("if a component that enforces these deadlines fails\n");
     let _ = writeln!(
         text,
@@ -123,6 +121,7 @@ fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
         text,
         "      {gate} s  the gate hangs: systemd kills it within another second, with the same result"
     );
+
     let (armed, words) = watchdog::summary(watchdogs);
     let _ = writeln!(
         text,

@@ -1,11 +1,12 @@
 //! `hotspare install`: install the units, users, rules and man pages that `cargo install` cannot. They are embedded in
 //! this binary, together with the scripts that `make install` and the packages use.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
+use hotspare_host::process;
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// The embedded files, by their path in the source tree.
 pub type EmbeddedFiles = &'static [(&'static str, &'static [u8])];
@@ -19,37 +20,36 @@ const WITHOUT_DPKG: &str =
     "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
 
 /// Installs everything under /usr, or removes it.
-pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit, Failure> {
-    let from = binary_dir()?;
-    let source =
-        UnpackedFiles::new(files).map_err(Exit::CantCreate.context("cannot unpack the files"))?;
+pub fn install(files: EmbeddedFiles, remove: bool) -> Result<Exit> {
+    let program = process::current_exe()?;
+    let from = program.parent().unwrap_or(Path::new("/"));
+    let source = UnpackedFiles::new(files).context(Exit::CantCreate, "cannot unpack the files")?;
     if remove {
-        source.run_script(UNINSTALL, &from, None)?;
+        source.run_script(UNINSTALL, from, None)?;
         return Ok(Exit::Done);
     }
+
     if from == Path::new("/usr/bin") {
-        let why = "cannot install from /usr/bin into itself\nRun the new binary by its path, for example: \
-             ~/.cargo/bin/hotspare install";
-        return Err(Failure::new(Exit::Usage, why));
+        fail!(
+            Usage,
+            "cannot install from /usr/bin into itself",
+            help = "Run the new binary by its path, for example: \
+                    ~/.cargo/bin/hotspare install"
+        );
     }
-    source.run_script("packaging/install.sh", &from, None)?;
+    source.run_script("packaging/install.sh", from, None)?;
     if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
         for part in POSTINST_COMPONENTS {
             source.run_script(
                 &format!("packaging/deb/{part}.postinst"),
-                &from,
+                from,
                 Some("configure"),
             )?;
         }
     }
+
     say!("installed\nOnce every node has hotspare, create the cluster with `hotspare setup`.");
     Ok(Exit::Done)
-}
-
-/// Returns the directory that contains hotspare's binaries.
-fn binary_dir() -> Result<PathBuf, Failure> {
-    let me = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
-    Ok(me.parent().unwrap_or(Path::new("/")).to_owned())
 }
 
 /// A temporary directory with the embedded files, removed on drop.
@@ -69,10 +69,8 @@ impl UnpackedFiles {
         Ok(unpacked)
     }
 
-    fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result<(), Failure> {
-        let mut command = Command::new("sh");
-        let result = command
-            .args(["-c", WITHOUT_DPKG, path])
+    fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result {
+        let status = cmd!("sh", "-c", WITHOUT_DPKG, path)
             .args(argument)
             .current_dir(&self.0)
             .env("FROM", from)
@@ -81,14 +79,15 @@ impl UnpackedFiles {
             } else {
                 Stdio::null()
             })
-            .status();
-        match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
-            status if status.success() => Ok(()),
-            status => Err(Failure::new(
-                Exit::CantCreate,
-                format!("{path} failed ({status})\nCheck that you are running as root."),
-            )),
-        }
+            .status()
+            .cannot(Exit::Unavailable, "run", "sh")?;
+        ensure!(
+            status.success(),
+            CantCreate,
+            "{path} failed ({status})",
+            help = "Check that you are running as root."
+        );
+        Ok(())
     }
 }
 

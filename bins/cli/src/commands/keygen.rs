@@ -1,55 +1,57 @@
 //! `hotspare keygen`: generate this node's key pair.
 
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
 use hotspare_node::key::write;
 use hotspare_wire::Key;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-pub fn keygen(out: &Path, force: bool) -> Result<Exit, Failure> {
+pub fn keygen(out: &Path, force: bool) -> Result<Exit> {
     let shown = out.display();
     if !force {
         ensure_absent(out)?;
     }
+
     let (private, public) = identity::format_key(&Key::generate());
     write(out, &private).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => Failure::new(
-            Exit::NoPerm,
-            format!("cannot write {shown}: permission denied; run as root"),
+        ErrorKind::PermissionDenied => failure!(
+            NoPerm,
+            "cannot write {shown}: permission denied; run as root"
         ),
-        _ => Failure::new(Exit::CantCreate, format!("cannot write {shown}: {error}")),
+        _ => failure!(CantCreate, "cannot write {shown}: {error}"),
     })?;
+
     eprintln!(
         "hotspare: wrote the private key to {shown}; add this public key to the configuration:"
     );
     let printed = writeln!(std::io::stdout(), "{public}");
-    printed.map_err(Exit::IoErr.context(format!(
-        "the key was created, but its public key {public} cannot be printed"
-    )))?;
+    printed.context(
+        Exit::IoErr,
+        format!("the key was created, but its public key {public} cannot be printed"),
+    )?;
     Ok(Exit::Done)
 }
 
 /// Refuses to overwrite an existing or unreadable file, which may be a key in use.
-fn ensure_absent(out: &Path) -> Result<(), Failure> {
+fn ensure_absent(out: &Path) -> Result {
     let shown = out.display();
     match identity::read_key(out) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(Failure::new(
-            Exit::NoPerm,
-            format!("cannot read {shown}: permission denied; run as root"),
-        )),
-        Err(error) => Err(Failure::new(
-            Exit::CantCreate,
-            format!("cannot read {shown}: {error}"),
-        )),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => fail!(
+            NoPerm,
+            "cannot read {shown}: permission denied; run as root"
+        ),
+        Err(error) => fail!(CantCreate, "cannot read {shown}: {error}"),
         Ok(key) => {
             let help = match key {
                 Some(key) => format!("its public key is {}", identity::format_key(&key).1),
                 None => "it does not hold a key".into(),
             };
-            Err(Failure::new(
-                Exit::CantCreate,
-                format!("{shown} already exists ({help})\nUse --force to replace it."),
+            Err(failure!(
+                CantCreate,
+                "{shown} already exists ({help})",
+                help = "Use --force to replace it."
             ))
         }
     }

@@ -1,6 +1,7 @@
 //! `hotspare timeline`: show the events of a failover or switchover.
 
-use hotspare_daemon::{Exit, Failure, print};
+use hotspare_daemon::print;
+use hotspare_host::prelude::*;
 use hotspare_status::timeline::{find, gather, page};
 use std::path::Path;
 
@@ -9,32 +10,32 @@ mod list;
 pub use list::list;
 
 /// Shows the takeover of `group` in `epoch`, or the last one.
-pub fn show(
-    group: &str,
-    epoch: Option<u64>,
-    json: bool,
-    html: Option<&Path>,
-) -> Result<Exit, Failure> {
+pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) -> Result<Exit> {
     let (config, of) = find(group)?;
     let Some(timeline) = gather(&config, &of, epoch) else {
-        let why = format!(
-            "the journals contain no failover or switchover of {group}\nList the recorded history with: hotspare timeline {group} --list"
+        fail!(
+            No,
+            "the journals contain no failover or switchover of {group}",
+            help = "List the recorded history with: hotspare timeline {group} --list"
         );
-        return Err(Failure::new(Exit::No, why));
     };
+
     if let Some(path) = html {
-        let failed = Exit::CantCreate.context(format!("cannot write {}", path.display()));
         // Do not replace the file atomically: the path may be /dev/stdout or a pipe.
-        std::fs::write(path, page::render(&timeline)).map_err(failed)?;
+        std::fs::write(path, page::render(&timeline)).writing(path)?;
     }
     if json {
-        print(format!(
-            "{}\n",
-            serde_json::to_string_pretty(&timeline)
-                .map_err(Exit::Software.context("cannot encode JSON"))?
-        ));
+        print_json(&timeline)?;
     } else {
         print(timeline.text());
     }
     Ok(Exit::Done)
+}
+
+fn print_json(value: &impl serde::Serialize) -> Result {
+    say!(
+        "{}",
+        serde_json::to_string_pretty(value).context(Exit::Software, "cannot encode JSON")?
+    );
+    Ok(())
 }

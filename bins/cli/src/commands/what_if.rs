@@ -1,13 +1,13 @@
 //! `hotspare what-if`: predict the effect of a failure.
 
-use hotspare_daemon::{Exit, Failure, print};
+use hotspare_host::prelude::*;
 use hotspare_status::assessment::{assess, unknown_config};
 use hotspare_status::forecast::predict;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::WhatIf;
 
 /// Prints the predicted effect of `event` on each group.
-pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
+pub fn what_if(event: &WhatIf) -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
     let named: &[String] = match event {
         WhatIf::Stalled { node } => std::slice::from_ref(node),
@@ -24,14 +24,13 @@ pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
             .possible_voters()
             .map(String::as_str)
             .collect();
-        return Err(Failure::new(
-            Exit::Usage,
-            format!(
-                "unknown node \"{unknown}\" (configured nodes: {})",
-                all.join(", ")
-            ),
-        ));
+        fail!(
+            Usage,
+            "unknown node \"{unknown}\" (configured nodes: {})",
+            all.join(", ")
+        );
     }
+
     if let Some(unknown) = assess(&snapshot)
         .unknown()
         .cloned()
@@ -45,17 +44,12 @@ pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
             .iter()
             .any(|facts| facts.group.name == *group)
     {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("there is no group \"{group}\" with a service"),
-        ));
+        fail!(Usage, "there is no group \"{group}\" with a service");
     }
+
     let facts = snapshot.groups();
-    for of in &facts {
-        print(format!(
-            "{}\n",
-            predict(&snapshot.config, &facts, of, event)
-        ));
+    for group in &facts {
+        say!("{}", predict(&snapshot.config, &facts, group, event));
     }
     Ok(Exit::Done)
 }

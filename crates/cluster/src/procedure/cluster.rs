@@ -2,11 +2,12 @@
 
 use crate::distribute::{Rollout, RolloutOptions, newest};
 use crate::network::PortTest;
-use hotspare_daemon::{Failure, clock};
-use hotspare_node::edit::{parse, refusal};
-use hotspare_remote::session::{HostAction, SessionAction};
-use hotspare_remote::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
-use hotspare_remote::{NodeReply, NodeRequest, PendingCall};
+use hotspare_daemon::clock;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
+use hotspare_protocol::session::{HostAction, SessionAction};
+use hotspare_protocol::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
+use hotspare_remote::{Node, NodeReply, NodeRequest, PendingCall};
 use hotspare_ui::progress::ProgressBar;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,21 +16,26 @@ use std::time::Duration;
 
 pub trait Cluster {
     /// Runs a request that needs no recovery.
-    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply, Failure>;
+    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply>;
     /// Opens the session on a node, which first recovers from any earlier command.
-    fn open(&self, node: &str) -> Result<(), Failure>;
-    fn send(&self, node: &str, action: SessionAction) -> Result<(), Failure>;
+    fn open(&self, node: &str) -> Result;
+    fn send(&self, node: &str, action: SessionAction) -> Result;
     /// Ends all sessions.
     fn close(&self);
     /// Checks `text` on all nodes and shows the changes.
-    fn preview(&self, text: &str) -> Result<(), Failure>;
+    fn preview(&self, text: &str) -> Result;
     /// Opens the host firewalls for `text`, and fails if a port stays blocked.
-    fn open_ports(&self, text: &str) -> Result<(), Failure>;
+    fn open_ports(&self, text: &str) -> Result;
     /// Applies `text` on all reachable nodes, unless another change has followed `base`.
-    fn distribute(&self, base: &str, text: &str) -> Result<(), Failure>;
+    fn distribute(&self, base: &str, text: &str) -> Result;
     fn now(&self) -> Duration;
     /// Pauses between two polls.
     fn sleep(&self);
+
+    /// Returns a typed client for requests that need no recovery.
+    fn node<'a>(&'a self, name: &'a str) -> Node<'a, Failure> {
+        Node::via(name, move |request| self.call(name, request))
+    }
 }
 
 pub struct SshCluster {
@@ -38,8 +44,8 @@ pub struct SshCluster {
     sessions: RefCell<BTreeMap<String, Option<Sender<()>>>>,
 }
 
-impl SshCluster {
-    pub fn new() -> SshCluster {
+impl Default for SshCluster {
+    fn default() -> Self {
         SshCluster {
             id: clock::seed(),
             sessions: RefCell::default(),
@@ -48,20 +54,15 @@ impl SshCluster {
 }
 
 /// Runs a request, and passes on the lines that it prints while it runs.
-fn exchange(
-    node: &str,
-    request: &NodeRequest,
-    on_line: impl FnMut(String),
-) -> Result<NodeReply, Failure> {
-    let mut call =
-        hotspare_remote::spawn(node, request).map_err(|error| error.into_failure(node))?;
+fn exchange(node: &str, request: &NodeRequest, on_line: impl FnMut(String)) -> Result<NodeReply> {
+    let mut call = hotspare_remote::spawn(node, request)?;
     if request.reports_progress() {
         let lines = std::iter::repeat_with(|| call.line());
         lines
             .take_while(|line| !line.is_empty() && line != PROGRESS_END)
             .for_each(on_line);
     }
-    call.finish().map_err(|error| error.into_failure(node))
+    Ok(call.finish()?)
 }
 
 /// Announces a step, and returns a progress bar if it copies data.
@@ -86,6 +87,7 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
         NodeRequest::Start => ("starting", false),
         _ => return None,
     };
+
     if !copies {
         eprintln!("hotspare: {node}: {label}");
     }
@@ -93,11 +95,11 @@ fn announce(node: &str, request: &NodeRequest) -> Option<ProgressBar> {
 }
 
 impl Cluster for SshCluster {
-    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
+    fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply> {
         exchange(node, request, drop)
     }
 
-    fn open(&self, node: &str) -> Result<(), Failure> {
+    fn open(&self, node: &str) -> Result {
         if !self.sessions.borrow().contains_key(node) {
             let held = hotspare_remote::hold(
                 node,
@@ -105,8 +107,7 @@ impl Cluster for SshCluster {
                     id: self.id,
                     act: SessionAction::Hold,
                 },
-            );
-            let held = held.map_err(|error| error.into_failure(node))?;
+            )?;
             self.sessions
                 .borrow_mut()
                 .insert(node.into(), held.map(PendingCall::keep_alive));
@@ -114,7 +115,7 @@ impl Cluster for SshCluster {
         Ok(())
     }
 
-    fn send(&self, node: &str, act: SessionAction) -> Result<(), Failure> {
+    fn send(&self, node: &str, act: SessionAction) -> Result {
         self.open(node)?;
         let mut bar = if let SessionAction::Step { request, .. } = &act {
             announce(node, request)
@@ -128,12 +129,12 @@ impl Cluster for SshCluster {
             // An earlier release can run the steps that need no recovery.
             SessionAction::Step { request, recovery } if recovery.is_empty() => *request,
             SessionAction::Resume { .. } => return Ok(()),
-            _ => {
-                return Err(refusal(format!(
-                    "{node}: an earlier version of hotspare is installed; upgrade it"
-                )));
-            }
+            _ => fail!(
+                No,
+                "{node}: an earlier version of hotspare is installed; upgrade it"
+            ),
         };
+
         bar.iter_mut().for_each(|bar| bar.set(0));
         exchange(node, &request, |line| {
             match line.strip_prefix(PROGRESS).map(str::parse::<u64>) {
@@ -149,7 +150,7 @@ impl Cluster for SshCluster {
         self.sessions.borrow_mut().clear();
     }
 
-    fn preview(&self, text: &str) -> Result<(), Failure> {
+    fn preview(&self, text: &str) -> Result {
         Rollout::begin(&parse(text)?)?
             .apply(
                 text,
@@ -161,14 +162,16 @@ impl Cluster for SshCluster {
             .map(drop)
     }
 
-    fn distribute(&self, base: &str, text: &str) -> Result<(), Failure> {
+    fn distribute(&self, base: &str, text: &str) -> Result {
         let rollout = Rollout::begin(&parse(text)?)?;
         let newest = newest(&rollout.nodes)?;
         if !newest.runs(base) && !newest.runs(text) {
-            return Err(refusal(
-                "another command has changed the configuration meanwhile",
-            ));
+            fail!(
+                No,
+                "another command has changed the configuration meanwhile"
+            );
         }
+
         if rollout.nodes.iter().all(|(_, state)| state.active == text) {
             return Ok(());
         }
@@ -187,7 +190,7 @@ impl Cluster for SshCluster {
             .map(drop)
     }
 
-    fn open_ports(&self, text: &str) -> Result<(), Failure> {
+    fn open_ports(&self, text: &str) -> Result {
         let config = parse(text)?;
         let nodes: Vec<String> = self.sessions.borrow().keys().cloned().collect();
         PortTest::run(&config, &nodes).open(&config, text)

@@ -2,15 +2,13 @@
 
 use super::cluster::Cluster;
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_local::replica::SyncState;
-use hotspare_local::{ControlReply, GroupStatus, Role};
-use hotspare_node::edit::refusal;
-use hotspare_remote::volume::VolumeState;
-use hotspare_remote::{NodeReply, NodeRequest};
+use hotspare_local::{GroupStatus, Role};
+use hotspare_protocol::volume::VolumeState;
+use hotspare_remote::NodeRequest;
 use hotspare_storage::service::STABLE_TIME;
 use hotspare_ui::progress::ProgressBar;
-use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 /// How long to wait for something that makes no progress.
@@ -44,52 +42,25 @@ pub enum Condition {
     DatabaseInSync { candidates: Vec<String> },
 }
 
-/// Runs a request whose reply is JSON.
-pub fn query<T: DeserializeOwned>(
-    cluster: &dyn Cluster,
-    node: &str,
-    request: &NodeRequest,
-) -> Result<T, Failure> {
-    match cluster.call(node, request)? {
-        NodeReply::Text { text } => serde_json::from_str(&text)
-            .map_err(Exit::Protocol.context(format!("{node}: invalid reply"))),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("{node}: unexpected reply {other:?}"),
-        )),
-    }
-}
-
-fn groups(cluster: &dyn Cluster, node: &str) -> Result<Vec<GroupStatus>, Failure> {
-    match query(cluster, node, &NodeRequest::Status)? {
-        ControlReply::Status(status) => Ok(status.groups),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("{node}: unexpected reply {other:?}"),
-        )),
-    }
-}
-
 /// Returns the group `name`, by default the first that is not a lock.
-pub fn group_status(
-    cluster: &dyn Cluster,
-    node: &str,
-    name: Option<&str>,
-) -> Result<GroupStatus, Failure> {
+pub fn group_status(cluster: &dyn Cluster, node: &str, name: Option<&str>) -> Result<GroupStatus> {
     let is_wanted =
         |group: &GroupStatus| name.map_or(group.role != Role::Lock, |name| group.name == name);
-    groups(cluster, node)?
+    cluster
+        .node(node)
+        .status()?
+        .groups
         .into_iter()
         .find(is_wanted)
-        .ok_or_else(|| refusal(format!("{node} is not a candidate of the group")))
+        .ok_or_else(|| failure!(No, "{node} is not a candidate of the group"))
 }
 
 /// Polls until `progress` returns `None`, for as long as its result keeps changing.
 fn poll<T: PartialEq>(
     cluster: &dyn Cluster,
     what: &str,
-    mut progress: impl FnMut() -> Result<Option<T>, Failure>,
-) -> Result<(), Failure> {
+    mut progress: impl FnMut() -> Result<Option<T>>,
+) -> Result {
     let mut last = None;
     let mut changed = cluster.now();
     while let Some(state) = progress()? {
@@ -97,9 +68,11 @@ fn poll<T: PartialEq>(
             last = Some(state);
             changed = cluster.now();
         } else if cluster.now() - changed > TIMEOUT {
-            let message =
-                format!("timed out waiting for {what}\nFor the reason, run: hotspare status");
-            return Err(Failure::new(Exit::TempFail, message));
+            fail!(
+                TempFail,
+                "timed out waiting for {what}",
+                help = "For the reason, run: hotspare status"
+            );
         }
         cluster.sleep();
     }
@@ -107,17 +80,15 @@ fn poll<T: PartialEq>(
 }
 
 impl Condition {
-    pub fn wait(&self, cluster: &dyn Cluster) -> Result<(), Failure> {
+    pub fn wait(&self, cluster: &dyn Cluster) -> Result {
         match self {
             Condition::StillCurrent { node, group } => {
                 let status = group_status(cluster, node, Some(group))?;
                 match status.holder.filter(|holder| holder != node) {
-                    Some(other) => Err(refusal(format!(
-                        "{other} has become primary in place of {node}"
-                    ))),
-                    None if !status.quorum => Err(refusal(format!("{node} has no quorum"))),
+                    Some(other) => fail!(No, "{other} has become primary in place of {node}"),
+                    None if !status.quorum => fail!(No, "{node} has no quorum"),
                     None if status.copies.is_empty() || status.copies.contains(node) => Ok(()),
-                    None => Err(refusal(format!("{node} is no longer in sync"))),
+                    None => fail!(No, "{node} is no longer in sync"),
                 }
             }
             Condition::OnlyInSync {
@@ -139,7 +110,7 @@ impl Condition {
                 let mut bar = ProgressBar::new(format!("syncing data to {node}"));
                 poll(cluster, &format!("the replica on {node} to resync"), || {
                     for name in candidates {
-                        let state: VolumeState = query(cluster, name, state)?;
+                        let state: VolumeState = cluster.node(name).json(state)?;
                         if state.is_primary() {
                             let left =
                                 bytes_left(&state, node, *asynchronous).filter(|_| name != node);
@@ -162,7 +133,7 @@ impl Condition {
 }
 
 /// Returns how much the primary still has to send to `node`, or `None` if that replica is up to date.
-pub fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Option<u64> {
+fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Option<u64> {
     let mut peers = primary.replica.iter().flat_map(|replica| &replica.copies);
     let Some(peer) = peers.find(|peer| peer.node == node) else {
         return Some(u64::MAX);
@@ -171,7 +142,7 @@ pub fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Opti
     (!is_done).then(|| peer.resync.map_or(u64::MAX, |resync| resync.bytes_left))
 }
 
-fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(), Failure> {
+fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result {
     let mut shown = String::new();
     poll(
         cluster,
@@ -181,7 +152,10 @@ fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(),
             for node in candidates {
                 if peers.is_empty() {
                     peers.extend(
-                        groups(cluster, node)?
+                        cluster
+                            .node(node)
+                            .status()?
+                            .groups
                             .into_iter()
                             .flat_map(|group| group.replicas),
                     );
@@ -190,6 +164,7 @@ fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(),
             if !peers.is_empty() && peers.iter().all(|peer| peer.state == SyncState::InSync) {
                 return Ok(None);
             }
+
             let state = peers
                 .iter()
                 .map(ToString::to_string)
@@ -217,13 +192,14 @@ pub fn service_failure(
     cluster: &dyn Cluster,
     nodes: &[String],
     name: Option<&str>,
-) -> Result<Option<Failure>, Failure> {
+) -> Result<Option<Failure>> {
     let began = cluster.now();
     let mut last_active = began;
     let mut up_since = None;
     let mut last_count = None;
     let mut restarts = 0;
     let mut shown = String::new();
+
     loop {
         // A lease client does not answer while it starts.
         let replies: Vec<_> = nodes
@@ -232,27 +208,26 @@ pub fn service_failure(
             .collect();
         let known = || replies.iter().flatten();
         let now = cluster.now();
+
         // The role does not change while systemd restarts a unit. Earlier releases cannot count restarts.
         if let Some((node, group)) =
             known().find(|(node, group)| group.holder.as_ref() == Some(node))
-            && let Ok(count) = query::<u64>(
-                cluster,
-                node,
-                &NodeRequest::Restarts {
-                    units: group.units.clone(),
-                },
-            )
+            && let Ok(count) = cluster.node(node).json::<u64>(&NodeRequest::Restarts {
+                units: group.units.clone(),
+            })
             && last_count.replace(count).is_some_and(|last| count > last)
         {
             up_since = None;
             restarts += 1;
             if restarts == RESTARTS_MAX {
-                let message = format!(
-                    "the service keeps restarting on {node}\nFor the cause, run there: journalctl -e"
-                );
-                return Ok(Some(Failure::new(Exit::TempFail, message)));
+                return Ok(Some(failure!(
+                    TempFail,
+                    "the service keeps restarting on {node}",
+                    help = "For the cause, run there: journalctl -e"
+                )));
             }
         }
+
         if let Some((node, _)) =
             known().find(|(_, group)| group.role == Role::Primary && group.stopped.is_empty())
         {
@@ -280,11 +255,12 @@ pub fn service_failure(
                     TIMEOUT
                 }
             {
-                replies.into_iter().collect::<Result<Vec<_>, Failure>>()?;
-                let message = format!(
-                    "the service did not start ({state})\nFor the cause, run there: journalctl -p err -e"
-                );
-                return Ok(Some(Failure::new(Exit::TempFail, message)));
+                replies.into_iter().collect::<Result<Vec<_>>>()?;
+                return Ok(Some(failure!(
+                    TempFail,
+                    "the service did not start ({state})",
+                    help = "For the cause, run there: journalctl -p err -e"
+                )));
             }
             if state != shown && now - began > QUIET_PERIOD {
                 eprintln!("hotspare: {state}");

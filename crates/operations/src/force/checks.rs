@@ -5,23 +5,21 @@ use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Reason, describe};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::majority;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_local::status::voter::VotingState;
 use hotspare_local::{GroupStatus, VoterSummary};
-use hotspare_node::edit::refusal;
 
 /// Refuses to declare `names` lost if one of them is reachable, if there is quorum, or if there would still be none.
-pub fn check_lost(
-    config: &Config,
-    me: &str,
-    names: &[String],
-    seen: &Observation,
-) -> Result<(), Failure> {
+pub fn check_lost(config: &Config, me: &str, names: &[String], seen: &Observation) -> Result {
     if config.runs_voter(me) && seen.voter.is_none() {
-        let message = "cannot check this node's own vote: hotspare-arbiter does not answer\nRun: systemctl restart \
-                       hotspare-arbiter";
-        return Err(Failure::new(Exit::Unavailable, message));
+        fail!(
+            Unavailable,
+            "cannot check this node's own vote: hotspare-arbiter does not answer",
+            help = "Run: systemctl restart \
+                    hotspare-arbiter"
+        );
     }
+
     let reported = seen
         .reports()
         .filter(|(_, it)| it.node != me && it.voters.len() >= majority(config.voters.len()));
@@ -39,10 +37,9 @@ pub fn check_lost(
         .next()
         .filter(|_| !is_stuck)
     {
-        return Err(refusal(format!(
-            "group {group} has quorum; there is nothing to force"
-        )));
+        fail!(No, "group {group} has quorum; there is nothing to force");
     }
+
     let is_running = |name: &&String| {
         let mut voters = seen.groups().iter().flat_map(|group| &group.voters);
         let mut grants = seen
@@ -58,11 +55,14 @@ pub fn check_lost(
                 .any(|(_, report)| report.node != me && report.voters.contains(*name))
     };
     if let Some(name) = names.iter().find(is_running) {
-        return Err(refusal(format!(
-            "{name} is reachable and cannot be declared lost\nPower it off permanently first. If it has been \
-             reinstalled, stop hotspare's daemons there instead."
-        )));
+        fail!(
+            No,
+            "{name} is reachable and cannot be declared lost",
+            help = "Power it off permanently first. If it has been reinstalled, stop \
+                    hotspare's daemons there instead."
+        );
     }
+
     seen.groups()
         .iter()
         .try_for_each(|group| check_survivors(me, names, group, seen))?;
@@ -77,12 +77,15 @@ pub fn check_lost(
     // Of one or two voters, every majority includes all.
     let absent = absent.filter(|_| majority(left.len()) < left.len());
     if let Some((voter, group)) = absent.zip(config.groups.iter().find(|group| group.has_data())) {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "cannot continue without {voter}: it is unreachable, and may be the only remaining voter that knows which \
-             replicas of {} are in sync\nBring it back, or declare it lost too (--lost {voter}).",
-            group.name
-        )));
+             replicas of {} are in sync",
+            group.name,
+            help = "Bring it back, or declare it lost too (--lost {voter})."
+        );
     }
+
     check_records(config, me, names, seen)?;
     check_paused(config, names, seen)
 }
@@ -105,7 +108,7 @@ pub fn groups_with_choice<'a>(config: &'a Config, names: &[String]) -> Vec<&'a G
 
 /// Refuses unless the operator will choose among the remaining replicas. The lost voters may have been the only ones to
 /// record that one of them is outdated, and its promotion would overwrite the others.
-fn check_paused(config: &Config, names: &[String], seen: &Observation) -> Result<(), Failure> {
+fn check_paused(config: &Config, names: &[String], seen: &Observation) -> Result {
     for group in groups_with_choice(config, names) {
         let own = seen
             .groups()
@@ -118,13 +121,15 @@ fn check_paused(config: &Config, names: &[String], seen: &Observation) -> Result
             .map(|(_, report)| report.paused);
         let paused: Vec<bool> = own.chain(reported).collect();
         if paused.is_empty() || paused.contains(&false) {
-            return Err(refusal(format!(
+            fail!(
+                No,
                 "cannot declare {} lost: several replicas of {} remain, and the remaining voters may not know which \
-                 are outdated\nRun `hotspare pause` on a candidate of that group and repeat this command. You then \
-                 choose the replica to start from.",
+                 are outdated",
                 names.join(", "),
-                group.name
-            )));
+                group.name,
+                help = "Run `hotspare pause` on a candidate of that group and repeat this \
+                        command. You then choose the replica to start from."
+            );
         }
     }
     Ok(())
@@ -157,12 +162,7 @@ fn awaited_voters(seen: &Observation) -> impl Iterator<Item = &Vec<String>> {
 
 /// Refuses if the voters other than `names` would lack quorum. The local voter counts even while it answers no client,
 /// because it waits for the lost ones.
-fn check_survivors(
-    me: &str,
-    names: &[String],
-    group: &GroupStatus,
-    seen: &Observation,
-) -> Result<(), Failure> {
+fn check_survivors(me: &str, names: &[String], group: &GroupStatus, seen: &Observation) -> Result {
     let left = group
         .voters
         .iter()
@@ -171,40 +171,40 @@ fn check_survivors(
         voter.name == me || is_reachable(voter) || is_merging(seen, &voter.name)
     });
     if reachable.is_empty() && unreachable.is_empty() {
-        return Err(refusal(format!(
-            "cannot declare {} lost: no voter would remain\nRestore a voter, or follow \"The only voter is lost\" \
-             in troubleshooting.md.",
-            names.join(", ")
-        )));
+        fail!(
+            No,
+            "cannot declare {} lost: no voter would remain",
+            names.join(", "),
+            help = "Restore a voter, or follow \"The only voter is lost\" in \
+                    troubleshooting.md."
+        );
     }
     if reachable.len() >= majority(reachable.len() + unreachable.len()) {
         return Ok(());
     }
+
     let unreachable: Vec<&str> = unreachable
         .iter()
         .map(|voter| voter.name.as_str())
         .collect();
     let all = names.iter().map(String::as_str).chain(unreachable.clone());
     let all: Vec<String> = all.map(|name| format!("--lost {name}")).collect();
-    Err(refusal(format!(
+    Err(failure!(
+        No,
         "without {}, only {} of {} voters would be reachable and {} would still lack quorum: {} is also \
-         unreachable\nBring it back, or declare all lost nodes at once ({}).",
+         unreachable",
         names.join(", "),
         reachable.len(),
         reachable.len() + unreachable.len(),
         group.name,
         unreachable.join(", "),
+        help = "Bring it back, or declare all lost nodes at once ({}).",
         all.join(" ")
-    )))
+    ))
 }
 
 /// Refuses to make this node the only voter if it has no register of a group with replicated data.
-fn check_records(
-    config: &Config,
-    me: &str,
-    names: &[String],
-    seen: &Observation,
-) -> Result<(), Failure> {
+fn check_records(config: &Config, me: &str, names: &[String], seen: &Observation) -> Result {
     let is_alone = config
         .voters
         .iter()
@@ -224,14 +224,17 @@ fn check_records(
                 })
             )
     };
-    config.groups.iter().find(lacks_register).filter(|_| is_alone).map_or(Ok(()), |group| {
-        Err(refusal(format!(
-            "cannot declare {} lost: this node has no record of which replicas of {} are in sync\nRun this command on \
-             a voter that has kept its disk. If there is none, remove the group from the configuration first.",
+    if is_alone && let Some(group) = config.groups.iter().find(lacks_register) {
+        fail!(
+            No,
+            "cannot declare {} lost: this node has no record of which replicas of {} are in sync",
             names.join(", "),
-            group.name
-        )))
-    })
+            group.name,
+            help = "Run this command on a voter that has kept its disk. If there is none, \
+                    remove the group from the configuration first."
+        );
+    }
+    Ok(())
 }
 
 /// Refuses to promote this node's replica `name` if `group` can recover by itself. It cannot if its in-sync replica was
@@ -243,30 +246,29 @@ pub fn check_promotion(
     name: &str,
     restored: bool,
     seen: &Observation,
-) -> Result<(), Failure> {
+) -> Result {
     if let Some(holder) = &group.holder {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "{holder} is primary for {} and has the current data",
             group.name
-        )));
+        );
     }
-    if !group.quorum {
-        return Err(refusal(format!(
-            "{} has no quorum\nDeclare the lost voters with --lost first (see `hotspare force --help`).",
-            group.name
-        )));
-    }
+    ensure!(
+        group.quorum,
+        No,
+        "{} has no quorum",
+        group.name,
+        help = "Declare the lost voters with --lost first (see `hotspare force --help`)."
+    );
     if !restored && (group.copies.is_empty() || group.copies.iter().any(|copy| copy == me)) {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "the replica of {name} on {me} is in sync, or the in-sync set is unknown; there is nothing to force"
-        )));
+        );
     }
-    // A stopped `replica` unit is reported as a missing prerequisite of the standby.
-    let stopped = format!("{name} is not running");
-    let is_unusable = |reason: &Reason| {
-        reason.cause == Cause::Replica
-            || (reason.cause == Cause::NotStandby && reason.text.starts_with(&stopped))
-    };
+
+    let is_unusable = |reason: &Reason| crate::legacy::cause(reason, name) == Cause::Replica;
     for node in group
         .candidates
         .iter()
@@ -274,34 +276,35 @@ pub fn check_promotion(
     {
         let in_sync = format!("the replica of {name} on {} is in sync", node.name);
         match &node.reasons {
-            _ if node.ready => {
-                return Err(refusal(format!(
-                    "{in_sync} and can be promoted without force"
-                )));
-            }
+            _ if node.ready => fail!(No, "{in_sync} and can be promoted without force"),
             _ if node.name == me || !seen.hears(&node.name) => {}
             Some(reasons) if reasons.iter().any(is_unusable) => {}
             Some(reasons) => {
-                return Err(refusal(format!(
-                    "{in_sync}, but that node is not eligible: {}\nFix that instead, which loses nothing. To discard \
-                     its data on purpose, stop its replica first.",
-                    describe(reasons)
-                )));
+                fail!(
+                    No,
+                    "{in_sync}, but that node is not eligible: {}",
+                    describe(reasons),
+                    help = "Fix that instead, which loses nothing. To discard its data on \
+                            purpose, stop its replica first."
+                );
             }
             None => {
-                return Err(refusal(format!(
-                    "{in_sync}, and that node is running but does not report the replica's state\nStart hotspare-leased \
-                     there, upgrade it, or power the node off."
-                )));
+                fail!(
+                    No,
+                    "{in_sync}, and that node is running but does not report the replica's state",
+                    help = "Start hotspare-leased there, upgrade it, or power \
+                            the node off."
+                );
             }
         }
     }
+
     check_fence_pair(config, me, seen)
 }
 
 /// An override disconnects the nodes until both have it. In a fence pair, an eligible node or a holder would fence the
 /// other.
-fn check_fence_pair(config: &Config, me: &str, seen: &Observation) -> Result<(), Failure> {
+fn check_fence_pair(config: &Config, me: &str, seen: &Observation) -> Result {
     let peer = config
         .voters
         .iter()
@@ -313,16 +316,23 @@ fn check_fence_pair(config: &Config, me: &str, seen: &Observation) -> Result<(),
         .find_map(|group| Some((&group.name, group.holder.as_ref()?)));
     let help = match running {
         _ if !seen.lease.as_ref().is_some_and(|status| status.paused) => {
-            "Run `hotspare pause` first, and `hotspare resume` when both nodes have the new configuration.".into()
+            "Run `hotspare pause` first, and `hotspare resume` when both nodes have the new \
+             configuration."
+                .into()
         }
         Some((group, holder)) => {
-            format!("Stop {group} on {holder} first, by starting its standby target or ending its job.")
+            format!(
+                "Stop {group} on {holder} first, by starting its standby target or \
+                 ending its job."
+            )
         }
         None => return Ok(()),
     };
-    Err(refusal(format!(
-        "the override would disconnect {me} from {peer}, and one would fence the other\n{help}"
-    )))
+    Err(failure!(
+        No,
+        "the override would disconnect {me} from {peer}, and one would fence the other",
+        help = "{help}"
+    ))
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use hotspare_cluster::observation::Observation;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::Cause;
 use hotspare_core::joining::JoinStage;
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_host::prelude::*;
+use hotspare_host::{paths, wait};
 use hotspare_local::status::voter::VotingState;
 use hotspare_local::{ControlRequest, GroupStatus};
 use hotspare_node::active::voter_status;
 use hotspare_node::control::{follow, group_status, into_result, volume_status};
-use hotspare_node::edit::refusal;
 use hotspare_status::snapshot::Snapshot;
 use hotspare_ui::args::Confirmation;
 use hotspare_ui::format::span;
@@ -20,26 +20,28 @@ use std::time::{Duration, Instant};
 const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes this node the primary of all its groups that wait for the node `from`.
-pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
+pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
     let Snapshot { config, me, .. } = &snapshot;
     if from == me || config.node(from).is_none() {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("\"{from}\" is not another node of this cluster"),
-        ));
+        fail!(Usage, "\"{from}\" is not another node of this cluster");
     }
+
     let seen = Observation::listen(config, me)?;
     if seen.hears(from) {
-        return Err(refusal(format!(
-            "cannot take over from {from}: it is reachable\nUse `hotspare switchover`, or power it off first."
-        )));
+        fail!(
+            No,
+            "cannot take over from {from}: it is reachable",
+            help = "Use `hotspare switchover`, or power it off first."
+        );
     }
+
     let waiting = seen
         .groups()
         .iter()
         .filter(|group| group.depends_on.as_deref() == Some(from));
-    let (mut groups, mut refused) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut refused = Vec::new();
     for (group, here) in waiting.filter_map(|here| Some((config.group(&here.name)?, here))) {
         match obstacle(config, me, from, group, here).filter(|_| !waits_for_peer(config, group)) {
             Some(problem) => refused.push(problem),
@@ -47,14 +49,16 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
         }
     }
     if groups.is_empty() && refused.is_empty() {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "no group on this node waits for {from}; there is nothing to take over"
-        )));
+        );
     }
     // A lock alone is no reason to go on, because the advice for the other groups may be to bring the node back.
     if groups.iter().all(|(group, _)| group.is_lock()) && !refused.is_empty() {
-        return Err(refusal(refused.join("\n")));
+        return Err(Failure::new(Exit::No, refused.join("\n")));
     }
+
     let names: Vec<&str> = groups
         .iter()
         .map(|(group, _)| group.name.as_str())
@@ -71,12 +75,13 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
         dry_run: !yes && !is_interactive(),
         yes,
     };
-    if !confirmation.approve(&plan)? {
-        return Err(Failure::new(
-            Exit::Usage,
-            "a takeover must be confirmed\nRepeat the command with --yes.",
-        ));
-    }
+    ensure!(
+        confirmation.approve(&plan)?,
+        Usage,
+        "a takeover must be confirmed",
+        help = "Repeat the command with --yes."
+    );
+
     let mut is_logged = false;
     groups.sort_by_key(|(group, _)| group.is_lock());
     for (group, _) in groups {
@@ -102,11 +107,12 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit, Failure> {
                 say!("{}: {text}", group.name);
             }
             Err(failure) if failure.exit == Exit::NoPerm => return Err(failure),
-            Err(failure) => refused.push(format!("{}: {}", group.name, failure.message)),
+            Err(failure) => refused.push(format!("{}: {failure}", group.name)),
         }
     }
+
     if !refused.is_empty() {
-        return Err(refusal(refused.join("\n")));
+        return Err(Failure::new(Exit::No, refused.join("\n")));
     }
     say!("{from} rejoins as a standby when it boots.");
     Ok(Exit::Done)
@@ -128,26 +134,25 @@ fn waits_for_peer(config: &Config, group: &Group) -> bool {
 }
 
 /// Lets a waiting voter continue without `from` (P10), and returns once the lease client can use it.
-fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result<(), Failure> {
+fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result {
     if !waits_for_peer(config, group) {
         return Ok(());
     }
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
-    }
+    hotspare_node::edit::require_root()?;
 
     let request = hotspare_local::resume_request(&config.cluster, &group.name);
-    std::fs::File::create_new(&request)
-        .map_err(Exit::CantCreate.context(format!("cannot create {}", request.display())))?;
+    std::fs::File::create_new(&request).cannot(Exit::CantCreate, "create", &request)?;
 
     let began = Instant::now();
     let lease = group.timetable.lease;
-    while began.elapsed() < lease + RESUME_TIMEOUT {
+    for () in wait::attempts(lease + RESUME_TIMEOUT, 100) {
         if !request.exists() && waits_for_peer(config, group) {
-            return Err(refusal(format!(
-                "{me} was not the last primary, so {from} may have newer data\nBring {from} back, which loses nothing. \
-                 If it is gone for good, see `hotspare force --lost {from}`."
-            )));
+            fail!(
+                No,
+                "{me} was not the last primary, so {from} may have newer data",
+                help = "Bring {from} back, which loses nothing. If it is gone for good, see \
+                        `hotspare force --lost {from}`."
+            );
         }
         if group_status(&group.name).is_some_and(|here| is_voting(&here, me)) {
             // A takeover needs a lease client that has listened for one lease, and this one may have just started.
@@ -155,18 +160,19 @@ fn resume_voter(config: &Config, me: &str, from: &str, group: &Group) -> Result<
             std::thread::sleep(lease.saturating_sub(uptime.max(began.elapsed())));
             return Ok(());
         }
-        std::thread::sleep(Duration::from_millis(100));
     }
 
     let _ = std::fs::remove_file(request);
-    Err(refusal(format!(
-        "the voter on {me} does not respond\nRun `systemctl restart hotspare-arbiter`, and try again."
-    )))
+    Err(failure!(
+        No,
+        "the voter on {me} does not respond",
+        help = "Run `systemctl restart hotspare-arbiter`, and try again."
+    ))
 }
 
 /// Returns how long ago the lease client opened its socket, or zero if that is unknown.
 fn listening_time() -> Duration {
-    let opened = std::fs::metadata(hotspare_local::LEASED).and_then(|socket| socket.modified());
+    let opened = std::fs::metadata(paths::LEASED).and_then(|socket| socket.modified());
     opened
         .ok()
         .and_then(|time| time.elapsed().ok())
@@ -195,6 +201,7 @@ fn obstacle(
              register\nStart hotspare-arbiter, or bring {from} back. If it is gone for good, see {lost}."
         ));
     }
+
     let own = here
         .candidates
         .iter()
@@ -237,6 +244,7 @@ fn missing_writes(
             group.name
         ));
     }
+
     let contact = here
         .candidates
         .iter()

@@ -1,9 +1,9 @@
 //! The connection from a command to the modelled hosts, with one fault at a chosen step.
 
 use super::model::{BYSTANDER, NODES, World, backing};
-use hotspare_cluster::procedure::cluster::Cluster;
+use hotspare_cluster::procedure::Cluster;
 use hotspare_daemon::{Exit, Failure};
-use hotspare_remote::session::{Recovery, SessionAction};
+use hotspare_protocol::session::{Recovery, SessionAction};
 use hotspare_remote::{NodeReply, NodeRequest};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

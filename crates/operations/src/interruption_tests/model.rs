@@ -4,14 +4,14 @@
 //! real implementation of each request.
 
 use hotspare_config::Group;
-use hotspare_daemon::Failure;
+use hotspare_daemon::{Exit, Failure};
 use hotspare_local::replica::{PeerProgress, SyncState};
 use hotspare_local::status::volume::{ReplicaStatus, VolumeStatus};
 use hotspare_local::{ControlReply, GroupStatus, NodeStatus, Role};
-use hotspare_node::edit::{parse, refusal};
+use hotspare_node::edit::parse;
 use hotspare_node::revisions::{ConfigState, Revision};
-use hotspare_remote::session::HostAction;
-use hotspare_remote::volume::{
+use hotspare_protocol::session::HostAction;
+use hotspare_protocol::volume::{
     DataFacts, DiskFacts, DiskIdentity, MigrationRole, ReplicaFacts, VolumeAction, VolumeState,
 };
 use hotspare_remote::{NodeReply, NodeRequest};
@@ -322,7 +322,7 @@ impl World {
                     fails,
                 )?;
             }
-            _ if fails => return Err(refusal("injected")),
+            _ if fails => return Err(Failure::new(Exit::No, "injected")),
             NodeRequest::ConfigState => {
                 return Ok(NodeReply::ConfigState(self.hosts[node].config.clone()));
             }
@@ -415,7 +415,7 @@ impl World {
         if ((writes || reads) && planned.is_some_and(|it| it.device != disk.device))
             || (fails && !writes)
         {
-            return Err(refusal("injected"));
+            return Err(Failure::new(Exit::No, "injected"));
         }
         let is_open = host.replicates
             && disk.replica.is_some()
@@ -448,12 +448,12 @@ impl World {
                     ..DataFacts::default()
                 }));
             }
-            ListAccounts if !is_mounted => return Err(refusal("not mounted")),
+            ListAccounts if !is_mounted => return Err(Failure::new(Exit::No, "not mounted")),
             ListAccounts | ResolveIds { .. } | AlignIds { .. } => return Ok(json!([])),
             CheckDisk {
                 overwrite: false, ..
             } if !disk.data.is_empty() && !disk.is_staged => {
-                return Err(refusal("not empty"));
+                return Err(Failure::new(Exit::No, "not empty"));
             }
             CheckDisk { size, .. } => return Ok(json!(size)),
             CheckImage { image } => return Ok(json!({"id": image, "content": "data"})),
@@ -503,7 +503,7 @@ impl World {
         }
         self.host(node).disks.insert(path.into(), disk);
         if fails {
-            Err(refusal("injected"))
+            Err(Failure::new(Exit::No, "injected"))
         } else {
             Ok(Value::Null)
         }

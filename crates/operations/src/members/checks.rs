@@ -2,37 +2,28 @@
 
 use hotspare_cluster::observation::Observation;
 use hotspare_cluster::safeguards::{holder_is_replaced, strands_data};
-use hotspare_config::{Config, FenceKind, Node, PATH};
+use hotspare_config::{Config, FenceKind, PATH};
 use hotspare_core::joining::JoinStage;
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
 use hotspare_local::status::voter::{ClusterStatus, VotingState};
-use hotspare_local::{ControlReply, GroupStatus, NodeStatus};
+use hotspare_local::{GroupStatus, NodeStatus};
 use hotspare_node::control;
-use hotspare_node::edit::{parse, refusal};
-use hotspare_remote::{Facts, NodeReply, NodeRequest, call};
-use std::time::{Duration, Instant};
-
-fn call_for_text(name: &str, request: &NodeRequest) -> Option<String> {
-    if let Ok(NodeReply::Text { text }) = call(name, request) {
-        Some(text)
-    } else {
-        None
-    }
-}
+use hotspare_node::edit::parse;
+use hotspare_remote::{Facts, Node, NodeRequest};
 
 /// Refuses to remove node `name` unless every `replica` keeps an in-sync node.
-pub fn ensure_data_remains(config: &Config, name: &str) -> Result<(), Failure> {
+pub fn ensure_data_remains(config: &Config, name: &str) -> Result {
     for group in config.groups_of(name).filter(|group| group.has_data()) {
-        let view =
-            |node: &String| match serde_json::from_str(&call_for_text(node, &NodeRequest::Status)?)
+        let view = |node: &String| {
+            Node::ssh(node)
+                .status()
                 .ok()?
-            {
-                ControlReply::Status(status) => status
-                    .groups
-                    .into_iter()
-                    .find(|seen| seen.name == group.name),
-                _ => None,
-            };
+                .groups
+                .into_iter()
+                .find(|seen| seen.name == group.name)
+        };
         let remaining: Vec<String> = group
             .candidates
             .iter()
@@ -41,7 +32,7 @@ pub fn ensure_data_remains(config: &Config, name: &str) -> Result<(), Failure> {
             .collect();
         let views: Vec<GroupStatus> = remaining.iter().filter_map(view).collect();
         removal_problem(name, &group.name, &remaining, &views)
-            .map_or(Ok(()), |why| Err(refusal(why)))?;
+            .map_or(Ok(()), |why| Err(Failure::new(Exit::No, why)))?;
     }
     Ok(())
 }
@@ -69,51 +60,55 @@ fn removal_problem(
 
 /// Refuses to replace the only voter. Its successor could copy the epochs and in-sync sets from no peer, and the old
 /// machine would still be a majority by itself.
-pub fn ensure_other_voter(config: &Config, name: &str) -> Result<(), Failure> {
+pub fn ensure_other_voter(config: &Config, name: &str) -> Result {
     if config.voters != [name] {
         return Ok(());
     }
-    Err(refusal(format!(
-        "cannot replace {name}: it is the only voter, so no other node has the epochs and in-sync sets\nIf its old \
-         machine still works, add voters first (see `hotspare voters --help`). Otherwise, follow \"The only voter is \
-         lost\" in troubleshooting.md."
-    )))
+    Err(failure!(
+        No,
+        "cannot replace {name}: it is the only voter, so no other node has the epochs and in-sync sets",
+        help = "If its old machine still works, add voters first (see `hotspare voters \
+                --help`). Otherwise, follow \"The only voter is lost\" in troubleshooting.md."
+    ))
 }
 
 /// Refuses a machine that belongs to another cluster, or that was `node` before another machine replaced it. Its
 /// registers would vote at once, without the promises and in-sync sets of its successor.
-pub fn ensure_no_former_state(config: &Config, node: &Node, facts: &Facts) -> Result<(), Failure> {
+pub fn ensure_no_former_state(
+    config: &Config,
+    node: &hotspare_config::Node,
+    facts: &Facts,
+) -> Result {
     let name = node.name.as_str();
     let Some(installed) = facts.text.as_deref().and_then(|text| parse(text).ok()) else {
         return Ok(());
     };
     if installed.cluster != config.cluster && facts.runs {
-        return Err(refusal(format!(
-            "cannot replace {name}: the new machine runs in the cluster {}\nRemove it from that cluster first.",
-            installed.cluster
-        )));
+        fail!(
+            No,
+            "cannot replace {name}: the new machine runs in the cluster {}",
+            installed.cluster,
+            help = "Remove it from that cluster first."
+        );
     }
+
     let had_other_key = installed.cluster == config.cluster
         && installed.node(name).is_some_and(|it| it.key != node.key);
     // A node that is still declared lost runs no voter, and discards its registers when it returns.
     if had_other_key && config.runs_voter(name) && !facts.knows_no_primary {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "cannot replace {name}: the new machine has voted as {name} with another key, so its registers are \
-             outdated\nReinstall it first. If this node has missed a change, run `hotspare config sync` instead."
-        )));
+             outdated",
+            help = "Reinstall it first. If this node has missed a change, run `hotspare config sync` instead."
+        );
     }
     Ok(())
 }
 
 /// Returns the status of each voter that answers, except for node `name`.
 fn other_voters(config: &Config, name: &str) -> Vec<ClusterStatus> {
-    let voter = |node: &String| {
-        serde_json::from_str::<Option<ClusterStatus>>(&call_for_text(
-            node,
-            &NodeRequest::VoterStatus,
-        )?)
-        .ok()?
-    };
+    let voter = |node: &String| Node::ssh(node).voter_status().ok()?;
     let mut all: Vec<ClusterStatus> = config
         .voting_nodes()
         .filter(|node| *node != name)
@@ -131,18 +126,21 @@ fn other_voters(config: &Config, name: &str) -> Vec<ClusterStatus> {
 }
 
 /// Refuses to replace a voter if too few of the others have a register from which its successor can recover (V8).
-pub fn ensure_voters_have_joined(config: &Config, name: &str) -> Result<(), Failure> {
+pub fn ensure_voters_have_joined(config: &Config, name: &str) -> Result {
     let lease = control::status(control::call);
     let missing =
         missing_voters(config, name, &other_voters(config, name), lease.as_deref()).join(", ");
     if missing.is_empty() {
         return Ok(());
     }
-    Err(refusal(format!(
+    Err(failure!(
+        No,
         "cannot replace {name}: its new machine could not copy the voters' state, because {missing} is down or still \
-         joining\nKeep the old machine of {name} until {missing} votes; joining takes 66 s. If too many voters are \
-         lost, follow \"Quorum is permanently lost\" in troubleshooting.md."
-    )))
+         joining",
+        help = "Keep the old machine of {name} until {missing} votes; joining takes 66 s. If \
+                too many voters are lost, follow \"Quorum is permanently lost\" in \
+                troubleshooting.md."
+    ))
 }
 
 /// Returns the voters that are down or have no register, if the rest cannot restore the register of node `name`.
@@ -173,6 +171,7 @@ fn missing_voters(
         .filter(is_down)
         .cloned()
         .collect();
+
     for group in &config.groups {
         let mut has_register = false;
         let mut missing = down.clone();
@@ -223,14 +222,14 @@ fn held_lease(config: &Config, name: &str) -> Option<String> {
 }
 
 /// Refuses to replace the machine of node `name` while that holds a lease.
-pub fn ensure_no_lease(config: &Config, name: &str) -> Result<(), Failure> {
+pub fn ensure_no_lease(config: &Config, name: &str) -> Result {
     held_lease(config, name).map_or(Ok(()), |group| {
-        Err(refusal(holder_is_replaced(name, &group)))
+        Err(Failure::new(Exit::No, holder_is_replaced(name, &group)))
     })
 }
 
 /// Refuses to dissolve a fence pair while a lock is held, because its holder would fence the node that leaves first.
-pub fn ensure_pair_holds_no_lock(config: &Config) -> Result<(), Failure> {
+pub fn ensure_pair_holds_no_lock(config: &Config) -> Result {
     let mut groups = hotspare_node::active::voter_status()
         .into_iter()
         .flat_map(|status| status.groups);
@@ -240,39 +239,48 @@ pub fn ensure_pair_holds_no_lock(config: &Config) -> Result<(), Failure> {
     match groups
         .find(|it| is_lock(&it.name) && it.record().is_some_and(|record| record.holder.is_some()))
     {
-        Some(lock) => Err(refusal(format!(
-            "cannot dissolve the cluster: the lock {} is held\nEnd its job first.",
-            lock.name
-        ))),
+        Some(lock) => fail!(
+            No,
+            "cannot dissolve the cluster: the lock {} is held",
+            lock.name,
+            help = "End its job first."
+        ),
         None => Ok(()),
     }
 }
 
 /// Waits for the end of a lease that the old machine of node `name` acquired before its key was withdrawn.
-pub fn wait_for_leases(config: &Config, name: &str) -> Result<(), Failure> {
+pub fn wait_for_leases(config: &Config, name: &str) -> Result {
     let longest = config
         .groups
         .iter()
         .map(|group| group.timetable.lease)
         .max()
         .unwrap_or_default();
-    let deadline = Instant::now() + longest * 2;
-    while let Some(group) = held_lease(config, name) {
-        if Instant::now() > deadline {
-            let message = format!(
-                "cannot start {name}: its old machine still holds the lease of {group}\nPower that machine off, and \
-                 repeat this command."
-            );
-            return Err(Failure::new(Exit::TempFail, message));
-        }
-        std::thread::sleep(Duration::from_millis(500));
+    if let Some(group) = wait::poll(
+        longest * 2,
+        500,
+        || held_lease(config, name),
+        Option::is_none,
+    ) {
+        fail!(
+            TempFail,
+            "cannot start {name}: its old machine still holds the lease of {group}",
+            help = "Power that machine off, and repeat \
+                    this command."
+        );
     }
     Ok(())
 }
 
 /// Refuses a new machine for `node` if a fence device in the configuration `text` still controls the old one. Such a
 /// device would prove that the node is off while it runs. `runs` says that hotspare is running on the new machine.
-pub fn check_fences(config: &Config, node: &Node, text: &str, runs: bool) -> Result<(), Failure> {
+pub fn check_fences(
+    config: &Config,
+    node: &hotspare_config::Node,
+    text: &str,
+    runs: bool,
+) -> Result {
     let name = node.name.as_str();
     if node
         .fences
@@ -286,10 +294,13 @@ pub fn check_fences(config: &Config, node: &Node, text: &str, runs: bool) -> Res
         && me.name != name
         && Observation::listen(config, &me.name)?.hears(name)
     {
-        return Err(refusal(format!(
-            "cannot check the fence devices of {name} while its old machine is running\nPower that machine off first."
-        )));
+        fail!(
+            No,
+            "cannot check the fence devices of {name} while its old machine is running",
+            help = "Power that machine off first."
+        );
     }
+
     let request = NodeRequest::FenceStatus {
         text: text.into(),
         name: name.into(),
@@ -298,7 +309,7 @@ pub fn check_fences(config: &Config, node: &Node, text: &str, runs: bool) -> Res
         .active_nodes()
         .filter(|peer| peer.name != name && config.groups_of(&peer.name).next().is_some());
     let outputs: Vec<String> = peers
-        .filter_map(|peer| call_for_text(&peer.name, &request))
+        .filter_map(|peer| Node::ssh(&peer.name).text(&request).ok())
         .collect();
     if !fences_report_on(name, &outputs)? {
         eprintln!(
@@ -310,16 +321,18 @@ pub fn check_fences(config: &Config, node: &Node, text: &str, runs: bool) -> Res
 }
 
 /// Returns whether one of these outputs of `hotspare-fence status` shows all devices as on, and fails if any is off.
-fn fences_report_on(name: &str, outputs: &[String]) -> Result<bool, Failure> {
+fn fences_report_on(name: &str, outputs: &[String]) -> Result<bool> {
     if let Some(device) = outputs
         .iter()
         .flat_map(|text| text.lines())
         .find_map(|line| line.strip_suffix("  off"))
     {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "cannot replace {name}: a fence device reports power off, so it does not control the new machine \
-             ({device})\nCorrect that `fence` line in {PATH} on this node, and repeat this command."
-        )));
+             ({device})",
+            help = "Correct that `fence` line in {PATH} on this node, and repeat this command."
+        );
     }
     Ok(outputs
         .iter()
@@ -403,7 +416,7 @@ mod tests {
             facts.knows_no_primary = !has_voted;
             ensure_no_former_state(config, witness, &facts)
                 .err()
-                .map(|failure| failure.message)
+                .map(String::from)
         };
         let key = identity::format_public_key(&witness.key);
         let former = text.replace(&key, "3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=");

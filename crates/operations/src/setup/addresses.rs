@@ -2,7 +2,8 @@
 
 use super::{FactsByNode, SetupOptions};
 use hotspare_config::quoted;
-use hotspare_remote::{Facts, interface_for};
+use hotspare_protocol::interface_for;
+use hotspare_remote::Facts;
 use ipnetwork::IpNetwork;
 
 /// Returns whether `net` is a single address, which a provider or a routing protocol may deliver from anywhere.
@@ -14,7 +15,7 @@ fn is_routed(net: &IpNetwork) -> bool {
 fn interface<'a>(options: &'a SetupOptions, facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
     let routed = || facts.default_interface(net.ip()).filter(|_| is_routed(net));
     interface_for(facts, net)
-        .or(options.interface.as_deref())
+        .or(options.args.interface.as_deref())
         .or_else(routed)
 }
 
@@ -29,6 +30,7 @@ pub fn problems(options: &SetupOptions, name: &str, facts: &Facts) -> Vec<String
         format!("{name} has no interface for {net}; {fix}")
     };
     options
+        .args
         .addresses
         .iter()
         .filter(|net| interface(options, facts, net).is_none())
@@ -45,7 +47,7 @@ pub fn summary(options: &SetupOptions, candidates: &[String], all: &FactsByNode)
                 .any(|name| interface_for(&all[name], net).is_none())
     };
     let line = |net: &IpNetwork| {
-        match &options.attach {
+        match &options.args.attach {
         Some(program) => Some(format!("The primary will run {program} to attach {}.\n", net.ip())),
         None => is_outside(net).then(|| {
             format!(
@@ -56,12 +58,13 @@ pub fn summary(options: &SetupOptions, candidates: &[String], all: &FactsByNode)
         }),
     }
     };
-    options.addresses.iter().filter_map(line).collect()
+    options.args.addresses.iter().filter_map(line).collect()
 }
 
 /// Renders the line of one address that applies to all nodes.
 pub fn default_line(options: &SetupOptions, net: &IpNetwork, interface: &str) -> String {
     let block = options
+        .args
         .attach
         .as_ref()
         .map(|program| format!(" {{ attach {}; }}", quoted(program)));
@@ -75,16 +78,16 @@ pub fn default_line(options: &SetupOptions, net: &IpNetwork, interface: &str) ->
 /// Renders the `address` lines, with overrides for nodes whose interface has a different name.
 pub fn render(options: &SetupOptions, candidates: &[String], all: &FactsByNode) -> String {
     let mut text = String::new();
-    for net in &options.addresses {
+    for net in &options.args.addresses {
         let on = |name: &String| interface(options, &all[name], net).unwrap_or_default();
         let usual = on(&candidates[0]);
-        text.push_str(&default_line(options, net, usual));
+        text += &default_line(options, net, usual);
         for name in candidates.iter().filter(|name| on(name) != usual) {
-            text.push_str(&format!(
+            text += &format!(
                 "    address \"{net}\" interface={} node={}\n",
                 quoted(on(name)),
                 quoted(name)
-            ));
+            );
         }
     }
     text

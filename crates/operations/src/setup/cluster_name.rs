@@ -1,14 +1,15 @@
 //! Keeps the cluster that `setup` creates or continues apart from the other clusters of its machines.
 
-use super::{FactsByNode, SetupOptions, has_same_nodes, preflight_error};
+use super::{FactsByNode, SetupOptions, has_same_nodes};
 use hotspare_config::Node;
 use hotspare_daemon::clusters::unused_name;
-use hotspare_daemon::{Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_remote::{Facts, login, witness_facts};
 
 /// Chooses a name that no other cluster on these machines has, and directs the requests for the witnesses to it.
-pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result<(), Failure> {
+pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result {
     let mut existing = None;
     let mut taken = Vec::new();
     for (name, facts) in all.iter() {
@@ -18,7 +19,7 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result<(), F
                 .nodes
                 .iter()
                 .filter(|node| config.groups_of(&node.name).next().is_some());
-            if has_same_nodes(text, &options.nodes)
+            if has_same_nodes(text, &options.args.nodes)
                 && candidates.any(|node| is_machine_of(node, &all[&node.name]))
             {
                 existing = Some(config.cluster);
@@ -30,23 +31,22 @@ pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode) -> Result<(), F
 
     let is_taken = |name: &str| taken.iter().any(|other| other == name);
     let cluster = existing
-        .or(options.name.clone())
+        .or(options.args.name.clone())
         .unwrap_or_else(|| unused_name(options.cluster(), is_taken));
     if is_taken(&cluster) {
-        return Err(preflight_error(&[format!(
+        refuse!(
             "one of these machines belongs to another cluster with the name {cluster}; choose a different --name"
-        )]));
+        );
     }
 
     for (name, facts) in all {
         let is_witness = !options.is_candidate(name, facts);
         login::choose_cluster(name, is_witness.then(|| cluster.clone()));
         if is_witness {
-            let own = witness_facts(name, facts.clone(), &options.facts_request());
-            *facts = own.map_err(|error| error.into_failure(name))?;
+            *facts = witness_facts(name, facts.clone(), &options.facts_request())?;
         }
     }
-    options.name = Some(cluster);
+    options.args.name = Some(cluster);
     Ok(())
 }
 

@@ -1,10 +1,11 @@
 //! `hotspare setup --database`: finds the node that has the data, and checks that the others can follow it.
 
-use super::{SetupOptions, preflight_error};
+use super::SetupOptions;
+use hotspare_cluster::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use hotspare_local::replica::Inspection;
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_remote::{Node, NodeRequest};
 
 pub struct DatabasePlan {
     /// The `replica` line of the configuration.
@@ -18,8 +19,9 @@ pub fn plan(
     options: &SetupOptions,
     candidates: &mut [String],
     existing: Option<&str>,
-) -> Result<Option<DatabasePlan>, Failure> {
-    let Some(unit) = &options.database else {
+) -> Result<Option<DatabasePlan>> {
+    let args = &options.args;
+    let Some(unit) = &args.database else {
         return Ok(None);
     };
     if let Some(config) = existing.and_then(|text| Config::parse(PATH, text).ok()) {
@@ -29,65 +31,54 @@ pub fn plan(
             .flat_map(|group| &group.replica)
             .find(|it| it.unit == *unit)
         {
-            if options.strict && !replica.strict {
-                let why = format!(
+            if args.strict && !replica.strict {
+                refuse!(
                     "{PATH} already has {unit} without --strict; add mode=\"strict\" to its `replica` line"
                 );
-                return Err(preflight_error(&[why]));
             }
             candidates.sort_by_key(|name| Some(name) != replica.first.as_ref());
             return Ok(None);
         }
-        let why = format!(
+        refuse!(
             "the cluster already exists; add a group with `replica` to {PATH} and run `hotspare push`"
         );
-        return Err(preflight_error(&[why]));
     }
-    let (mut found, mut problems) = (Vec::new(), Vec::new());
+
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
     for name in candidates.iter() {
-        match inspect(name, unit) {
+        match Node::ssh(name).json::<Inspection>(&NodeRequest::Database { unit: unit.clone() }) {
             Ok(inspection) => found.push((name.clone(), inspection)),
-            Err(reason) => problems.push(format!("{name}: {reason}")),
+            Err(error) => problems.push(format!("{name}: {}", error.reason)),
         }
     }
-    if !problems.is_empty() {
-        return Err(preflight_error(&problems));
-    }
+    ensure_no_problems(&problems)?;
     if found.len() > 2 && PAIR_ADAPTERS.contains(&found[0].1.adapter.as_str()) {
-        let why =
-            format!("{unit} can replicate between only two nodes; name the others with --witness");
-        return Err(preflight_error(&[why]));
+        refuse!("{unit} can replicate between only two nodes; name the others with --witness");
     }
+
     let (source, primary) =
         choose_source(unit, &found).map_err(|problems| preflight_error(&problems))?;
     candidates.sort_by_key(|name| name != source);
     let mut summary = format!("{unit} keeps its data on {source}, where it will restart once.\n");
     for (name, other) in found.iter().filter(|(name, _)| name != source) {
-        summary.push_str(&match is_replica_of(other, primary) {
+        summary += &match is_replica_of(other, primary) {
             true => format!("{name} is already a replica and will be adopted.\n"),
             false => format!(
                 "{name} will clone {source}. Its current data directory will be renamed and kept.\n"
             ),
-        });
+        };
     }
     summary.extend(primary.notes.iter().map(|note| format!("{note}\n")));
-    let mode = if options.strict {
-        " mode=\"strict\""
-    } else {
-        ""
-    };
-    let (unit, adapter, first) = (quoted(unit), quoted(&primary.adapter), quoted(source));
+
+    let mode = if args.strict { " mode=\"strict\"" } else { "" };
+    let unit = quoted(unit);
+    let adapter = quoted(&primary.adapter);
+    let first = quoted(source);
     Ok(Some(DatabasePlan {
         line: format!("    replica {unit} adapter={adapter} first={first}{mode}\n"),
         summary,
     }))
-}
-
-fn inspect(name: &str, unit: &str) -> Result<Inspection, String> {
-    match call(name, &NodeRequest::Database { unit: unit.into() }).map_err(|error| error.reason)? {
-        NodeReply::Text { text } => serde_json::from_str(&text).map_err(|error| error.to_string()),
-        _ => Err("a different version of hotspare is installed".into()),
-    }
 }
 
 fn is_replica_of(other: &Inspection, primary: &Inspection) -> bool {
@@ -115,6 +106,7 @@ fn choose_source<'a>(
         ));
         return Err(problems);
     };
+
     for (name, other) in found.iter().filter(|(name, _)| name != source) {
         if other.has_data && !is_replica_of(other, primary) {
             problems.push(format!(
@@ -125,7 +117,8 @@ fn choose_source<'a>(
         for (setting, value) in &primary.settings {
             if let Some(different) = other.settings.get(setting).filter(|other| *other != value) {
                 problems.push(format!(
-                    "{setting} differs ({source}: {value}; {name}: {different}); copy the configuration to {name}"
+                    "{setting} differs ({source}: {value}; {name}: {different}); copy the \
+                     configuration to {name}"
                 ));
             }
         }

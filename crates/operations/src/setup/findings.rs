@@ -3,14 +3,16 @@
 use super::FactsByNode;
 use hotspare_cluster::migration::Migration;
 use hotspare_config::Group;
-use hotspare_daemon::{Failure, shell_quote, strip_controls};
+use hotspare_daemon::{shell_quote, strip_controls};
 use hotspare_footprint::files::{add_root, fingerprint, scan_nodes};
 use hotspare_footprint::places;
-use hotspare_remote::footprint::{Accepted, Entries, FootprintAction, Preview, Roots};
+use hotspare_host::prelude::*;
+use hotspare_protocol::footprint::{Accepted, Entries, FootprintAction, Preview, Roots};
+use hotspare_remote::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-pub(super) struct Findings<'a> {
+pub struct Findings<'a> {
     /// The planned configuration.
     draft: &'a str,
     group: &'a Group,
@@ -39,8 +41,9 @@ impl<'a> Findings<'a> {
             .iter()
             .filter(|(_, facts)| !facts.standalone && facts.knows("footprint"))
         {
-            let preview =
-                FootprintAction::Preview.call_with::<Preview>(Some(draft), node, &group.name);
+            let preview = Node::ssh(node)
+                .footprint::<Preview>(&group.name, FootprintAction::Preview, Some(draft))
+                .map_err(Failure::from);
             previews.extend(
                 findings
                     .or_warn(preview)
@@ -104,12 +107,13 @@ impl<'a> Findings<'a> {
             .map(|it| format!("warning: {}.\n", strip_controls(it)))
             .collect();
         if self.group.enforces_footprint && self.accepted != Accepted::default() {
-            text += "In a new group, the data and files named above count as accepted, so status will not report them.\n";
+            text += "In a new group, the data and files named above count as accepted, so \
+                     status will not report them.\n";
         }
         text
     }
 
-    pub fn accept(&self) -> Result<(), Failure> {
+    pub fn accept(&self) -> Result {
         for node in self
             .group
             .candidates
@@ -119,17 +123,17 @@ impl<'a> Findings<'a> {
             let action = FootprintAction::Accept {
                 accepted: self.accepted.clone(),
             };
-            action.call_with::<()>(Some(self.draft), node, &self.group.name)?;
+            Node::ssh(node).footprint::<()>(&self.group.name, action, Some(self.draft))?;
         }
         Ok(())
     }
 
     /// An inspection that fails is no reason to refuse the service.
-    fn or_warn<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+    fn or_warn<T>(&mut self, result: Result<T>) -> Option<T> {
         result
             .map_err(|failure| {
                 self.warnings
-                    .push(format!("the checks are incomplete: {}", failure.message))
+                    .push(format!("the checks are incomplete: {failure}"))
             })
             .ok()
     }
@@ -185,7 +189,8 @@ impl<'a> Findings<'a> {
                 "may later store"
             };
             self.warnings.push(format!(
-                "{unit} {verb} data in {path}, which will stay behind in a failover. To replicate it, {fix}"
+                "{unit} {verb} data in {path}, which will stay behind in a failover. To \
+                 replicate it, {fix}"
             ));
         }
         self.accepted.data.extend(data.keys().cloned());
@@ -227,7 +232,7 @@ impl<'a> Findings<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_remote::footprint::{Content, Entry};
+    use hotspare_protocol::footprint::{Content, Entry};
 
     fn with_findings(test: impl FnOnce(Findings)) {
         let draft = include_str!("../../../../kdl-examples/volume.kdl");

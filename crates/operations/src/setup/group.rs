@@ -3,30 +3,27 @@
 //! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
 //! source as its only candidate, and gains the others together with its volume.
 
-use super::{
-    FactsByNode, Findings, Plan, SetupOptions, preflight_error, render_group, render_plan,
-};
+use super::render::{render_group, render_plan};
+use super::{FactsByNode, Findings, Layout, SetupOptions};
+use hotspare_cluster::lines::Line;
 use hotspare_cluster::migration::Migration;
-use hotspare_cluster::procedure::cluster::Cluster;
-use hotspare_cluster::procedure::wait::service_failure;
+use hotspare_cluster::procedure::{Cluster, service_failure};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::{volume_add, volume_config};
 use hotspare_config::{Group, PATH};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::prelude::*;
 use hotspare_node::edit::{edited, parse};
-use hotspare_remote::volume::VolumeAction;
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_ui::args::Confirmation;
 
 /// Returns the configuration of a running cluster, if `--group` names another group than it was created with.
-pub(super) fn cluster_to_extend<'a>(
-    options: &SetupOptions,
-    all: &'a FactsByNode,
-) -> Option<&'a str> {
+pub fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a str> {
     let name = options
+        .args
         .group
         .group
         .as_ref()
-        .filter(|_| options.database.is_none())?;
+        .filter(|_| options.args.database.is_none())?;
     let mut texts = all
         .values()
         .filter(|facts| facts.runs)
@@ -35,14 +32,15 @@ pub(super) fn cluster_to_extend<'a>(
 }
 
 /// Adds the group, or resumes an interrupted run.
-pub(super) fn add(
+pub fn add(
     cluster: &dyn Cluster,
     options: &SetupOptions,
-    mut plan: Plan,
+    mut plan: Layout,
     all: &FactsByNode,
     text: &str,
     confirmation: Confirmation,
-) -> Result<Exit, Failure> {
+) -> Result<Exit> {
+    let args = &options.args;
     let name = options.group_name();
     let configs = Configurations::read(cluster, text, confirmation.dry_run)?;
     let base = &configs.newest;
@@ -52,32 +50,33 @@ pub(super) fn add(
         options.check_budget(&before)?;
         options.check_members(&before)?;
     } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
-        return Err(preflight_error(&[format!(
-            "{ip} is already in use; release it or choose another address"
-        )]));
+        refuse!("{ip} is already in use; release it or choose another address");
     }
-    let has_data = !options.data.data.is_empty();
+
+    let has_data = !args.data.data.is_empty();
     if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
-        volume_add::plan(cluster, &configs, base, name, name, &options.data)?
+        volume_add::plan(cluster, &configs, base, name, name, &args.data)?
             .execute(cluster, confirmation)?;
         return Ok(Exit::Done);
     }
+
     // An interrupted run has already chosen the source.
     plan.candidates
         .sort_by_key(|node| existing.is_some_and(|group| group.candidates[0] != *node));
     let plan = &plan;
-    let complete = with_group(base, name, &render_group(options, plan, all))?;
+    let without_volume = with_group(base, name, &render_group(options, plan, all))?;
     let source = &plan.candidates[0];
     let mut summary = render_plan(options, plan, all, false);
-    let mut draft = complete.clone();
+
+    let mut draft = without_volume.clone();
     let mut migration = None;
-    let mut first = complete.clone();
-    let mut preview = complete.clone();
+    let mut first_step = without_volume.clone();
+    let mut preview = without_volume.clone();
     let mut stops = Vec::new();
     if has_data {
-        super::ensure_source_runs_all(source, all)?;
-        draft = volume_config::add(&complete, name, name, &options.data)?;
-        first = restrict_to_source(&complete, name, source, existing)?;
+        super::data::ensure_source_runs_all(source, all)?;
+        draft = volume_config::add(&without_volume, name, name, &args.data)?;
+        first_step = restrict_to_source(&without_volume, name, source, existing)?;
         // With `removed-data`, the other candidates are accepted only together with the volume.
         if existing.is_some_and(|group| group.removed_data.is_some()) {
             preview.clone_from(&draft);
@@ -89,11 +88,11 @@ pub(super) fn add(
                 .map(|node| (node, volume.request(node, VolumeAction::StopUnits))),
         );
         summary += &migration
-            .insert(Migration::check(cluster, volume, source, &options.data)?)
+            .insert(Migration::check(cluster, volume, source, &args.data)?)
             .summary;
         summary += "The service restarts a second time when its data moves to the volume.\n";
     } else if existing.is_some() {
-        first.clone_from(base);
+        first_step.clone_from(base);
         preview.clone_from(base);
         summary = format!("Group {name} already exists and will be kept.\n");
     }
@@ -109,81 +108,98 @@ pub(super) fn add(
     }
     findings.iter().try_for_each(Findings::accept)?;
 
-    let roll_out = || -> Result<(), Failure> {
-        // No gate stops the service on the nodes that are not candidates yet.
-        stops
-            .iter()
-            .try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))?;
-        cluster.distribute(base, &first)?;
-        let candidates = parse(&first)?
-            .group(name)
-            .expect("it was added")
-            .candidates
-            .clone();
-        if let Some(mut failure) = service_failure(cluster, &candidates, Some(name))? {
-            failure.message += &format!(
-                "\nCorrect the cause and run the command again, or remove group {name} from {PATH} and run: hotspare push"
-            );
-            return Err(failure);
-        }
-        if has_data {
-            let configs = Configurations::read(cluster, &first, false)?;
-            if configs.newest != first {
-                return Err(Failure::new(
-                    Exit::TempFail,
-                    "the configuration has changed meanwhile\nRun the command again.",
-                ));
-            }
-            volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?
-                .carry_out(cluster)?;
-        }
-        Ok(())
-    };
+    // No gate stops the service on the nodes that are not candidates yet.
     let stopped: Vec<&str> = stops.iter().map(|(node, _)| node.as_str()).collect();
-    roll_out().map_err(|failure| mention_ungated(failure, name, &stopped))?;
+    stops
+        .iter()
+        .try_for_each(|(node, stop)| cluster.call(node, stop).map(drop))
+        .and_then(|()| cluster.distribute(base, &first_step))
+        .and_then(|()| finish(cluster, options, &first_step, &without_volume))
+        .map_err(|failure| mention_ungated(failure, name, &stopped))?;
+
     say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
     super::offer_checks(group);
     Ok(Exit::Done)
 }
 
-/// Adds to `failure` that nothing keeps the service stopped on `nodes`, which may not have become candidates.
-fn mention_ungated(mut failure: Failure, name: &str, nodes: &[&str]) -> Failure {
-    if !nodes.is_empty() {
-        failure.message += &format!(
-            "\nThe service has no gate on {} until group {name} has its volume there. If it is enabled, it starts at the \
-             next boot, with that node's own data.",
-            nodes.join(" and ")
+/// Waits for the service to start, and then adds its volume and its other candidates if it has data.
+fn finish(
+    cluster: &dyn Cluster,
+    options: &SetupOptions,
+    first_step: &str,
+    without_volume: &str,
+) -> Result {
+    let name = options.group_name();
+    let candidates = parse(first_step)?
+        .group(name)
+        .expect("it was added")
+        .candidates
+        .clone();
+    if let Some(failure) = service_failure(cluster, &candidates, Some(name))? {
+        return Err(failure.help(format!(
+            "Correct the cause and run the command again, or remove group {name} from {PATH} \
+             and run: hotspare push"
+        )));
+    }
+    if options.args.data.data.is_empty() {
+        return Ok(());
+    }
+
+    let configs = Configurations::read(cluster, first_step, false)?;
+    if configs.newest != first_step {
+        fail!(
+            TempFail,
+            "the configuration has changed meanwhile",
+            help = "Run the command again."
         );
     }
-    failure
+    volume_add::plan(
+        cluster,
+        &configs,
+        without_volume,
+        name,
+        name,
+        &options.args.data,
+    )?
+    .carry_out(cluster)
+}
+
+/// Adds to `failure` that nothing keeps the service stopped on `nodes`, which may not have become candidates.
+fn mention_ungated(failure: Failure, name: &str, nodes: &[&str]) -> Failure {
+    if nodes.is_empty() {
+        return failure;
+    }
+    failure.help(format!(
+        "The service has no gate on {} until group {name} has its volume there. If it is enabled, it starts at the \
+             next boot, with that node's own data.",
+        nodes.join(" and ")
+    ))
 }
 
 /// Returns the configuration of the first step, in which `source` is the only candidate. It keeps the `removed-data`
 /// line of a reversed run, which stops other commands from adding a candidate without the data.
 fn restrict_to_source(
-    complete: &str,
+    without_volume: &str,
     name: &str,
     source: &str,
     existing: Option<&Group>,
-) -> Result<String, Failure> {
-    let mut text = volume_config::remove(complete, name, name, Some(source))?;
+) -> Result<String> {
+    let mut text = volume_config::remove(without_volume, name, name, Some(source))?;
     if let Some(generation) = existing.and_then(|group| group.removed_data) {
         text = volume_config::confirm_removal(&text, name, &format!("{generation:x}"))?;
     }
     if existing.is_some() && existing != parse(&text)?.group(name) {
-        return Err(preflight_error(&[format!(
+        refuse!(
             "group {name} already exists with other candidates or settings; list all its candidates in {PATH} without \
              applying the edit, and use `hotspare volume add --group {name}`"
-        )]));
+        );
     }
     Ok(text)
 }
 
 /// Appends the `block` of group `name`, in place of an earlier one.
-fn with_group(text: &str, name: &str, block: &str) -> Result<String, Failure> {
-    let is_earlier = |node: &kdl::KdlNode| {
-        node.name().value() == "group" && node.get(0).and_then(|it| it.as_string()) == Some(name)
-    };
+fn with_group(text: &str, name: &str, block: &str) -> Result<String> {
+    let is_earlier = |node: &kdl::KdlNode| node.is("group") && node.argument() == Some(name);
     let others = edited(text, |document| {
         document.nodes_mut().retain(|node| !is_earlier(node))
     })?;
@@ -211,7 +227,7 @@ mod tests {
         assert!(
             with_group(base, "mail", &block(taken))
                 .unwrap_err()
-                .message
+                .to_string()
                 .contains("already belongs")
         );
     }
@@ -219,7 +235,7 @@ mod tests {
     #[test]
     fn a_failure_names_the_nodes_on_which_the_service_has_no_gate() {
         let message = |nodes: &[&str]| {
-            mention_ungated(Failure::new(Exit::No, "failed"), "mail", nodes).message
+            mention_ungated(Failure::new(Exit::No, "failed"), "mail", nodes).to_string()
         };
         assert_eq!(message(&[]), "failed");
         assert!(

@@ -1,9 +1,11 @@
 //! `hotspare setup` with two machines: the choice of what decides a failover.
 
-use super::{FactsByNode, SetupOptions, gather_facts, has_same_nodes, preflight_error};
+use super::{FactsByNode, SetupOptions, gather_facts, has_same_nodes};
+use hotspare_cluster::lines::quoted_list;
+use hotspare_cluster::preflight_error;
 use hotspare_cluster::quorum_disk::{DiskPlan, line};
-use hotspare_config::{Config, PATH, quoted};
-use hotspare_daemon::{Exit, Failure};
+use hotspare_config::{Config, PATH};
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_ui::args::PairOptions;
 use hotspare_ui::prompt::{ask, is_interactive};
@@ -30,47 +32,41 @@ fn is_chosen(pair: &PairOptions) -> bool {
 }
 
 /// Refuses the options for a pair with any other number of nodes.
-pub fn check_count(pair: &PairOptions, nodes: &[String]) -> Result<(), Failure> {
+pub fn check_count(pair: &PairOptions, nodes: &[String]) -> Result {
     if is_chosen(pair) && nodes.len() != 2 {
-        return Err(Failure::new(
-            Exit::Usage,
-            "--quorum-disk and --manual-failover need exactly two nodes",
-        ));
+        fail!(
+            Usage,
+            "--quorum-disk and --manual-failover need exactly two nodes"
+        );
     }
     Ok(())
 }
 
 /// Checks whether there are two machines, and neither an option nor an existing configuration says how they fail over.
-pub(super) fn needs_choice(options: &SetupOptions, all: &FactsByNode) -> bool {
+pub fn needs_choice(options: &SetupOptions, all: &FactsByNode) -> bool {
+    let args = &options.args;
     let mut texts = all.values().filter_map(|facts| facts.text.as_deref());
-    options.nodes.len() == 2
-        && !is_chosen(&options.pair)
-        && !texts.any(|text| has_same_nodes(text, &options.nodes))
+    args.nodes.len() == 2
+        && !is_chosen(&args.pair)
+        && !texts.any(|text| has_same_nodes(text, &args.nodes))
 }
 
 /// Asks for the choice and adds it to the options. If nobody can be asked, the error lists the choices.
-pub(super) fn choose(
-    options: &mut SetupOptions,
-    all: &mut FactsByNode,
-    yes: bool,
-) -> Result<(), Failure> {
+pub fn choose(options: &mut SetupOptions, all: &mut FactsByNode, yes: bool) -> Result {
     if yes || !is_interactive() {
-        return Err(Failure::new(
-            Exit::Config,
-            format!("no changes were made: two machines {CHOICES}"),
-        ));
+        fail!(Config, "no changes were made: two machines {CHOICES}");
     }
     match read_choice(ask)? {
         Choice::Witness(destination) => add_witness(options, all, destination)?,
-        Choice::QuorumDisk(device) => options.pair.quorum_disk = Some(device),
-        Choice::ManualFailover => options.pair.manual_failover = true,
+        Choice::QuorumDisk(device) => options.args.pair.quorum_disk = Some(device),
+        Choice::ManualFailover => options.args.pair.manual_failover = true,
     }
     Ok(())
 }
 
-fn read_choice(mut ask: impl FnMut(&str) -> Result<String, Failure>) -> Result<Choice, Failure> {
-    let cancelled = || Failure::new(Exit::Config, "no changes were made: nothing was chosen");
-    let mut answer = |question: &str| -> Result<String, Failure> {
+fn read_choice(mut ask: impl FnMut(&str) -> Result<String>) -> Result<Choice> {
+    let cancelled = || failure!(Config, "no changes were made: nothing was chosen");
+    let mut answer = |question: &str| -> Result<String> {
         Some(ask(question)?)
             .filter(|text| !text.is_empty())
             .ok_or_else(cancelled)
@@ -85,45 +81,38 @@ fn read_choice(mut ask: impl FnMut(&str) -> Result<String, Failure>) -> Result<C
     }
 }
 
-fn add_witness(
-    options: &mut SetupOptions,
-    all: &mut FactsByNode,
-    destination: String,
-) -> Result<(), Failure> {
-    options.witnesses.push(destination.clone());
-    let mut nodes = std::mem::replace(&mut options.nodes, vec![destination]);
+fn add_witness(options: &mut SetupOptions, all: &mut FactsByNode, destination: String) -> Result {
+    options.args.witnesses.push(destination.clone());
+    let mut nodes = std::mem::replace(&mut options.args.nodes, vec![destination]);
     for (name, facts) in gather_facts(options)? {
         if all.insert(name.clone(), facts).is_some() {
-            return Err(preflight_error(&[format!(
-                "the witness must be a third machine, but its host name is {name}"
-            )]));
+            refuse!("the witness must be a third machine, but its host name is {name}");
         }
         nodes.push(name);
     }
-    options.nodes = nodes;
+    options.args.nodes = nodes;
     Ok(())
 }
 
 /// Refuses a choice that an existing configuration would silently override.
-pub(super) fn check_existing(pair: &PairOptions, config: &Config) -> Result<(), Failure> {
+pub fn check_existing(pair: &PairOptions, config: &Config) -> Result {
     let has_device = |device: &&String| {
         config
             .quorum_disks
             .iter()
             .any(|disk| disk.device == Path::new(device))
     };
-    let why = match pair
+    if let Some(device) = pair
         .quorum_disk
         .as_ref()
         .filter(|device| !has_device(device))
     {
-        Some(device) => return Err(other_disk(device)),
-        None if pair.manual_failover && !config.is_manual_pair() => {
-            "has no manual failover; omit --manual-failover"
-        }
-        None => return Ok(()),
-    };
-    Err(preflight_error(&[format!("the existing {PATH} {why}")]))
+        return Err(other_disk(device));
+    }
+    if pair.manual_failover && !config.is_manual_pair() {
+        refuse!("the existing {PATH} has no manual failover; omit --manual-failover");
+    }
+    Ok(())
 }
 
 fn other_disk(device: &str) -> Failure {
@@ -134,13 +123,15 @@ fn other_disk(device: &str) -> Failure {
 }
 
 /// Inspects the device of `--quorum-disk`. If `draft` is an existing configuration, it must name that disk.
-pub(super) fn plan_disk(
+pub fn plan_disk(
     options: &SetupOptions,
     draft: &str,
     is_existing: bool,
-) -> Result<Option<DiskPlan>, Failure> {
-    let (Some(device), [first, second]) = (&options.pair.quorum_disk, options.nodes.as_slice())
-    else {
+) -> Result<Option<DiskPlan>> {
+    let (Some(device), [first, second]) = (
+        &options.args.pair.quorum_disk,
+        options.args.nodes.as_slice(),
+    ) else {
         return Ok(None);
     };
     let disk = DiskPlan::inspect(draft, [first.clone(), second.clone()], device)?;
@@ -157,19 +148,22 @@ pub(super) fn plan_disk(
 }
 
 /// Returns the lines that go between the nodes and the first group. A quorum disk votes by default.
-pub(super) fn render(pair: &PairOptions, nodes: &[String], disk: &str) -> String {
-    let names: Vec<String> = nodes.iter().map(|name| quoted(name)).collect();
+pub fn render(pair: &PairOptions, nodes: &[String], disk: &str) -> String {
     match &pair.quorum_disk {
         Some(device) => line(disk, device),
-        None if pair.manual_failover => format!("voters {} failover=\"manual\"\n", names.join(" ")),
+        None if pair.manual_failover => {
+            format!("voters {} failover=\"manual\"\n", quoted_list(nodes))
+        }
         None => String::new(),
     }
 }
 
 /// Describes the choice for the confirmation prompt.
-pub(super) fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
+pub fn summary(pair: &PairOptions, disk: Option<&DiskPlan>) -> String {
     if pair.manual_failover {
-        return "Failover is manual: a failed primary is replaced only by `hotspare force --takeover-from`.\n".into();
+        return "Failover is manual: a failed primary is replaced only by `hotspare force \
+                --takeover-from`.\n"
+            .into();
     }
     disk.map(DiskPlan::summary).unwrap_or_default()
 }

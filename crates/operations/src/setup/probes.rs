@@ -1,7 +1,9 @@
 //! Turns the values of `--probe` and `--uplink` into lines of the configuration.
 
+use hotspare_cluster::lines::quoted_list;
 use hotspare_config::{Config, Group, quoted};
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
+use hotspare_host::prelude::*;
 use hotspare_ui::args::GroupOptions;
 use hotspare_wire::Key;
 use std::net::IpAddr;
@@ -16,7 +18,7 @@ pub struct ProbeLine {
 }
 
 impl ProbeLine {
-    pub fn parse_all(options: &GroupOptions) -> Result<Vec<ProbeLine>, Failure> {
+    pub fn parse_all(options: &GroupOptions) -> Result<Vec<ProbeLine>> {
         let probes = options
             .probe
             .iter()
@@ -32,13 +34,8 @@ impl ProbeLine {
     }
 
     /// Validates `value` by the rules of the configuration, in a minimal cluster.
-    fn parse(keyword: &str, value: &str) -> Result<ProbeLine, Failure> {
-        let invalid = |cause: &str| {
-            Failure::new(
-                Exit::Usage,
-                format!("invalid --{keyword} {value:?}: {cause}"),
-            )
-        };
+    fn parse(keyword: &str, value: &str) -> Result<ProbeLine> {
+        let invalid = |cause: &str| failure!(Usage, "invalid --{keyword} {value:?}: {cause}");
         let text = render(keyword, value).map_err(invalid)?;
 
         let (_, key) = identity::format_key(&Key::generate());
@@ -95,12 +92,8 @@ fn render(keyword: &str, value: &str) -> Result<String, &'static str> {
         }
     };
 
-    let arguments: Vec<String> = kind
-        .into_iter()
-        .chain(words.iter().map(String::as_str))
-        .map(quoted)
-        .collect();
-    Ok(format!("{keyword} {}{settings}", arguments.join(" ")))
+    let arguments = quoted_list(kind.into_iter().chain(words.iter().map(String::as_str)));
+    Ok(format!("{keyword} {arguments}{settings}"))
 }
 
 fn render_setting(word: &str) -> Option<String> {
@@ -157,9 +150,8 @@ mod tests {
         ] {
             let failure = ProbeLine::parse(keyword, value).err().unwrap();
             assert!(
-                failure.exit == Exit::Usage && failure.message.contains(cause),
-                "{}",
-                failure.message
+                failure.exit == Exit::Usage && failure.to_string().contains(cause),
+                "{failure}"
             );
         }
     }

@@ -2,16 +2,14 @@
 
 use super::FactsByNode;
 use hotspare_cluster::migration::{Migration, reclaim};
-use hotspare_cluster::procedure::Plan;
-use hotspare_cluster::procedure::cluster::Cluster;
-use hotspare_cluster::procedure::wait::Condition;
+use hotspare_cluster::procedure::{Cluster, Condition, Plan};
 use hotspare_cluster::volume::ClusterVolume;
 use hotspare_config::PATH;
-use hotspare_daemon::Failure;
+use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
+use hotspare_protocol::session::{Commit, HostAction};
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
-use hotspare_remote::session::{Commit, HostAction};
-use hotspare_remote::volume::VolumeAction;
 
 #[derive(Clone)]
 pub struct Rollout {
@@ -101,6 +99,7 @@ impl Rollout {
             }
             None => "To undo this, run: hotspare dissolve".into(),
         };
+
         self.migration
             .iter()
             .for_each(|migration| migration.prepare(&mut plan));
@@ -142,6 +141,7 @@ impl Rollout {
             commit.finish.extend(self.start(source));
             plan.commit_with(source, commit);
         }
+
         plan.check_service(
             &self.candidates,
             self.migration
@@ -172,6 +172,7 @@ impl Rollout {
                 plan.wait(in_sync)
             }
         }
+
         plan.result = format!(
             "The configuration is in {PATH} on every node. For details, run: hotspare status\n"
         );
@@ -195,13 +196,14 @@ impl Rollout {
         plan
     }
 
-    fn reverse(&self, cluster: &dyn Cluster) -> Result<Plan, Failure> {
+    fn reverse(&self, cluster: &dyn Cluster) -> Result<Plan> {
         let source = self.source();
         let mut plan = Plan::default();
         plan.result = "The services run as before, without a cluster.".into();
         plan.way_back = format!(
             "Check on each node whether it still has {PATH}. Correct the cause, and run `setup` again."
         );
+
         for group in parse(&self.text)?
             .groups
             .iter()
@@ -220,6 +222,7 @@ impl Rollout {
                 });
             }
         }
+
         if let Some(migration) = &self.migration {
             let mut volume =
                 ClusterVolume::read(cluster, &self.text, &migration.volume.volume.name)?;
@@ -230,6 +233,7 @@ impl Rollout {
                 " {unit} is writable on {source}, and may be read-only on the other nodes."
             );
         }
+
         // The source leaves once no other node can become primary, and while it still has quorum for a recovery.
         let (standbys, witnesses): (Vec<_>, Vec<_>) = self
             .others()

@@ -1,19 +1,13 @@
 //! `hotspare volume grow`: enlarge the backings, the volume and its file system while the service runs.
 
-use hotspare_cluster::procedure::Plan;
-use hotspare_cluster::procedure::cluster::Cluster;
+use hotspare_cluster::procedure::{Cluster, Plan};
 use hotspare_cluster::volume::ClusterVolume;
-use hotspare_daemon::Failure;
-use hotspare_node::edit::refusal;
-use hotspare_remote::volume::VolumeAction;
+use hotspare_host::prelude::*;
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_ui::format::bytes;
 
 /// The service runs after each step, and a larger backing does no harm, so this plan has no commit.
-pub fn plan(
-    cluster: &dyn Cluster,
-    mut volume: ClusterVolume,
-    size: Option<u64>,
-) -> Result<Plan, Failure> {
+pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>) -> Result<Plan> {
     volume.ensure_not_repairing()?;
     let name = volume.volume.name.clone();
     let primary = &volume.primary()?;
@@ -22,10 +16,7 @@ pub fn plan(
         .as_ref()
         .map_or(0, |replica| replica.bytes);
     if size.is_some_and(|size| size < before) {
-        return Err(refusal(format!(
-            "volume {name} has {} and cannot shrink",
-            bytes(before)
-        )));
+        fail!(No, "volume {name} has {} and cannot shrink", bytes(before));
     }
     for node in &volume.nodes.clone() {
         volume.survey(cluster, node)?;
@@ -38,6 +29,7 @@ pub fn plan(
             },
         )?;
     }
+
     let smallest = volume
         .states
         .values()
@@ -49,6 +41,7 @@ pub fn plan(
         bytes(before),
         bytes(size.max(smallest).unwrap_or_default())
     );
+
     for node in volume.others(primary).chain([primary]) {
         volume.run(
             &mut plan,

@@ -1,21 +1,21 @@
 //! `hotspare volume remove`: take a volume out of the cluster. Its disks are never erased.
 
-use hotspare_cluster::procedure::cluster::Cluster;
-use hotspare_cluster::procedure::{Plan, start_primary};
+use hotspare_cluster::procedure::{Cluster, Plan, start_primary};
 use hotspare_cluster::volume::{ClusterVolume, Configurations, LAST_PASS};
 use hotspare_cluster::volume_config;
 use hotspare_config::PATH;
-use hotspare_daemon::{Failure, shell_quote};
-use hotspare_node::edit::{parse, refusal};
+use hotspare_daemon::shell_quote;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
-use hotspare_remote::volume::VolumeAction;
 
 pub fn plan(
     cluster: &dyn Cluster,
     configs: &Configurations,
     name: &str,
     discard: bool,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let newest = &configs.newest;
     // After an interrupted run, only the nodes that it has not reached still have the volume.
     let mut texts = [newest]
@@ -24,6 +24,7 @@ pub fn plan(
     let text = texts.find(|text| parse(text).is_ok_and(|config| config.volume(name).is_some()));
     let mut volume = ClusterVolume::read(cluster, text.unwrap_or(newest), name)?;
     let group = &volume.group.name.clone();
+
     let mut plan = Plan::default();
     plan.result =
         format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
@@ -39,12 +40,13 @@ pub fn plan(
             .is_none_or(|it| it.candidates.len() > 1 || it.has_data());
         if was_discarded {
             describe(&mut plan, &volume, &volume.primary()?, true)?;
-            if !discard {
-                let why = format!(
-                    "an interrupted run has removed volume {name} without its data; finish it with --discard"
-                );
-                return Err(refusal(format!("{why}\n{}", plan.way_back)));
-            }
+            ensure!(
+                discard,
+                No,
+                "an interrupted run has removed volume {name} without its data; finish it with --discard",
+                help = "{}",
+                plan.way_back
+            );
         }
         plan.summary =
             format!("The removal of volume {name} will be completed on the remaining nodes.\n");
@@ -56,6 +58,7 @@ pub fn plan(
         );
         return Ok(plan);
     }
+
     volume.ensure_not_repairing()?;
     volume.ensure_not_paused()?;
     let is_running = volume.primary().is_ok();
@@ -73,6 +76,7 @@ pub fn plan(
             },
         )?;
     }
+
     if !discard {
         volume.survey(cluster, node)?;
         volume.query::<()>(cluster, node, VolumeAction::CheckExport)?;
@@ -90,6 +94,7 @@ pub fn plan(
             VolumeAction::CancelExport,
         );
     }
+
     // The in-sync set outlives the volume until the removal is confirmed. That keeps the standbys from taking over, and
     // the replicas valid. A group that is down cannot shrink the set, so it has to drop it.
     let text = if is_running {
@@ -109,10 +114,7 @@ pub fn plan(
 }
 
 /// Finds a node with all data of a group that is down.
-fn node_with_data(
-    cluster: &dyn Cluster,
-    volume: &mut ClusterVolume,
-) -> Result<Option<String>, Failure> {
+fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<Option<String>> {
     let generation = volume.generation(cluster);
     for node in volume.nodes.clone() {
         if !volume.is_current(&node) {
@@ -136,17 +138,13 @@ fn node_with_data(
     Ok(None)
 }
 
-fn describe(
-    plan: &mut Plan,
-    volume: &ClusterVolume,
-    node: &str,
-    discard: bool,
-) -> Result<(), Failure> {
+fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) -> Result {
     let name = &volume.volume.name;
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
     let directories = hotspare_storage::directories::data_directories(&volume.volume);
     let backing = shell_quote(volume.backing(node));
+
     match &volume.volume.mount {
         _ if discard => {
             plan.summary =
@@ -184,10 +182,11 @@ fn describe(
             } else {
                 "local data would not follow a failover"
             };
-            return Err(refusal(format!(
-                "cannot copy volume {name} to a local directory: {reason}\n\
-                 Move the data that you need, then run: hotspare volume remove {name} --discard"
-            )));
+            fail!(
+                No,
+                "cannot copy volume {name} to a local directory: {reason}",
+                help = "Move the data that you need, then run: hotspare volume remove {name} --discard"
+            );
         }
     }
     Ok(())
@@ -199,7 +198,7 @@ fn reverse(
     node: &str,
     committed: &str,
     discard: bool,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let mut plan = Plan::default();
     volume.stop_group(&mut plan, node, false);
     let mut finish = vec![start_primary(&volume.group.name)];
@@ -209,19 +208,22 @@ fn reverse(
         volume.run(&mut plan, node, VolumeAction::CheckExportUnchanged);
         finish.insert(0, volume.request(node, VolumeAction::CancelExport));
     }
+
     // The group's other volumes have moved its checkpoint on, so this one returns as a new volume would (R12).
     let has_siblings = volume.group.volumes.len() > 1;
     if has_siblings {
         for name in &volume.nodes.clone() {
             if volume.survey(cluster, name)?.replica.is_none() {
-                return Err(refusal(format!(
+                fail!(
+                    No,
                     "{name}: {} no longer holds its replica",
                     volume.backing(name)
-                )));
+                );
             }
         }
         volume.run(&mut plan, node, VolumeAction::Readopt);
     }
+
     plan.commit(node, committed, &volume.text, finish);
     for standby in volume.others(node).filter(|_| has_siblings) {
         plan.check_service(&[node.into()], Some(&volume.group.name));

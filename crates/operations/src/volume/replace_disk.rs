@@ -1,13 +1,12 @@
 //! `hotspare volume replace-disk`: rebuild one node's replica on a new disk.
 
-use hotspare_cluster::procedure::Plan;
-use hotspare_cluster::procedure::cluster::Cluster;
+use hotspare_cluster::procedure::{Cluster, Plan};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_config;
-use hotspare_daemon::{Exit, Failure, shell_quote};
-use hotspare_node::edit::refusal;
+use hotspare_daemon::shell_quote;
+use hotspare_host::prelude::*;
+use hotspare_protocol::volume::VolumeAction;
 use hotspare_remote::NodeRequest;
-use hotspare_remote::volume::VolumeAction;
 
 pub fn plan(
     cluster: &dyn Cluster,
@@ -16,16 +15,15 @@ pub fn plan(
     node: &String,
     disk: Option<&str>,
     overwrite: bool,
-) -> Result<Plan, Failure> {
+) -> Result<Plan> {
     let current = ClusterVolume::read(cluster, &configs.newest, name)?;
     let group = &current.group.name;
-    if !current.nodes.contains(node) {
-        let message = format!(
-            "{node} has no replica of {name} (replicas: {})",
-            current.nodes.join(", ")
-        );
-        return Err(Failure::new(Exit::Usage, message));
-    }
+    ensure!(
+        current.nodes.contains(node),
+        Usage,
+        "{node} has no replica of {name} (replicas: {})",
+        current.nodes.join(", ")
+    );
     let primary = &current.primary()?;
     let in_sync = current.states[primary].in_sync();
     let Some(peer) = [primary]
@@ -33,10 +31,12 @@ pub fn plan(
         .chain(in_sync)
         .find(|member| *member != node && !in_sync.is_empty())
     else {
-        return Err(refusal(format!(
+        fail!(
+            No,
             "cannot replace the disk: {node} has the only in-sync replica of {name}"
-        )));
+        );
     };
+
     let old = current.backing(node);
     let mut plan = Plan::default();
     let mut volume = current.clone();
@@ -52,6 +52,7 @@ pub fn plan(
             shell_quote(&old)
         );
     }
+
     let backing = volume.backing(node);
     let is_moved = backing != old;
     let replica = volume
@@ -86,6 +87,7 @@ pub fn plan(
         } else {
             plan.summary += "The service keeps running.\n";
         }
+
         volume.ensure_current(&mut plan, peer);
         volume.run_with_undo(
             &mut plan,
@@ -112,6 +114,7 @@ pub fn plan(
             volume.run(&mut plan, node, create);
         }
     }
+
     plan.resume(node);
     if disk.is_some() || (configs.of(node) == configs.newest && configs.of(peer) != configs.newest)
     {

@@ -2,15 +2,14 @@
 //!
 //! The current data is saved in an image first. The other replicas also keep it until the service runs on the backup.
 
-use hotspare_cluster::procedure::cluster::Cluster;
-use hotspare_cluster::procedure::wait::Condition;
-use hotspare_cluster::procedure::{Plan, start_primary};
+use hotspare_cluster::procedure::{Cluster, Condition, Plan, start_primary};
 use hotspare_cluster::volume::{ClusterVolume, Configurations};
 use hotspare_cluster::volume_config;
-use hotspare_daemon::{Failure, shell_quote};
-use hotspare_node::edit::refusal;
+use hotspare_daemon::shell_quote;
+use hotspare_host::paths::VOLUMES;
+use hotspare_host::prelude::*;
+use hotspare_protocol::volume::{ImageFacts, VolumeAction};
 use hotspare_remote::NodeRequest;
-use hotspare_remote::volume::{ImageFacts, VolumeAction};
 
 #[derive(Clone)]
 pub struct Restore {
@@ -23,7 +22,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub fn plan(&self, cluster: &dyn Cluster, configs: &Configurations) -> Result<Plan, Failure> {
+    pub fn plan(&self, cluster: &dyn Cluster, configs: &Configurations) -> Result<Plan> {
         let Restore {
             volume: name,
             node: me,
@@ -32,12 +31,13 @@ impl Restore {
         } = self;
         let mut volume = ClusterVolume::read(cluster, &configs.newest, name)?;
         let group = &volume.group.name.clone();
-        if !volume.nodes.contains(me) {
-            return Err(refusal(format!(
-                "this node has no replica; run this on {}",
-                volume.nodes.join(" or ")
-            )));
-        }
+        ensure!(
+            volume.nodes.contains(me),
+            No,
+            "this node has no replica; run this on {}",
+            volume.nodes.join(" or ")
+        );
+
         let facts: ImageFacts = volume.query(
             cluster,
             me,
@@ -57,6 +57,7 @@ impl Restore {
                 .map(|it| it.generation)
                 != generation;
         }
+
         let state = &volume.states[me];
         let mut plan = Plan::default();
         let mut text = volume.text.clone();
@@ -64,11 +65,13 @@ impl Restore {
             volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);
         if state.restoring.as_ref() == Some(&facts.id) && has_run {
             if !is_unfinished || !state.is_primary() {
-                return Err(refusal(format!(
-                    "an interrupted run may already have restored {image}, and the service has run since\n\
-                     If {me} is not primary, make it primary and repeat this command to finish that run.\n\
-                     To restore it again, first run on {me}: rm /var/lib/hotspare-volumes/{name}.restore"
-                )));
+                fail!(
+                    No,
+                    "an interrupted run may already have restored {image}, and the service has run since",
+                    help = "If {me} is not primary, make it primary and repeat this command to \
+                            finish that run.\nTo restore it again, first run on {me}: rm \
+                            {VOLUMES}/{name}.restore"
+                );
             }
             plan.result =
                 "The interrupted restore is finished. The image was not written again.\n".into();
@@ -91,12 +94,14 @@ impl Restore {
             plan.commit(me, configs.of(me), &text, vec![start_primary(group)]);
             plan.check_service(std::slice::from_ref(me), Some(group));
         }
+
         if volume.states[me].restoring.is_some() {
             plan.way_back += &format!(
                 "\nAn earlier restore was interrupted. The data from before that one is in the file that it saved, \
                  named {name}.before-restore with or without a number."
             );
         }
+
         self.rebuild_standbys(cluster, &volume, &mut plan)?;
         plan.distribute(&text, &text);
         volume.run(&mut plan, me, VolumeAction::EndRestore);
@@ -111,7 +116,7 @@ impl Restore {
         volume: &mut ClusterVolume,
         plan: &mut Plan,
         facts: ImageFacts,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let Restore {
             volume: name,
             node: me,
@@ -123,16 +128,20 @@ impl Restore {
         // The group's other volumes continue from this node's replicas (D0), so those must have every write.
         let has_siblings = volume.group.volumes.len() > 1;
         if has_siblings && !volume.is_current(me) {
-            return Err(refusal(format!(
-                "{me} is not in sync, so the group's other volumes would lose data\nRestore on an in-sync node."
-            )));
+            fail!(
+                No,
+                "{me} is not in sync, so the group's other volumes would lose data",
+                help = "Restore on an in-sync node."
+            );
         }
+
         plan.summary = format!(
             "Group {group} will stop, and volume {name} will be replaced with {image} ({}) on all nodes.\n\
              Everything written since that backup will be missing from it.\n{}",
             facts.content,
             check_replica(cluster, volume, me, 0)?
         );
+
         let kept = self.choose_copy(cluster, volume)?;
         let primary = volume.primary().ok();
         let mut last = primary.as_ref().unwrap_or(me);
@@ -161,6 +170,7 @@ impl Restore {
                     _ => plan.stop_standby(node, group, true),
                 });
         }
+
         plan.running_on =
             (primary.is_some() || kept.is_none()).then(|| (volume.nodes.clone(), group.clone()));
         volume
@@ -170,61 +180,13 @@ impl Restore {
         if has_siblings {
             volume.ensure_current(plan, me);
         }
+
         if let Some((node, path)) = &kept {
-            if volume.is_current(node) {
-                volume.ensure_current(plan, node);
-            }
-            volume.run(
-                plan,
-                node,
-                VolumeAction::SaveImage {
-                    image: path.clone(),
-                },
-            );
-            let what = if volume.is_current(node) {
-                "the current data"
-            } else {
-                "its outdated replica"
-            };
-            plan.summary +=
-                &format!("{node}: {what} will be kept in {path} until you delete that file.\n");
-            let undo = format!(
-                "run on {node}: hotspare volume restore {name} --from {}",
-                shell_quote(path)
-            );
-            let purpose = if volume.is_current(node) {
-                "To undo this"
-            } else {
-                "To use the outdated replica instead"
-            };
-            let directory = shell_quote(self.keep_in.as_deref().unwrap_or_default());
-            plan.way_back = format!(
-                "{purpose}, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard"
-            );
-            let back = Restore {
-                node: node.clone(),
-                image: path.clone(),
-                ..self.clone()
-            };
-            let text = volume.text.clone();
-            let way_back = plan.way_back.clone();
-            if primary.is_some() {
-                plan.reversal = Some(Box::new(move |cluster| {
-                    let mut plan =
-                        back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
-                    plan.way_back.clone_from(&way_back);
-                    plan.reversal = None;
-                    plan.result = format!(
-                        "The service runs on its previous data, which is also kept in {}. Anything that it wrote \
-                         to the restored backup is only in the newest image beside that file.",
-                        back.image
-                    );
-                    Ok(plan)
-                }));
-            }
+            self.keep_copy(volume, plan, node, path);
         } else {
             plan.summary += "No copy of the current data is kept, so this cannot be undone.\n";
         }
+
         let saved = kept.filter(|(node, _)| node == me).map(|(_, path)| path);
         let write = VolumeAction::WriteImage {
             image: image.clone(),
@@ -235,15 +197,73 @@ impl Restore {
         Ok(())
     }
 
+    /// Saves the replica of `node` in `path`, and plans the way back to it.
+    fn keep_copy(&self, volume: &ClusterVolume, plan: &mut Plan, node: &String, path: &String) {
+        let name = &self.volume;
+        if volume.is_current(node) {
+            volume.ensure_current(plan, node);
+        }
+        volume.run(
+            plan,
+            node,
+            VolumeAction::SaveImage {
+                image: path.clone(),
+            },
+        );
+
+        let what = if volume.is_current(node) {
+            "the current data"
+        } else {
+            "its outdated replica"
+        };
+        plan.summary +=
+            &format!("{node}: {what} will be kept in {path} until you delete that file.\n");
+        let undo = format!(
+            "run on {node}: hotspare volume restore {name} --from {}",
+            shell_quote(path)
+        );
+        let purpose = if volume.is_current(node) {
+            "To undo this"
+        } else {
+            "To use the outdated replica instead"
+        };
+        let directory = shell_quote(self.keep_in.as_deref().unwrap_or_default());
+        plan.way_back = format!(
+            "{purpose}, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard"
+        );
+
+        let back = Restore {
+            node: node.clone(),
+            image: path.clone(),
+            ..self.clone()
+        };
+        let text = volume.text.clone();
+        let way_back = plan.way_back.clone();
+        if volume.primary().is_ok() {
+            plan.reversal = Some(Box::new(move |cluster| {
+                let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
+                plan.way_back.clone_from(&way_back);
+                plan.reversal = None;
+                plan.result = format!(
+                    "The service runs on its previous data, which is also kept in {}. Anything that it wrote \
+                         to the restored backup is only in the newest image beside that file.",
+                    back.image
+                );
+                Ok(plan)
+            }));
+        }
+    }
+
     /// Chooses the node and the file in which the best replica is saved.
     fn choose_copy(
         &self,
         cluster: &dyn Cluster,
         volume: &mut ClusterVolume,
-    ) -> Result<Option<(String, String)>, Failure> {
+    ) -> Result<Option<(String, String)>> {
         let Some(directory) = self.keep_in.clone() else {
             return Ok(None);
         };
+
         let mut copies = Vec::new();
         for node in volume.nodes.clone() {
             let disk = volume.survey(cluster, &node)?;
@@ -265,10 +285,12 @@ impl Restore {
         let Some((_, node)) = copies.into_iter().max() else {
             return Ok(None);
         };
+
         let reject = |why: String, help: &str| {
-            refusal(format!(
+            failure!(
+                No,
                 "cannot keep the current data: {why}\n{help}, or give that data up with --discard."
-            ))
+            )
         };
         if volume.states[&node].capacity > volume.states[&self.node].capacity
             && volume.primary().is_ok()
@@ -278,7 +300,10 @@ impl Restore {
         }
         let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
         let path = path.map_err(|failure| {
-            reject(failure.message, "Choose another directory with --keep-in")
+            reject(
+                failure.to_string(),
+                "Choose another directory with --keep-in",
+            )
         })?;
         Ok(Some((node, path)))
     }
@@ -289,7 +314,7 @@ impl Restore {
         cluster: &dyn Cluster,
         volume: &ClusterVolume,
         plan: &mut Plan,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let me = &self.node;
         let group = &volume.group.name;
         let all = volume
@@ -297,7 +322,8 @@ impl Restore {
             .volumes
             .iter()
             .map(|it| ClusterVolume::read(cluster, &volume.text, &it.name));
-        let mut all = all.collect::<Result<Vec<_>, _>>()?;
+        let mut all = all.collect::<Result<Vec<_>>>()?;
+
         for node in volume.others(me) {
             volume.run_with_undo(
                 plan,
@@ -332,6 +358,7 @@ impl Restore {
                 );
             }
         }
+
         for node in volume.others(me) {
             volume.run(plan, node, VolumeAction::EndRestore); // It may have had a restore of its own.
             volume.run(plan, node, VolumeAction::StartGroup);
@@ -347,15 +374,16 @@ fn check_replica(
     volume: &mut ClusterVolume,
     node: &str,
     size: u64,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let disk = volume.survey(cluster, node)?;
     if let Some(content) = disk.content.filter(|_| disk.replica.is_none()) {
         let name = &volume.volume.name;
-        return Err(refusal(format!(
-            "{node}: {} is not its replica of {name} ({content})\n\
-             If it is the right disk, run there: hotspare volume create {name} --again",
-            volume.backing(node)
-        )));
+        fail!(
+            No,
+            "{node}: {} is not its replica of {name} ({content})",
+            volume.backing(node),
+            help = "If it is the right disk, run there: hotspare volume create {name} --again"
+        );
     }
     volume.check_disk(cluster, node, size, true)
 }

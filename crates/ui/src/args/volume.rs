@@ -20,7 +20,6 @@ pub enum VolumeCommand {
     /// If the command is interrupted, run it again.
     #[command(mut_arg("data", |arg| arg.required(true)))]
     Add {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Group whose services use the directory.
         #[arg(long, default_value = "default")]
@@ -32,7 +31,6 @@ pub enum VolumeCommand {
     },
     /// Enlarge a volume and its file system online.
     Grow {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Enlarge backing files and logical volumes to this size [default: fill the disks as they are].
         #[arg(long, value_parser = parse_size)]
@@ -45,7 +43,6 @@ pub enum VolumeCommand {
     /// Run it on the candidate that has the image, which becomes primary. The current data is first saved in
     /// an image of its own, which stays until you delete it.
     Restore {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Copy or snapshot of a backing device.
         #[arg(long, value_name = "IMAGE")]
@@ -63,7 +60,6 @@ pub enum VolumeCommand {
     ///
     /// The primary becomes the group's only candidate, because no other node has the data. No disk is erased.
     Remove {
-        #[arg(value_name = "VOLUME")]
         volume: String,
         /// Continue without the data, and keep all candidates.
         #[arg(long)]
@@ -76,7 +72,6 @@ pub enum VolumeCommand {
     /// This node becomes primary and failover is paused. Writes to the devices, for example by fsck, are replicated.
     Repair {
         /// The group, or one of its volumes [default: the only group with a volume or shared disk]
-        #[arg(value_name = "GROUP")]
         group: Option<String>,
         /// End the repair and start the services again.
         #[arg(long, conflicts_with = "dry_run")]
@@ -86,9 +81,7 @@ pub enum VolumeCommand {
     },
     /// Rebuild a node's replica on a new disk.
     ReplaceDisk {
-        #[arg(value_name = "VOLUME")]
         volume: String,
-        #[arg(value_name = "NODE")]
         node: String,
         /// New block device or file [default: the configured path].
         #[arg(long, value_name = "PATH")]

@@ -68,7 +68,7 @@ fn votes(seen: &mut Observation) -> &mut VoterGroup {
 
 #[track_caller]
 fn expect(result: Result<(), Failure>, text: &str) {
-    let outcome = result.map_or_else(|failure| failure.message, |()| "accepted".into());
+    let outcome = result.map_or_else(|failure| failure.to_string(), |()| "accepted".into());
     assert!(outcome.contains(text), "{outcome}");
 }
 

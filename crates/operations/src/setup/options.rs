@@ -1,0 +1,243 @@
+//! The options of `setup`, and their comparison with an existing configuration.
+
+use super::probes::ProbeLine;
+use super::{FactsByNode, VOLUME, has_same_nodes};
+use hotspare_cluster::{preflight_error, volume_config};
+use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
+use hotspare_core::timetable::Timetable;
+use hotspare_host::prelude::*;
+use hotspare_node::edit::parse;
+use hotspare_remote::{Facts, NodeRequest};
+use hotspare_ui::args::Setup;
+use ipnetwork::IpNetwork;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The arguments, with the values that are derived from them.
+pub struct SetupOptions {
+    pub args: Setup,
+    outage_budget: Option<Duration>,
+    pub probes: Vec<ProbeLine>,
+    /// The ssh destination that was given for each node.
+    pub destinations: BTreeMap<String, String>,
+}
+
+impl SetupOptions {
+    pub fn new(args: Setup) -> Result<Self> {
+        Ok(Self {
+            outage_budget: args
+                .outage_budget
+                .as_deref()
+                .map(parse_budget)
+                .transpose()?,
+            probes: ProbeLine::parse_all(&args.group)?,
+            destinations: BTreeMap::new(),
+            args,
+        })
+    }
+
+    /// Adds the volume for `--data` to a configuration.
+    pub fn with_volume(&self, text: String) -> Result<String> {
+        if !self.args.data.data.is_empty() {
+            volume_config::add(&text, self.group_name(), VOLUME, &self.args.data)
+        } else {
+            Ok(text)
+        }
+    }
+
+    pub fn group_name(&self) -> &str {
+        self.args.group.group.as_deref().unwrap_or("default")
+    }
+
+    /// Returns the groups of an existing configuration that the options describe.
+    pub fn groups_in<'a>(&'a self, config: &'a Config) -> impl Iterator<Item = &'a Group> {
+        config.groups.iter().filter(|it| {
+            self.args
+                .group
+                .group
+                .as_ref()
+                .is_none_or(|name| *name == it.name)
+        })
+    }
+
+    /// Returns the group's lines for `--outage-budget`, `--hostname`, `--addresses-first`, `--probe` and `--uplink`.
+    pub fn setting_lines(&self) -> impl Iterator<Item = String> {
+        let lines = [
+            self.outage_budget
+                .map(|budget| format!("outage-budget \"{}s\"", budget.as_millis() as f64 / 1e3)),
+            self.args
+                .group
+                .hostname
+                .as_ref()
+                .map(|name| format!("hostname {}", quoted(name))),
+            self.args
+                .group
+                .addresses_first
+                .then(|| "address-order \"first\"".into()),
+        ];
+        let probes = self.probes.iter().map(|probe| probe.text.clone());
+        lines
+            .into_iter()
+            .flatten()
+            .chain(probes)
+            .map(|line| format!("    {line}\n"))
+    }
+
+    /// Returns the lines that a new group with units gets, as far as all nodes can parse them.
+    pub fn default_lines(&self, all: &FactsByNode) -> String {
+        // The monitor would also report on the groups of a running cluster that does without it.
+        let running = all
+            .values()
+            .filter(|facts| facts.runs)
+            .filter_map(|facts| facts.text.as_deref());
+        let mut groups = running
+            .filter(|text| has_same_nodes(text, &self.args.nodes))
+            .flat_map(parse)
+            .flat_map(|config| config.groups);
+        let is_monitored = groups.all(|group| group.enforces_footprint || group.units.is_empty());
+
+        let hang = (!self.required_units().is_empty()).then_some(("on-hang", "failover"));
+        let footprint =
+            (is_monitored && !self.args.units.is_empty()).then_some(("footprint", "enforce"));
+        let known = hang
+            .into_iter()
+            .chain(footprint)
+            .filter(|(keyword, _)| all.values().all(|it| it.knows(keyword)));
+        known
+            .map(|(keyword, value)| format!("    {keyword} {}\n", quoted(value)))
+            .collect()
+    }
+
+    /// Refuses an `--outage-budget` that an existing configuration would silently override.
+    pub fn check_budget(&self, config: &Config) -> Result {
+        let Some(budget) = self.outage_budget else {
+            return Ok(());
+        };
+        match self
+            .groups_in(config)
+            .find(|it| !it.is_lock() && it.outage_budget.as_millis() != budget.as_millis())
+        {
+            Some(group) => refuse!(
+                "group {} has a different outage budget in the existing {PATH}; omit --outage-budget, then set \
+                 `outage-budget` in that file and run `hotspare push`",
+                group.name
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses the units, addresses and settings that an existing configuration lacks, because that file is kept.
+    pub fn check_members(&self, config: &Config) -> Result {
+        let groups = || self.groups_in(config);
+        let units = self
+            .args
+            .units
+            .iter()
+            .filter(|unit| !groups().any(|group| group.units.contains(unit)));
+        let is_new = |net: &&IpNetwork| {
+            !groups()
+                .flat_map(|group| &group.addresses)
+                .any(|it| it.net == **net)
+        };
+        let mut missing: Vec<String> = units.cloned().collect();
+        missing.extend(
+            self.args
+                .addresses
+                .iter()
+                .filter(is_new)
+                .map(ToString::to_string),
+        );
+
+        let hostname = self
+            .args
+            .group
+            .hostname
+            .as_ref()
+            .filter(|_| groups().all(|it| it.hostname != self.args.group.hostname));
+        missing.extend(hostname.map(|name| format!("`hostname {}`", quoted(name))));
+        if self.args.group.addresses_first && !groups().any(|group| group.addresses_first) {
+            missing.push("`address-order \"first\"`".into());
+        }
+        let probes = self
+            .probes
+            .iter()
+            .filter(|probe| !groups().any(|group| probe.is_in(group)));
+        missing.extend(probes.map(|probe| format!("`{}`", probe.text)));
+        if groups().next().is_none() {
+            missing = vec![format!("the group {}", self.group_name())];
+        }
+
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let describe = |name| {
+            format!(
+                "the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"
+            )
+        };
+        let hint =
+            "To add a service to a running cluster, name a new group with --group.".to_owned();
+        Err(preflight_error(
+            &missing
+                .iter()
+                .map(describe)
+                .chain([hint])
+                .collect::<Vec<_>>(),
+        ))
+    }
+
+    /// Returns the units that a candidate must have.
+    pub fn required_units(&self) -> Vec<String> {
+        self.args
+            .database
+            .iter()
+            .chain(&self.args.units)
+            .cloned()
+            .collect()
+    }
+
+    pub fn facts_request(&self) -> NodeRequest {
+        let addresses = self
+            .args
+            .addresses
+            .iter()
+            .map(|net| net.ip().to_string())
+            .collect();
+        NodeRequest::Facts {
+            units: self.required_units(),
+            addresses,
+            port: PORT_DEFAULT,
+        }
+    }
+
+    pub fn is_candidate(&self, name: &String, facts: &Facts) -> bool {
+        let has_units = self
+            .required_units()
+            .iter()
+            .all(|unit| facts.installed.contains(unit));
+        has_units && !self.args.witnesses.contains(name) && !facts.standalone
+    }
+
+    pub fn cluster(&self) -> &str {
+        let of_unit = self
+            .args
+            .database
+            .as_ref()
+            .or(self.args.units.first())
+            .and_then(|unit| unit.split(['.', '@']).next());
+        self.args.name.as_deref().or(of_unit).unwrap_or("hotspare")
+    }
+}
+
+/// Parses the value of `--outage-budget`.
+fn parse_budget(text: &str) -> Result<Duration> {
+    hotspare_config::parse_duration(text)
+        .filter(|budget| Timetable::for_budget(*budget).is_some())
+        .ok_or_else(|| {
+            failure!(
+                Usage,
+                "invalid --outage-budget {text:?}",
+                help = "Use a duration from 550ms to 66s, such as 5s."
+            )
+        })
+}
