@@ -1,32 +1,32 @@
 //! `hotspare rotate-key`: replace the keys of nodes, one at a time, without losing quorum.
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, preflight_error, primary_groups};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions};
+use hotspare_cluster::lines::parse_document;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, say};
-use hotspare_local::{ControlReply, Role};
-use hotspare_node::edit::{load, refusal, set_keys};
-use hotspare_remote::{NodeReply, NodeRequest, call};
+use hotspare_host::prelude::*;
+use hotspare_host::wait;
+use hotspare_local::{NodeStatus, Role};
+use hotspare_node::edit::{load, set_keys};
+use hotspare_remote::{Node, NodeRequest};
 use hotspare_ui::prompt::{confirm, explain_undo};
-use kdl::KdlDocument;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the cluster may take to regain full redundancy after each step.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
+pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit> {
     let config = load()?;
     if let Some(name) = names.iter().find(|name| config.node(name).is_none()) {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the cluster has no node {name}"),
-        ));
+        fail!(Usage, "the cluster has no node {name}");
     }
     if config.voters.len() < 3 {
-        return Err(refusal(
-            "cannot rotate keys: with fewer than three voters, replacing a key costs quorum",
-        ));
+        fail!(
+            No,
+            "cannot rotate keys: with fewer than three voters, replacing a key costs quorum"
+        );
     }
+
     let names = if names.is_empty() {
         nodes_with_own_key(&config)?
     } else {
@@ -34,12 +34,11 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
     };
     let mut steps = Vec::new();
     for name in names {
-        steps.push((
-            primary_groups(&name).map_err(|error| error.into_failure(&name))?,
-            name,
-        ));
+        let groups = Node::ssh(&name).primary_groups()?;
+        steps.push((groups, name));
     }
     steps.sort_by_key(|(groups, _)| groups.len());
+
     for (groups, name) in steps.iter().filter(|(groups, _)| !groups.is_empty()) {
         say!(
             "{name} is primary for {}, which will be switched over first.",
@@ -50,6 +49,7 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
         let names: Vec<&str> = steps.iter().map(|(_, name)| name.as_str()).collect();
         confirm(&format!("Replace the keys of {}?", names.join(", ")))?;
     }
+
     for (_, name) in &steps {
         wait_for_redundancy(&config)?;
         rotate_one(&config, name)?;
@@ -63,7 +63,7 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
 }
 
 /// Lists the nodes whose key no other cluster knows.
-fn nodes_with_own_key(config: &Config) -> Result<Vec<String>, Failure> {
+fn nodes_with_own_key(config: &Config) -> Result<Vec<String>> {
     let request = NodeRequest::Facts {
         units: Vec::new(),
         addresses: Vec::new(),
@@ -71,93 +71,116 @@ fn nodes_with_own_key(config: &Config) -> Result<Vec<String>, Failure> {
     };
     let mut names = Vec::new();
     for name in config.active_nodes().map(|node| &node.name) {
-        match call(name, &request).map_err(|error| error.into_failure(name))? {
-            NodeReply::Facts(facts) if facts.clusters.as_ref().is_some_and(|all| all.len() > 1) => {
-                say!("{name} keeps its key, because it also votes in another cluster.");
-            }
-            _ => names.push(name.clone()),
+        if Node::ssh(name)
+            .facts(&request)?
+            .clusters
+            .is_some_and(|all| all.len() > 1)
+        {
+            say!("{name} keeps its key, because it also votes in another cluster.");
+        } else {
+            names.push(name.clone());
         }
     }
     Ok(names)
 }
 
-fn rotate_one(config: &Config, name: &str) -> Result<(), Failure> {
-    let on_node =
-        |request: &NodeRequest| call(name, request).map_err(|error| error.into_failure(name));
+fn rotate_one(config: &Config, name: &str) -> Result {
     let rollout = Rollout::begin(config)?;
     if let Some(node) = rollout.unreachable.first() {
-        return Err(preflight_error(&[format!(
-            "{node} is unreachable and would not learn the new key"
-        )]));
+        refuse!("{node} is unreachable and would not learn the new key");
     }
     let local = rollout
         .local()
-        .ok_or_else(|| refusal("this host is not a node of the cluster"))?;
+        .context(Exit::No, "this host is not a node of the cluster")?;
     if local.edit.is_some() {
-        return Err(preflight_error(&[format!(
-            "{PATH} has changes that are not applied; run `hotspare push` first"
-        )]));
+        refuse!("{PATH} has changes that are not applied; run `hotspare push` first");
     }
     let text = hotspare_config::read_as_standard_kdl(PATH.as_ref())?;
     rollout.ensure_current(&text)?;
-    let NodeReply::Text { text: key } = on_node(&NodeRequest::SpareKey)? else {
-        return Err(Failure::new(
-            Exit::Protocol,
-            format!("{name}: unexpected reply"),
-        ));
-    };
-    for group in primary_groups(name).map_err(|error| error.into_failure(name))? {
-        on_node(&NodeRequest::Switchover { group, to: None })?;
+
+    let node = Node::ssh(name);
+    let key = node.spare_key()?;
+    for group in node.primary_groups()? {
+        node.call(&NodeRequest::Switchover { group, to: None })?;
     }
-    let mut document = KdlDocument::parse_v2(&text)
-        .map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
+
+    let mut document = parse_document(&text)?;
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), key)]));
     rollout
         .apply(
             &document.to_string(),
             RolloutOptions {
                 yes: true,
-                ..RolloutOptions::default()
+                ..Default::default()
             },
         )
         .map(drop)
 }
 
 /// Waits until every candidate reaches all voters and every primary has an eligible standby.
-fn wait_for_redundancy(config: &Config) -> Result<(), Failure> {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
-    let problem = |name: &str| {
-        let Ok(NodeReply::Text { text }) = call(name, &NodeRequest::Status) else {
-            return Some(format!("{name} does not report its status"));
-        };
-        let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else {
-            return None;
-        };
-        status.groups.iter().find_map(|group| {
-            let voter = group.voters.iter().find(|voter| !voter.answering);
-            let lacks_standby = group.role == Role::Primary
-                && group.candidates.len() > 1
-                && !group
-                    .candidates
-                    .iter()
-                    .any(|other| other.name != name && other.ready);
-            let text = voter.map(|voter| format!("{name} does not reach the voter {}", voter.name));
-            text.or(lacks_standby.then(|| format!("{} has no eligible standby", group.name)))
-        })
-    };
-    loop {
-        let candidates = config
+fn wait_for_redundancy(config: &Config) -> Result {
+    let first_problem = || {
+        config
             .active_nodes()
-            .filter(|node| config.groups_of(&node.name).next().is_some());
-        match candidates.filter_map(|node| problem(&node.name)).next() {
-            None => return Ok(()),
-            Some(text) if Instant::now() > deadline => {
-                return Err(Failure::new(
-                    Exit::TempFail,
-                    format!("{text}\nFor details, run: hotspare status"),
-                ));
-            }
-            Some(_) => std::thread::sleep(Duration::from_millis(500)),
+            .map(|node| &node.name)
+            .filter(|name| config.groups_of(name).next().is_some())
+            .find_map(|name| redundancy_problem(name, Node::ssh(name).status().ok()))
+    };
+    if let Some(text) = wait::poll(SETTLE_TIMEOUT, 500, first_problem, Option::is_none) {
+        fail!(
+            TempFail,
+            "{text}",
+            help = "For details, run: hotspare status"
+        );
+    }
+    Ok(())
+}
+
+/// Returns why the candidate `name` is not known to be ready for the next key.
+fn redundancy_problem(name: &str, status: Option<NodeStatus>) -> Option<String> {
+    let Some(status) = status else {
+        return Some(format!("{name} does not report its status"));
+    };
+
+    status.groups.iter().find_map(|group| {
+        let voter = group.voters.iter().find(|voter| !voter.answering);
+        let lacks_standby = group.role == Role::Primary
+            && group.candidates.len() > 1
+            && !group
+                .candidates
+                .iter()
+                .any(|other| other.name != name && other.ready);
+        let text = voter.map(|voter| format!("{name} does not reach the voter {}", voter.name));
+        text.or(lacks_standby.then(|| format!("{} has no eligible standby", group.name)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hotspare_local::ControlReply;
+    use hotspare_remote::NodeReply;
+
+    fn problem(reply: NodeReply) -> Option<String> {
+        let node = Node::<Failure>::via("alpha", move |_| Ok(reply.clone()));
+        redundancy_problem("alpha", node.status().ok())
+    }
+
+    #[test]
+    fn an_unreadable_status_holds_up_the_rotation() {
+        let error = ControlReply::Error {
+            reason: "busy".into(),
+            denied: false,
+        };
+        for reply in [NodeReply::from("{".to_owned()), NodeReply::json(&error)] {
+            assert_eq!(
+                problem(reply).as_deref(),
+                Some("alpha does not report its status")
+            );
         }
+        assert_eq!(
+            problem(NodeReply::json(&ControlReply::Status(Box::default()))),
+            None
+        );
     }
 }
