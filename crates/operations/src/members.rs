@@ -5,7 +5,7 @@ mod dissolve;
 
 pub use dissolve::dissolve;
 
-use hotspare_cluster::distribute::distribute;
+use hotspare_cluster::distribute::{Rollout, RolloutOptions, distribute};
 use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, quoted_list};
 use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::readmission;
@@ -216,7 +216,7 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
     let mut document = load_document()?;
     delete_node(&mut document, name)?;
     let text = document.to_string();
-    hotspare_node::edit::parse(&text)?;
+    let remaining = hotspare_node::edit::parse(&text)?;
 
     if !yes {
         confirm(&format!(
@@ -225,6 +225,15 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         ))?;
     }
     checks::ensure_data_remains(&config, name)?;
+
+    // Leaving cannot be rolled back, so the other nodes are locked and accept the change first.
+    let options = RolloutOptions {
+        yes: true,
+        ..Default::default()
+    };
+    let rollout = Rollout::begin(&remaining)?;
+    rollout.ensure_current(&text)?;
+    rollout.check(&text, options)?;
 
     match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Err(error) if error.unreachable => {
@@ -247,7 +256,8 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         ),
     );
 
-    distribute(&text, true)
+    // This checks again, because the handover may have changed the in-sync sets.
+    rollout.apply(&text, options)
 }
 
 /// Explains why `group` cannot do without its candidate `node`, if that is so.

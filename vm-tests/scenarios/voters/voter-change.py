@@ -41,6 +41,14 @@ with subtest("invalid lists are refused, and a dry run changes nothing"):
     t.assertIn("cloud will join the cluster as a witness at 192.0.2.5", alpha.succeed(f"{COMMAND} --dry-run"))
     cloud.fail("test -e /etc/hotspare/node.key")
 
+with subtest("a node leaves only after the others have accepted its removal"):
+    alpha.succeed("hotspare add-node cloud", timeout=120)
+    t.assertIn("another command is changing", alpha.fail("flock /run/hotspare-change.lock hotspare remove-node cloud"))
+    cloud.succeed(f"test -e {FILE} && systemctl is-active hotspare-leased")
+    t.assertIn("applied on all nodes", alpha.succeed("hotspare remove-node cloud", timeout=120))
+    cloud.fail(f"test -e {FILE}")
+    beta.fail(f"grep cloud {FILE}")
+
 with subtest("a prepared change can be cancelled"):
     interrupt(alpha, cloud, "systemctl is-active hotspare-arbiter")
     t.assertEqual(cloud.execute("hotspare voters")[0], 75)
