@@ -12,7 +12,6 @@ use std::path::Path;
 
 /// Checks this host and prints the findings. With `only_start`, checks only that its groups could start.
 ///
-/// # Errors
 /// Fails if there is no usable configuration or this machine is not part of it.
 pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     let found = active_config::find(file, hotspare_config::load)?;
