@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The maximum length of a source file.
-const LINES_MAX: usize = 1100;
+const LINES_MAX: usize = 900;
 /// The files that may contain `unsafe`, each with its reason.
 const UNSAFE: &[&str] = &[
     "crates/local/src/page.rs",                   // a shared mapping
@@ -14,21 +14,21 @@ const UNSAFE: &[&str] = &[
     "crates/address/src/link.rs",                 // ioctl results
     "crates/address/src/announce.rs",             // a socket address that the library can only read
     "bins/lease/src/hold.rs",                     // between fork and exec
-    "bins/arbiter/src/quorum_disk/scsi.rs",       // the SG_IO ioctl
+    "crates/voter/src/quorum_disk/scsi.rs",       // the SG_IO ioctl
     "bins/arbiter/src/witness/supervisor.rs",     // fork, and the settings of the C library
     "crates/daemon/src/alarm.rs",                 // a descriptor and its owner
     "crates/daemon/src/clock.rs",                 // a system call without a safe wrapper
     "crates/daemon/src/disk.rs",                  // a descriptor passed by systemd
     "bins/fence/src/reservation/disk.rs",         // reservation ioctls
-    "bins/replicate/src/storage/direct.rs",       // an ioctl
+    "crates/backing/src/direct.rs",               // an ioctl
     "bins/replicate/src/storage/crash_record.rs", // a shared mapping
-    "bins/replicate/src/storage/ring.rs", // memory that the kernel reads and writes meanwhile
+    "crates/backing/src/ring.rs", // memory that the kernel reads and writes meanwhile
     "bins/replicate/src/device/queue.rs", // the same, and a shared mapping
-    "bins/replicate/src/device/ublk.rs",  // the same
-    "bins/replicate/src/memlock.rs",      // mallopt
+    "bins/replicate/src/device/ublk.rs", // the same
+    "bins/replicate/src/memlock.rs", // mallopt
     "bins/replicate/src/device/ioctl.rs", // flush, loop and unmount calls
     "bins/replicate/src/net/request_log.rs", // a shared mapping, and calls that write to it
-    "bins/replicate/src/net/lending.rs",  // received descriptors
+    "bins/replicate/src/net/lending.rs", // received descriptors
     "bins/replicate/src/net/connection_tests.rs", // fork
 ];
 /// APIs that the sans-io crates must not use.
@@ -41,18 +41,12 @@ const IO_APIS: [&str; 7] = [
     "tokio",
     "std::env",
 ];
-/// The workspace crates that each library crate may depend on.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("core", &[]),
-    ("volume", &["core"]),
-    ("wire", &["core", "volume"]),
-    ("config", &["core"]),
-    ("local", &["core"]),
-    ("address", &[]),
-    ("bus", &[]),
-    ("reachability", &["config", "core", "local", "wire"]),
-    ("daemon", &["config", "core", "wire"]),
-];
+/// The libraries, from the bottom up. Each may use only those before it.
+const LIBRARIES: &str = "core volume wire config address host daemon local reachability prober \
+    backing voter protocol units bus ui node checks remote storage status footprint cluster drill \
+    helpers agent operations";
+/// Programs that must work without D-Bus.
+const WITHOUT_BUS: [&str; 3] = ["bins/arbiter", "bins/gate", "bins/generator"];
 
 type Check = fn(&Path, &mut Vec<String>) -> Result<()>;
 
@@ -137,20 +131,32 @@ fn unsafe_places(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
+/// Checks the order of the libraries, and that only the package of all programs uses a program.
 fn dependencies(root: &Path, errors: &mut Vec<String>) -> Result<()> {
-    for (name, allowed) in ALLOWED_DEPENDENCIES {
-        let text = std::fs::read_to_string(root.join("crates").join(name).join("Cargo.toml"))?;
-        let dependencies = text.split("[dependencies]").nth(1).unwrap_or_default();
-        let dependencies = dependencies.split("\n[").next().unwrap_or_default();
-        for line in dependencies.lines() {
-            let Some(used) = line
-                .strip_prefix("hotspare-")
-                .and_then(|rest| rest.split('.').next())
-            else {
-                continue;
-            };
+    let manifests = ["bins", "crates"].map(|directory| files(&root.join(directory), "toml"));
+    for path in manifests.concat() {
+        let name = relative_path(root, &path).replace("/Cargo.toml", "");
+        let limit = match name.as_str() {
+            "bins/hotspare" => continue,
+            name if WITHOUT_BUS.contains(&name) => Some("bus"),
+            name => name.strip_prefix("crates/"),
+        };
+        let allowed: Vec<&str> = LIBRARIES
+            .split(' ')
+            .take_while(|library| Some(*library) != limit)
+            .collect();
+
+        let text = std::fs::read_to_string(&path)?;
+        let section = text
+            .lines()
+            .skip_while(|line| *line != "[dependencies]")
+            .skip(1)
+            .take_while(|line| !line.starts_with('['));
+        for used in
+            section.filter_map(|line| line.strip_prefix("hotspare-")?.split(['.', ' ']).next())
+        {
             if !allowed.contains(&used) {
-                errors.push(format!("crates/{name} must not use hotspare-{used}"));
+                errors.push(format!("{name} must not use hotspare-{used}"));
             }
         }
     }
@@ -178,7 +184,9 @@ fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
             .difference(&ids)
             .map(|id| format!("catalog entry {id} has no message id")),
     );
-    let used = files(&root.join("bins"), "rs")
+    let used = ["bins", "crates"]
+        .map(|directory| files(&root.join(directory), "rs"))
+        .concat()
         .iter()
         .map(std::fs::read_to_string)
         .collect::<Result<String, _>>()?;

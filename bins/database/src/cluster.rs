@@ -73,7 +73,7 @@ pub struct Cluster {
 }
 
 fn active_digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
+    std::fs::read_to_string(Path::new(hotspare_host::paths::RUNTIME).join("digest")).ok()
 }
 
 fn account(one: &Node, other: &Node) -> String {

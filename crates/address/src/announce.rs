@@ -40,9 +40,6 @@ pub struct Announcer {
 
 impl Announcer {
     /// Opens a packet socket on the interface; needs CAP_NET_RAW.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be opened or the interface has no Ethernet address.
     pub fn new(index: u32, ip: IpAddr) -> io::Result<Announcer> {
         let link = link_of(index)?;
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
@@ -65,9 +62,6 @@ impl Announcer {
     }
 
     /// Re-reads the link state. Returns true if a new MAC address or restored carrier requires an announcement.
-    ///
-    /// # Errors
-    /// Fails if the interface no longer exists.
     pub fn refresh_link(&mut self) -> io::Result<bool> {
         let before = std::mem::replace(&mut self.link, link_of(self.index)?);
         self.mac = mac_of(self.link)?;
@@ -85,9 +79,6 @@ impl Announcer {
     }
 
     /// Sends a gratuitous ARP or an unsolicited neighbour advertisement.
-    ///
-    /// # Errors
-    /// Fails if the interface is down or no longer exists.
     pub fn announce(&mut self) -> io::Result<()> {
         self.mac = mac_of(link_of(self.index)?)?;
         match self.ip {
@@ -108,9 +99,6 @@ impl Announcer {
     }
 
     /// Sends an ARP probe or a neighbour solicitation, neither of which claims the address.
-    ///
-    /// # Errors
-    /// Fails if the interface is down or no longer exists.
     pub fn probe(&self) -> io::Result<()> {
         match self.ip {
             IpAddr::V4(ip) => self.send(

@@ -11,9 +11,6 @@ use std::net::{IpAddr, SocketAddr};
 const CONNECTED: u32 = 0xfff & !(1 << 10) & !(1 << 7) & !(1 << 6);
 
 /// Returns `(local, remote)` for every TCP connection whose local address is in `ips`.
-///
-/// # Errors
-/// Fails if the connections cannot be listed.
 pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
     let found =
         SockDiag::open()?.tcp(CONNECTED, false, |entry| ips.contains(&entry.local().ip()))?;
@@ -26,7 +23,6 @@ pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> 
 /// Resets every TCP connection whose local address is in `ips`, and returns the count per address. Call this before
 /// removing the addresses, or the RST segments cannot be sent.
 ///
-/// # Errors
 /// Fails without `CONFIG_INET_DIAG_DESTROY` or `CAP_NET_ADMIN`.
 pub fn reset_connections(ips: &[IpAddr]) -> io::Result<Vec<usize>> {
     let diag = SockDiag::open()?;

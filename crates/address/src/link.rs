@@ -17,9 +17,6 @@ pub struct Link {
 
 impl Link {
     /// Queries an interface by its name or an alternative name.
-    ///
-    /// # Errors
-    /// Fails if the interface does not exist.
     pub fn query(interface: &str) -> io::Result<Link> {
         let interface = &crate::netlink::kernel_name(interface);
         let socket = socket(

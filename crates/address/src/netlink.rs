@@ -48,9 +48,6 @@ pub enum AddressError {
 }
 
 /// Returns the index of the interface `name`, which may be an alternative name.
-///
-/// # Errors
-/// Fails if the interface does not exist.
 pub fn interface_index(name: &str) -> Result<u32, AddressError> {
     let none = || AddressError::NoInterface(name.to_owned());
     nix::net::if_::if_nametoindex(name)
@@ -160,9 +157,6 @@ fn encode(payload: RouteNetlinkMessage, flags: u16, sequence: u32) -> Vec<u8> {
 
 impl Netlink {
     /// Opens a socket.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be opened.
     pub fn new() -> Result<Netlink, AddressError> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
@@ -218,9 +212,6 @@ impl Netlink {
     /// remove the host's address too. For IPv6 the kernel prefers the newest source address unless it is deprecated
     /// (RFC 6724), which does not affect incoming connections, and a shared prefix route would expire with this
     /// address. A low-priority subnet route serves hosts that have no address of their own in the subnet.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the address.
     pub fn add(
         &mut self,
         index: u32,
@@ -267,9 +258,6 @@ impl Netlink {
     }
 
     /// Removes `net` from the interface and returns whether it was present.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
     pub fn delete(&mut self, index: u32, net: IpNetwork) -> Result<bool, AddressError> {
         let mut was_there = false;
         for removal in removals(index, net) {
@@ -307,9 +295,6 @@ impl Netlink {
     }
 
     /// Returns the interface index and prefix length of every local instance of `ip`.
-    ///
-    /// # Errors
-    /// Fails if the addresses cannot be listed.
     pub fn find(&mut self, ip: IpAddr) -> Result<Vec<(u32, u8)>, AddressError> {
         let mut query = AddressMessage::default();
         query.header.family = if ip.is_ipv4() {
@@ -416,17 +401,11 @@ pub struct NetlinkWatch(Socket);
 
 impl NetlinkWatch {
     /// Subscribes to address removals. Additions are filtered out, because every renewal would cause a wake-up.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be opened.
     pub fn removals() -> Result<NetlinkWatch, AddressError> {
         NetlinkWatch::open(RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR, RTM_DELADDR)
     }
 
     /// Subscribes to new interfaces and to changes of MAC address or carrier.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be opened.
     pub fn links() -> Result<NetlinkWatch, AddressError> {
         NetlinkWatch::open(RTMGRP_LINK, RTM_NEWLINK)
     }

@@ -9,9 +9,6 @@ use std::path::{Path, PathBuf};
 pub const LOOPBACK: u32 = 1;
 
 /// Lets programs bind to `addresses` without attracting traffic for them.
-///
-/// # Errors
-/// Fails if neither `ip_nonlocal_bind` nor a loopback address can be set.
 pub fn allow_bind(addresses: &[InterfaceAddress]) -> Result<(), AddressError> {
     let mut done = Ok(());
     for address in addresses {

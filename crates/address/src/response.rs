@@ -20,9 +20,6 @@ pub struct ResponseWatch(OwnedFd);
 
 impl ResponseWatch {
     /// Opens a packet socket on the interface; needs CAP_NET_RAW.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be opened.
     pub fn open(index: u32, ip: IpAddr) -> io::Result<ResponseWatch> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let socket = socket(AddressFamily::Packet, SockType::Datagram, flags, None)?;

@@ -100,9 +100,6 @@ impl Route {
 impl Netlink {
     /// Adds or renews a route of the address `source`, without replacing any other route. The kernel removes an IPv4
     /// route with its source address, and an IPv6 route after `lifetime`. An interface that is down is no error.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the route.
     pub fn add_route(
         &mut self,
         index: u32,
@@ -128,9 +125,6 @@ impl Netlink {
     }
 
     /// Removes a route of the address `source`, if it exists.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
     pub fn delete_route(
         &mut self,
         index: u32,

@@ -16,7 +16,6 @@ const HALF: u32 = 1 << 31;
 /// Sends tickle ACKs for `connections`, a sorted list of `(local, remote)` pairs. Vary `guess` between calls, because
 /// it may happen to be a valid sequence number.
 ///
-/// # Errors
 /// Fails if a packet cannot be sent, because its source address is not local or `CAP_NET_RAW` is missing.
 pub fn tickle(connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Result<()> {
     let mut done = Ok(());

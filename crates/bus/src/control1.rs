@@ -207,9 +207,6 @@ async fn wait_until_idle(calls: &mut watch::Receiver<usize>, period: Duration) {
 
 /// Serves the interface until it is idle. `program` is the path of `hotspare`. `stopping` is called before the name is
 /// released, so that systemd starts a new process for the next call.
-///
-/// # Errors
-/// Fails if the system bus is unavailable or refuses the name.
 pub fn serve(program: PathBuf, stopping: impl FnOnce()) -> Result<(), Box<dyn std::error::Error>> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

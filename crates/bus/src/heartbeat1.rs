@@ -48,9 +48,6 @@ impl Heartbeat1 {
 
 impl Heartbeat1 {
     /// Stores `new` and signals changes. Link statistics are signalled only with a state change.
-    ///
-    /// # Errors
-    /// Fails if the bus connection is closed.
     pub async fn update(
         &mut self,
         new: Heartbeat1,

@@ -56,9 +56,6 @@ impl Lease1 {
 
 impl Lease1 {
     /// Stores `new` and signals the changed properties.
-    ///
-    /// # Errors
-    /// Fails if the bus connection is closed.
     pub async fn update(&mut self, new: Lease1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         let old = std::mem::replace(self, new);
         if old.role != self.role {

@@ -69,9 +69,6 @@ impl Replicate1 {
 
 impl Replicate1 {
     /// Stores `new` and signals the changed properties.
-    ///
-    /// # Errors
-    /// Fails if the bus connection is closed.
     pub async fn update(
         &mut self,
         new: Replicate1,

@@ -20,7 +20,7 @@ pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Repor
         // test, but could disturb a takeover.
         let users: Vec<String> = block::used_by(&disk.device)
             .into_iter()
-            .filter_map(|(user, path)| path.map(|_| user))
+            .filter_map(|user| user.path.map(|_| user.description))
             .collect();
 
         match std::fs::metadata(&disk.device) {

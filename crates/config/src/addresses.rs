@@ -31,6 +31,7 @@ pub fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
             _ => Ok(Some(ip)),
         };
     }
+
     if let Some((inner, zone)) = word.split_once('%')
         && inner.parse::<Ipv6Addr>().is_ok()
     {
@@ -40,6 +41,7 @@ pub fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
             help,
         );
     }
+
     if let Ok(with_port) = word.parse::<SocketAddr>() {
         let help = format!(
             "write \"{}\"; ports are set for the whole cluster: cluster \"demo\" port=7400",
@@ -47,6 +49,7 @@ pub fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
         );
         return parse_error(format!("\"{word}\" must not include a port"), help);
     }
+
     let parts: Vec<&str> = word.split('.').collect();
     if parts.len() == 4 && parts.iter().all(|part| part.parse::<u8>().is_ok()) {
         let plain: Vec<String> = parts
@@ -224,6 +227,7 @@ pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<
         .iter()
         .map(|candidate| candidate.value.as_str())
         .collect();
+
     for raw in &group.addresses {
         if let Some(on) = raw
             .on
@@ -289,6 +293,7 @@ pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<
             }
         }
     }
+
     for address in &mut all {
         let without =
             |node: &&&str| address.interface.is_empty() && !address.interfaces.contains_key(**node);

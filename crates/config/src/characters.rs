@@ -101,6 +101,7 @@ pub fn find_suspicious(text: &str) -> Option<(String, &'static str)> {
     if text.is_ascii() && !text.contains(|c: char| c.is_ascii_control() || c == '&') {
         return None;
     }
+
     let number = |c: char| format!("U+{:04X}", u32::from(c));
     if let Some(c) = text.chars().find(|c| is_invisible(*c)) {
         return Some((
@@ -128,6 +129,7 @@ pub fn find_suspicious(text: &str) -> Option<(String, &'static str)> {
     {
         return Some((format!("a control character ({})", number(c)), "remove it"));
     }
+
     if text.contains(is_double_quote)
         || text.starts_with(is_typographic)
         || text.ends_with(is_typographic)
@@ -150,6 +152,7 @@ pub fn find_suspicious(text: &str) -> Option<(String, &'static str)> {
             "copy the rendered page, not its source",
         ));
     }
+
     let twin = text.split(|c: char| !c.is_alphanumeric()).find_map(|word| {
         let ours = word.contains(|c: char| c.is_ascii_alphabetic());
         word.chars().find(|c| ours && HOMOGLYPHS.0.contains(*c))

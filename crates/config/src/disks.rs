@@ -51,6 +51,7 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
     let mut taken: Vec<&str> = backings
         .map(|backing| backing.path.value.as_str())
         .collect();
+
     for (raw, group) in raw.iter().zip(groups) {
         for disk in &raw.shared {
             let (path, span) = (disk.device.value.as_str(), disk.device.span);
@@ -84,6 +85,7 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
                 );
             }
             taken.push(path);
+
             let mount = mount(&disk.mounts, &format!("disk \"{path}\""), problems);
             group.shared.push(SharedDisk {
                 device: PathBuf::from(path),
@@ -104,6 +106,7 @@ pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<Pa
             "keep only one `disk` line",
         );
     }
+
     let path = disk.value.as_str();
     if !path.starts_with('/') || path.contains(|c: char| c.is_whitespace() || c.is_control()) {
         let help = "use the persistent name of a disk of at least 1 MiB that all nodes see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
@@ -114,6 +117,7 @@ pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<Pa
             help,
         );
     }
+
     let unit = crate::unit_of_path(path, "device");
     if unit.len() > crate::limits::UNIT {
         let message = format!(
@@ -127,6 +131,7 @@ pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<Pa
             "use another of its names under /dev/disk, with fewer dashes",
         );
     }
+
     let data = raw.groups.iter().flat_map(|group| {
         let backings = group
             .volumes
@@ -240,6 +245,7 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
             "keep one `mount`, and use bind mounts for other locations",
         );
     }
+
     let place = mount_point(&raw.place, problems);
     let kind = raw.kind.as_ref();
     match kind {
@@ -263,6 +269,7 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
         }
         Some(_) => {}
     }
+
     let options = raw.options.as_ref().filter(|options| {
         let odd = options.value.is_empty()
             || options

@@ -12,7 +12,6 @@ pub struct DecodedText {
 
 /// Decodes UTF-8, UTF-16 with or without a byte-order mark, and Windows-1252.
 ///
-/// # Errors
 /// Returns the reason if `bytes` is not text in one of these encodings.
 pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
     let wide = |start: usize, unit: fn([u8; 2]) -> u16| {
@@ -26,6 +25,7 @@ pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
         })
         .map_err(|_| "the file is invalid UTF-16; save it as UTF-8".into())
     };
+
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
             return Err("the file is encoded in UTF-32; save it as UTF-8".into());
@@ -44,6 +44,7 @@ pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
         let line = 1 + bytes[..zero].iter().filter(|byte| **byte == b'\n').count();
         return Err(format!("not a text file: line {line} contains a NUL byte"));
     }
+
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(DecodedText {
             text: text.to_owned(),
@@ -73,9 +74,6 @@ fn decode_windows_1252(byte: u8) -> char {
 }
 
 /// Reads a file up to the size limit, without hanging on an endless device or a FIFO that has no writer.
-///
-/// # Errors
-/// Fails if the file cannot be read or exceeds the limit.
 pub fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     use rustix::fs::{Mode, OFlags, fcntl_setfl, open};
     use std::io::Read;

@@ -140,11 +140,13 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
             "use \"1s\" to \"10min\"",
         );
     }
+
     let level = raw.level.as_ref().map_or(1, |level| level.value);
     if let Some(given) = raw.level.as_ref().filter(|_| !LEVELS.contains(&level)) {
         let help = "use 1 to 9; the next level is tried unless all methods of a level succeed";
         report(problems, given.span, "`level` is out of range", help);
     }
+
     let (mut options, mut secrets) = (BTreeMap::new(), BTreeMap::new());
     for (list, all) in [(&raw.options, &mut options), (&raw.secrets, &mut secrets)] {
         for (key, value) in list {
@@ -173,6 +175,7 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
             all.insert(key.value.clone(), value.value.clone());
         }
     }
+
     for (key, _) in &raw.options {
         if SECRETS.contains(&key.value.as_str()) {
             let help = format!(
@@ -215,6 +218,7 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
             );
         }
     }
+
     let level = u8::try_from(level).unwrap_or(1);
     Some(Fence {
         kind: kind?,
@@ -271,6 +275,7 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
         }
         return Some(FenceKind::Pill);
     }
+
     let [program, more @ ..] = arguments else {
         let help =
             "fence \"agent\" \"fence_ipmilan\" { ... }, or fence \"run\" \"/path/to/program\"";
@@ -282,6 +287,7 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
         );
         return None;
     };
+
     match kind.value.as_str() {
         "agent" => {
             if let Some(extra) = more.first() {

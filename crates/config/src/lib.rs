@@ -469,7 +469,6 @@ impl Group {
 impl Config {
     /// Parses and validates `text`. `name` is the file name shown in errors.
     ///
-    /// # Errors
     /// Returns every error in the text.
     pub fn parse(name: &str, text: &str) -> Result<Config, Problems> {
         Config::parse_decoded(name, text, false)

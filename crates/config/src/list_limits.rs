@@ -108,6 +108,7 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
             problems,
         );
     }
+
     let help = "split the group, or route a subnet to one address";
     limit_list(
         &mut group.addresses,
@@ -131,6 +132,7 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
             problems,
         );
     }
+
     for volume in &mut group.volumes {
         let help = "use at most one per node";
         let span = volume.name.span;
@@ -143,6 +145,7 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
             problems,
         );
     }
+
     for list in [&mut group.probes, &mut group.uplinks, &mut group.checks] {
         let help = "combine several checks in one script: probe \"exec\" \"/path/to/script\"";
         limit_list(

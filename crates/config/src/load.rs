@@ -38,9 +38,6 @@ impl std::fmt::Display for LoadError {
 impl std::error::Error for LoadError {}
 
 /// Reads and checks the file at `path`.
-///
-/// # Errors
-/// Fails if the file is unreadable or invalid.
 pub fn load(path: &Path) -> Result<Config, LoadError> {
     let unreadable = |source| LoadError::Unreadable {
         path: path.display().to_string(),
@@ -50,9 +47,6 @@ pub fn load(path: &Path) -> Result<Config, LoadError> {
 }
 
 /// Parses and validates `bytes`, which the caller has read from `path`.
-///
-/// # Errors
-/// Fails if `bytes` is not text or not a valid configuration.
 pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     let name = path.display().to_string();
     let unreadable = |source| LoadError::Unreadable {
@@ -66,9 +60,6 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
 
 /// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
 /// it.
-///
-/// # Errors
-/// Fails if the file is unreadable or invalid.
 pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
     load(path)?;
     let unreadable = |source| LoadError::Unreadable {

@@ -102,6 +102,7 @@ impl Config {
                 limits::BINDS
             ));
         }
+
         for node in self.nodes.iter().map(|node| node.name.as_str()) {
             let aliases = |path: &Path| [normalize(path)].into_iter().chain(resolve(node, path));
             let mut mount_points = BTreeSet::new();
@@ -118,6 +119,7 @@ impl Config {
                 }
                 mount_points.extend(aliases(Path::new(place)));
             }
+
             for (_, volume) in self.volumes() {
                 let Some(backing) = volume.backings.get(node) else {
                     continue;

@@ -125,6 +125,7 @@ fn format_from_line(line: &str) -> Option<&'static str> {
             .all(|c| c.is_alphanumeric() || "-_.".contains(c))
             && !rest.is_empty()
     };
+
     match word {
         _ if after.is_some_and(|after| after.is_empty() || after.starts_with([';', '#'])) => {
             Some("an INI or TOML file (it has sections in brackets)")

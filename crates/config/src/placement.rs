@@ -106,6 +106,7 @@ pub fn apply_rules(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Pr
         .map(|group| group.name.clone())
         .collect::<Vec<_>>();
     let known: HashSet<&str> = services.iter().map(String::as_str).collect();
+
     for (n, raw_group) in raw.iter().enumerate() {
         let name = raw_group.name.value.as_str();
         if let Some(written) = &raw_group.priority {
@@ -149,6 +150,7 @@ pub fn apply_rules(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Pr
             .as_ref()
             .map(|named| named.iter().filter_map(&mut other).collect());
     }
+
     check_follows(raw, groups, problems);
 }
 

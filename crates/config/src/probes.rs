@@ -103,6 +103,7 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
             );
         }
     }
+
     let mut count = |given: &Option<Spanned<i128>>, default, what| {
         let Some(given) = given else { return default };
         u32::try_from(given.value)
@@ -119,6 +120,7 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
             })
     };
     let (rise, fall) = (count(&raw.rise, 1, "rise"), count(&raw.fall, FALL, "fall"));
+
     let odd = |c: char| c.is_whitespace() || c.is_control() || "%:/\"'".contains(c);
     if let Some(user) = raw
         .user
@@ -132,6 +134,7 @@ fn parse_probe(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> O
             "for example \"postgres\"",
         );
     }
+
     Some(Probe {
         kind: kind?,
         interval,
@@ -146,6 +149,7 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
     let [kind, target, more @ ..] = raw.arguments.as_slice() else {
         return None;
     };
+
     if !kinds.contains(&kind.value.as_str()) {
         let message = format!("unsupported probe type \"{}\"", kind.value);
         report(problems, kind.span, message, suggest(&kind.value, kinds));
@@ -167,6 +171,7 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
             "remove this",
         );
     }
+
     match kind.value.as_str() {
         "http" => {
             let good = matches!(target.value.split_once("://"), Some(("http" | "https", rest)) if !rest.is_empty());

@@ -12,7 +12,6 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Parses a duration.
 ///
-/// # Errors
 /// Returns a suggested fix.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let between = |c: char| c == ',' || c.is_whitespace();

@@ -58,6 +58,7 @@ pub fn disks(raw: &RawConfig, nodes: &[Node], problems: &mut Vec<Problem>) -> Ve
             "remove those that do not vote",
         );
     }
+
     for RawQuorumDisk { name, device } in raw.quorum_disks.iter().take(2) {
         let text = &name.value;
         let id = NodeId::from_name(text);
@@ -79,6 +80,7 @@ pub fn disks(raw: &RawConfig, nodes: &[Node], problems: &mut Vec<Problem>) -> Ve
                 FORMAT_HELP,
             );
         }
+
         let path = device.as_ref().map_or("", |device| device.value.as_str());
         if !path.starts_with("/dev/") || path.contains(char::is_control) {
             let span = device.as_ref().map_or(name.span, |device| device.span);
@@ -89,6 +91,7 @@ pub fn disks(raw: &RawConfig, nodes: &[Node], problems: &mut Vec<Problem>) -> Ve
                 FORMAT_HELP,
             );
         }
+
         disks.push(QuorumDisk {
             name: text.clone(),
             id,
@@ -110,6 +113,7 @@ pub fn check_use(
     let previous = change
         .filter(|change| change.stage != ChangeStage::Done)
         .map(VoterChange::old_voters);
+
     for (disk, line) in disks.iter().zip(&raw.quorum_disks) {
         let mut refuse =
             |message: String, help: &str| report(problems, line.name.span, message, help);
@@ -133,6 +137,7 @@ pub fn check_use(
                 "give the quorum disk a device of its own",
             );
         }
+
         let lists: Vec<&[NodeId]> = previous
             .into_iter()
             .chain([voters])
@@ -156,6 +161,7 @@ pub fn check_use(
             );
             refuse("a quorum disk votes with exactly two nodes".into(), &help);
         }
+
         let votes = |name: &String| {
             lists
                 .iter()
@@ -171,6 +177,7 @@ pub fn check_use(
                 "with a quorum disk, only voters can be candidates",
             );
         }
+
         if groups.len() > GROUPS_MAX {
             refuse(
                 format!("a quorum disk has room for {GROUPS_MAX} groups"),

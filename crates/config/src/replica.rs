@@ -94,6 +94,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
             help,
         );
     }
+
     if group
         .standby_units
         .iter()
@@ -129,6 +130,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
             help,
         );
     }
+
     match &raw.adapter {
         Some(name) if !ADAPTERS.contains(&name.value.as_str()) => {
             report(
@@ -160,6 +162,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
         }
         _ => {}
     }
+
     let candidates: Vec<&str> = group
         .candidates
         .iter()
@@ -181,6 +184,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
             suggest(&first.value, &candidates),
         );
     }
+
     let strict = parse_choice("mode", raw.mode.as_ref(), ["available", "strict"], problems);
     match &raw.mode {
         Some(mode) if raw.adapter.is_none() => {
@@ -199,6 +203,7 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
         }
         _ => {}
     }
+
     Some(Replica {
         unit: unit.value.clone(),
         adapter: raw.adapter.as_ref().map(|name| name.value.clone()),

@@ -34,11 +34,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
         report(problems, name.span, "invalid cluster name", help);
     }
-    if cluster.is_none()
-        && !problems
-            .iter()
-            .any(|problem| problem.message.contains("`cluster`"))
-    {
+    if !raw.has_cluster_line {
         report(
             problems,
             top,
@@ -46,6 +42,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             "add a line: cluster \"demo\"",
         );
     }
+
     let nodes = nodes(&raw.nodes, !raw.heartbeat.disks.is_empty(), problems);
     if raw.nodes.is_empty() {
         report(
@@ -55,6 +52,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             "add one line for each machine: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }",
         );
     }
+
     let names: Vec<&str> = raw
         .nodes
         .iter()
@@ -70,9 +68,11 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     let listed: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
     let (voters_generation, voter_change) =
         crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
+
     let mut groups = groups(&raw.groups, &names, problems);
     crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
     crate::links::require_addresses_for_adapters(&raw.groups, &nodes, problems);
+
     let forced = raw
         .forced
         .as_ref()
@@ -88,6 +88,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             "add a group for your service: group \"default\" { candidates \"alpha\" \"beta\"; }",
         );
     }
+
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
         let value = u16::try_from(port.value)
             .ok()
@@ -121,6 +122,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         &groups,
         problems,
     );
+
     Some(Config {
         cluster: cluster?,
         port: port?,
@@ -303,6 +305,7 @@ fn forced(
     [&raw.lost, &raw.back, &raw.votes]
         .into_iter()
         .for_each(|list| reject_duplicates(list, "node", problems));
+
     let example = "`hotspare force` writes this: forced count=1 reason=\"fire in room 2\" { lost \"beta\" \"witness\"; }";
     let count = raw
         .count
@@ -325,6 +328,7 @@ fn forced(
     if reason.is_none() {
         report(problems, raw.span, "`forced` requires `reason`", example);
     }
+
     let texts = |list: &[Spanned<String>]| list.iter().map(|name| name.value.clone()).collect();
     let (lost, back, votes) = (texts(&raw.lost), texts(&raw.back), texts(&raw.votes));
     let forced = QuorumOverride {
@@ -334,6 +338,7 @@ fn forced(
         back,
         votes,
     };
+
     if voters
         .iter()
         .all(|voter| forced.is_excluded(voter, &forced.votes))
@@ -376,6 +381,7 @@ fn voters(
         .iter()
         .for_each(|voter| check_node_exists(voter, names, problems));
     reject_duplicates(&raw.voters, "voter", problems);
+
     let voters: Vec<String> = match raw.voters_span {
         Some(_) => raw.voters.iter().map(|voter| voter.value.clone()).collect(),
         None => names.iter().map(ToString::to_string).collect(),
@@ -383,6 +389,7 @@ fn voters(
     let span = raw
         .voters_span
         .or_else(|| raw.nodes.last().map(|node| node.name.span));
+
     // A node that has lost power cannot acknowledge a poison pill.
     let can = |name: &String| {
         let of_node = nodes
@@ -408,6 +415,7 @@ fn voters(
         }
         return voters;
     }
+
     if let Some(span) = span
         && voters.len().is_multiple_of(2)
         && !voters.is_empty()
@@ -483,6 +491,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         .iter()
         .for_each(|candidate| check_node_exists(candidate, names, problems));
     reject_duplicates(&group.candidates, "candidate", problems);
+
     let budget = group
         .outage_budget
         .as_ref()
@@ -498,6 +507,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
             help,
         );
     }
+
     let failback = parse_choice(
         "failback",
         group.failback.as_ref(),
@@ -514,6 +524,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
             help,
         );
     }
+
     if let Some(hostname) = &group.hostname {
         check_host_name(hostname, "`hostname`", "a name for the service", problems);
     }
@@ -531,6 +542,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
             );
         }
     }
+
     Group {
         id: GroupId::from_name(&name),
         candidates: group
@@ -637,6 +649,7 @@ const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"
 pub fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     let name = &unit.value;
     let fits = |c: char| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c);
+
     let (message, help): (String, String) = if !name.chars().all(fits) || name.is_empty() {
         (
             format!("\"{name}\" is not a valid unit name"),
@@ -687,6 +700,7 @@ pub fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     } else {
         return;
     };
+
     report(problems, unit.span, message, help);
 }
 
@@ -765,6 +779,7 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
         dead: or(&raw.dead, or(&raw.interval, HEARTBEAT_INTERVAL) * 10),
         boot_grace: or(&raw.boot_grace, BOOT_GRACE),
     };
+
     let given = [&raw.interval, &raw.late, &raw.dead];
     let span = given.into_iter().flatten().next().map(|span| span.span);
     if let Some(span) = span {

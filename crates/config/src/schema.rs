@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The configuration as written, before validation and defaults.
 pub struct RawConfig {
+    /// Also set if the line is invalid, which has been reported.
+    pub has_cluster_line: bool,
     pub cluster: Option<Spanned<String>>,
     pub port: Option<Spanned<i128>>,
     pub nodes: Vec<RawNode>,
@@ -235,6 +237,7 @@ pub fn is_top_level(name: &str) -> bool {
 /// Extracts the raw configuration from a parsed document.
 pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     let mut raw = RawConfig {
+        has_cluster_line: document.get("cluster").is_some(),
         cluster: None,
         port: None,
         nodes: Vec::new(),
@@ -248,6 +251,7 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
         forced: None,
         heartbeat: RawHeartbeat::default(),
     };
+
     let mut keywords = SeenKeywords::default();
     for node in document.nodes() {
         match node.name().value() {
@@ -438,6 +442,7 @@ fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {
         integer_property(node, "level", problems),
         duration_property(node, "timeout", problems),
     );
+
     let (mut options, mut secrets) = (
         Vec::<(Spanned<String>, _)>::new(),
         Vec::<(Spanned<String>, _)>::new(),
@@ -478,6 +483,7 @@ fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {
             list.push((key, value));
         }
     }
+
     RawFence {
         arguments: method,
         level,
@@ -586,6 +592,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     check_properties(node, &["port"], problems);
     let port = integer_property(node, "port", problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
+
     let (mut backings, mut frontend, mut mounts, mut abandon) =
         (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
@@ -632,6 +639,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
             other => report_unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
+
     Some(RawVolume {
         name: name?,
         port,

@@ -119,6 +119,7 @@ pub fn stack(
             "remove `frontend \"socket\"`",
         );
     }
+
     if let Some(group) = &raw.volume_group {
         check_lvm_name(group, problems);
         if let Some(direct) = volume.mounts.first() {
@@ -159,6 +160,7 @@ pub fn stack(
         }
         stack.volume_group = Some(group.value.clone());
     }
+
     let sources: BTreeSet<&Path> = raw
         .binds
         .iter()
@@ -207,6 +209,7 @@ pub fn stack(
             mount,
         });
     }
+
     if let Some(key) = &raw.key_file {
         let (path, help) = (
             Path::new(&key.value),

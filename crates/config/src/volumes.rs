@@ -89,6 +89,7 @@ pub fn volumes(
         }
         check_group_consistency(raw, group, problems);
     }
+
     reject_shared_paths(raw, problems);
     crate::stack::check_volume_groups(raw, problems);
 }
@@ -143,6 +144,7 @@ fn asynchronous(
     let Some(raw) = &volume.asynchronous else {
         return all;
     };
+
     let known: Vec<&str> = group
         .candidates
         .iter()
@@ -177,6 +179,7 @@ fn asynchronous(
             all.nodes.push(node.value.clone());
         }
     }
+
     if let Some(lag) = &raw.lag {
         if !(Duration::from_secs(1)..=Duration::from_hours(1)).contains(&lag.value) {
             let help = "use \"1s\" to \"1h\"; the default is \"30s\"";
@@ -365,6 +368,7 @@ fn backings(
             help,
         );
     }
+
     for RawBacking { path, on, metadata } in &volume.backings {
         let help = "use a name that persists across reboots, such as \"/dev/vg0/data\" or one in /dev/disk/by-id";
         check_path(path, "device or file", help, problems);
@@ -418,6 +422,7 @@ fn backings(
             }
         }
     }
+
     for candidate in candidates {
         if let Some(place) = everywhere
             .as_ref()

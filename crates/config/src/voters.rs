@@ -56,6 +56,7 @@ pub fn apply_change(
     let Some(previous) = &raw.previous_voters else {
         return (generation, None);
     };
+
     let words = ChangeStage::ALL.map(ChangeStage::as_str);
     let Some(written) = &previous.stage else {
         report(
@@ -90,6 +91,7 @@ pub fn apply_change(
         );
         return (generation, None);
     }
+
     let known = || {
         nodes
             .iter()
@@ -111,6 +113,7 @@ pub fn apply_change(
             );
         }
     }
+
     let old: Vec<NodeId> = previous
         .names
         .iter()
@@ -139,6 +142,7 @@ pub fn apply_change(
             );
         }
     }
+
     if stage != ChangeStage::Done {
         let used = change.voters_at(stage);
         *voters = known()

@@ -264,10 +264,12 @@ impl VoterJoin {
             return None;
         }
         self.answers.insert(from, (stage, register, boot));
+
         let all = |wanted: fn(JoinStage) -> bool| {
             let reported = self.peers.iter().filter_map(|peer| self.answers.get(peer));
             reported.filter(|(stage, ..)| wanted(*stage)).count() == self.peers.len()
         };
+
         match self.stage {
             JoinStage::Returning
                 if all(|stage| matches!(stage, JoinStage::Joined | JoinStage::Returning)) =>

@@ -342,6 +342,7 @@ impl Lease {
         );
         self.now = now;
         self.expire(); // before anything else: a process that slept must not act on an old belief (H3)
+
         match input {
             Input::Tick => {}
             Input::Voter { from, message } => self.on_voter(from, message),
@@ -376,6 +377,7 @@ impl Lease {
             Input::FenceBegins { node } => self.on_fence_begins(node),
             Input::FenceEnded { target, proven } => self.on_fence_ended(target, proven),
         }
+
         self.step();
         std::mem::take(&mut self.out)
     }

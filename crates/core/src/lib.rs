@@ -1,7 +1,7 @@
 //! The rules of a hotspare cluster: who may act, and until when. No clock, socket, file or thread.
 //!
 //! Everything here has the same shape: an input and a [`Timestamp`] go in, the state moves, a list of
-//! commands comes out. The programs in `bins/` carry the commands out; `tests/sim` runs whole clusters of
+//! commands comes out. The programs in `bins/` carry the commands out; `tests/sim/lease` runs whole clusters of
 //! this very code in virtual time.
 //!
 //! ```text
@@ -18,7 +18,7 @@
 //!   hotspare-gate (reads the deadline, kills on time)
 //! ```
 //!
-//! Invariants (checked by `tests/sim/invariants`, asserted here where one state can see them):
+//! Invariants (checked by `tests/sim/lease/invariants`, asserted here where one state can see them):
 //! at most one incarnation believes it holds at any instant; at most one value is chosen per epoch; epochs only
 //! grow; a register never goes back (and one that is lost is recovered from the others: [`joining`]); nothing is released without a proof that nothing runs.
 //!

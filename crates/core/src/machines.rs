@@ -122,6 +122,7 @@ impl Machines {
                 None => Standing::Unverified,
             };
         };
+
         let mut sender = self.take(now, boot, source);
         let rival = self
             .known
@@ -133,6 +134,7 @@ impl Machines {
         {
             sender.copy_of = Some(rival.source.address);
         }
+
         // A known copy must not step in when the original fails or is cut off, unless it has the node's address.
         let admitted = rival
             .map(|rival| rival.source.address)
@@ -149,6 +151,7 @@ impl Machines {
                 previous.last_seen <= sender.boot.started
                     && previous.source.is_same_place(sender.source)
             });
+
         self.known.push(sender);
         match admitted {
             Some(admitted) if sender.copy_of.is_some() => {

@@ -224,6 +224,7 @@ impl<'a> PlacementPlan<'a> {
     pub fn settled(&self) -> BTreeMap<GroupId, NodeId> {
         let mut places = BTreeMap::new();
         let mut primaries = self.assign(None, &mut places);
+
         for (n, (id, _, seen)) in self
             .groups
             .iter()
@@ -256,6 +257,7 @@ impl<'a> PlacementPlan<'a> {
                         .collect::<Vec<_>>(),
                 ))
             };
+
             let able = places[id]
                 .order
                 .iter()
@@ -263,6 +265,7 @@ impl<'a> PlacementPlan<'a> {
             let Some((node, others)) = able.filter_map(lesser).next() else {
                 continue;
             };
+
             primaries.insert(*id, node);
             primaries.retain(|other, _| !others.contains(other));
             for other in others {

@@ -102,6 +102,7 @@ impl VoterSetup {
         } else {
             stored.stage
         };
+
         let mut membership = Membership::new(self.me, self.list.clone(), longest, now, nonce);
         // A quorum override replaces the list that the register records. A planned change is no such override.
         let is_overridden = is_new_era && self.list.change().is_none();
@@ -112,6 +113,7 @@ impl VoterSetup {
         };
         let may_rejoin = self.list_confirmed && !is_disabled(Fault::OutdatedRegisterRefuses);
         let stage = restored.or(may_rejoin.then_some(JoinStage::Fresh));
+
         let voters = membership.recovery_list().unwrap_or(&self.voters).to_vec();
         let is_member = voters.contains(&self.me);
         let digest = Some(membership.digest());
@@ -129,6 +131,7 @@ impl VoterSetup {
             && !is_disabled(Fault::SurvivorsNotMerged);
         let join =
             |stage, wait| VoterJoin::new(self.me, &voters, stage, now, wait, self.boot, nonce);
+
         // After a reboot, all forgotten grants predate the boot.
         let forgotten = if stored.boot == self.boot {
             now
@@ -152,6 +155,7 @@ impl VoterSetup {
             voters: digest,
             ..stored
         };
+
         let joining = |join| VoterState::Joining(Box::new(join));
         let (state, write) = match stage {
             None => (VoterState::Refused, None),

@@ -160,6 +160,7 @@ impl VirtualCluster {
             Command::StartStandby if self.gates => self.stop(from, GateOutcome::Stopped),
             _ => {}
         }
+
         self.commands.push((from, ms, command));
     }
 

@@ -3,11 +3,9 @@
 use crate::journal::{self, Priority};
 use crate::message_id;
 use hotspare_config::{Config, LoadError};
+use hotspare_host::paths::LAST_GOOD;
 use std::path::{Path, PathBuf};
 
-/// A second copy, in case /etc is read-only or unreadable for the daemons. NixOS mounts /var/lib before generators run,
-/// but other distributions may not.
-const STATE_COPY: &str = "/var/lib/hotspare-keep/last-good";
 /// The maximum length of a logged error. A file in the wrong format can have an error on every line.
 const ERROR_MAX: usize = 2000;
 
@@ -26,7 +24,7 @@ pub struct ActiveConfig {
 pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
     let mut places = Vec::new();
     if file == Path::new(hotspare_config::PATH) {
-        places.push(STATE_COPY.into());
+        places.push(LAST_GOOD.into());
     }
     if file.file_name() == Path::new(hotspare_config::PATH).file_name() {
         places.push(file.with_file_name("last-good"));
@@ -42,7 +40,6 @@ pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
 
 /// Loads `file` with `read`, falling back to its last good copy.
 ///
-/// # Errors
 /// Returns the error of `file` if no copy is usable either.
 pub fn find<E: std::fmt::Display>(
     file: &Path,
@@ -72,9 +69,6 @@ pub fn find<E: std::fmt::Display>(
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.
-///
-/// # Errors
-/// Fails if neither `file` nor a copy is usable.
 pub fn load(file: &Path) -> Result<Config, LoadError> {
     let found = find(file, hotspare_config::load)?;
     if let Some(why) = &found.refused {
@@ -90,9 +84,6 @@ pub fn load(file: &Path) -> Result<Config, LoadError> {
 
 /// Returns the configuration text that has the lease client's `digest`, from `file` or a last good copy. Falls back to
 /// `file` if none matches.
-///
-/// # Errors
-/// Fails if `file` is needed but is unreadable or too large.
 pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     let now = hotspare_config::read(file);
     let has = |text: &Vec<u8>| digest.is_some_and(|digest| digest == digest_of(text));

@@ -9,9 +9,6 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Registers a descriptor with tokio for readability only, which avoids useless wake-ups.
-///
-/// # Errors
-/// Fails if the runtime cannot register the descriptor.
 pub(crate) fn register_readable<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Result<AsyncFd<T>> {
     // SAFETY: `AsFd` with no borrowed lifetime: the owner keeps its descriptor open for as long as it lives, and
     // both traits of the standard library's types name the same one.
@@ -25,17 +22,12 @@ pub(crate) fn register_readable<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Re
 pub struct Timer(TimerFd);
 
 impl Timer {
-    /// # Errors
-    /// Fails if the timerfd cannot be created.
     pub fn new() -> io::Result<Timer> {
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         Ok(Timer(TimerFd::new(ClockId::CLOCK_BOOTTIME, flags)?))
     }
 
     /// Sets the deadline in nanoseconds of the boot clock, replacing the previous one.
-    ///
-    /// # Errors
-    /// Fails if `timerfd_settime` fails.
     pub fn set(&self, boot: u64) -> io::Result<()> {
         // A time of zero would disarm it.
         let at = TimeSpec::nanoseconds(i64::try_from(boot.max(1)).unwrap_or(i64::MAX));
@@ -61,8 +53,6 @@ pub struct AsyncTimer {
 }
 
 impl AsyncTimer {
-    /// # Errors
-    /// Fails if the timerfd cannot be created.
     pub fn new() -> io::Result<AsyncTimer> {
         let timer = Timer::new()?;
         let expired = register_readable(timer.as_fd().try_clone_to_owned()?)?;
@@ -74,9 +64,6 @@ impl AsyncTimer {
     }
 
     /// Waits until `boot`, in nanoseconds of the boot clock. Safe to cancel.
-    ///
-    /// # Errors
-    /// Fails if the timerfd cannot be set or read.
     pub async fn until(&mut self, boot: u64) -> io::Result<()> {
         if self.set != boot {
             self.timer.set(boot)?;

@@ -1,79 +1,83 @@
 //! Finds the local users and aliases of block devices.
 
 use hotspare_config::Config;
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use hotspare_host::{files, mounts};
+use rustix::fs::{AtFlags, CWD, StatxFlags, major, makedev, minor, statx};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Describes the mounts, holders and processes that use `device` or its file system.
-pub fn users(device: &Path) -> Vec<String> {
-    used_by(device).into_iter().map(|(user, _)| user).collect()
+/// A mount, stacked device or process that uses a block device.
+pub struct DeviceUser {
+    pub description: String,
+    /// A path into the file system, unless it has opened the device itself.
+    pub path: Option<PathBuf>,
+    pub is_process: bool,
 }
 
-/// Like [`users`], but also returns a path into the file system for users that do not open the device itself.
-pub fn used_by(device: &Path) -> Vec<(String, Option<PathBuf>)> {
+/// Describes the mounts, holders and processes that use `device` or its file system.
+pub fn users(device: &Path) -> Vec<String> {
+    used_by(device)
+        .into_iter()
+        .map(|user| user.description)
+        .collect()
+}
+
+/// Lists the users of `device` or its file system.
+pub fn used_by(device: &Path) -> Vec<DeviceUser> {
     let Ok(number) = fs::metadata(device).map(|device| device.rdev()) else {
         return Vec::new();
     };
-    let (major, minor) = (nix::sys::stat::major(number), nix::sys::stat::minor(number));
-    let place = format!("{major}:{minor}");
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mounts = mounts.lines().filter_map(|line| {
-        let mut words = line.split(' ');
-        let at =
-            (words.nth(2)? == place).then(|| words.nth(1).unwrap_or("?").replace("\\040", " "))?;
-        Some((format!("mounted on {at}"), Some(PathBuf::from(at))))
+
+    let mounts = mounts::read()
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|mount| mount.device == number)
+        .map(|mount| DeviceUser {
+            description: format!("mounted on {}", mount.target.display()),
+            path: Some(mount.target),
+            is_process: false,
+        });
+
+    let directory = format!("/sys/dev/block/{}:{}/holders", major(number), minor(number));
+    let holders = files::names(&directory).map(|holder| {
+        let name = files::read_or_empty(format!("{directory}/{holder}/dm/name"));
+        DeviceUser {
+            description: format!("held by {holder} {name}").trim_end().into(),
+            path: None,
+            is_process: false,
+        }
     });
-    let processes = fs::read_dir("/proc")
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(|process| {
-            let pid = process
-                .file_name()
-                .into_string()
-                .ok()
-                .filter(|pid| pid.bytes().all(|c| c.is_ascii_digit()))?;
-            let files = fs::read_dir(process.path().join("fd"))
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|file| file.path());
-            let places = ["cwd", "root", "exe"].map(|link| process.path().join(link));
-            let (path, of) = places.into_iter().chain(files).find_map(|path| {
-                // Use cached attributes, so that an unreachable file server cannot block the scan.
-                let is = statx(
-                    CWD,
-                    &path,
-                    AtFlags::STATX_DONT_SYNC,
-                    StatxFlags::BASIC_STATS,
-                )
-                .ok()?;
-                let on_it = (is.stx_dev_major, is.stx_dev_minor) == (major as u32, minor as u32);
-                let device = (is.stx_rdev_major, is.stx_rdev_minor) == (major as u32, minor as u32);
-                (on_it || device).then_some((path, on_it))
-            })?;
-            let command = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
-            Some((
-                format!("open in pid {pid} ({})", command.trim()),
-                Some(path).filter(|_| of),
-            ))
-        });
-    let holders = fs::read_dir(format!("/sys/dev/block/{place}/holders"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|holder| {
-            let name = fs::read_to_string(holder.path().join("dm/name")).unwrap_or_default();
-            (
-                format!("held by {} {}", holder.file_name().display(), name.trim())
-                    .trim_end()
-                    .to_owned(),
-                None,
-            )
-        });
+
+    let processes =
+        files::names("/proc").filter_map(|pid| use_by_process(pid.parse().ok()?, number));
     mounts.chain(holders).chain(processes).collect()
+}
+
+fn use_by_process(pid: u32, device: u64) -> Option<DeviceUser> {
+    let process = PathBuf::from(format!("/proc/{pid}"));
+    let places = ["cwd", "root", "exe"].map(|link| process.join(link));
+    let mut paths = places.into_iter().chain(files::list(process.join("fd")));
+    let path = paths.find_map(|path| {
+        // Use cached attributes, so that an unreachable file server cannot block the scan.
+        let stat = statx(
+            CWD,
+            &path,
+            AtFlags::STATX_DONT_SYNC,
+            StatxFlags::BASIC_STATS,
+        )
+        .ok()?;
+        let is_on_device = makedev(stat.stx_dev_major, stat.stx_dev_minor) == device;
+        let is_device = makedev(stat.stx_rdev_major, stat.stx_rdev_minor) == device;
+        (is_on_device || is_device).then_some(is_on_device.then_some(path))
+    })?;
+
+    let command = files::read_or_empty(process.join("comm"));
+    Some(DeviceUser {
+        description: format!("open in pid {pid} ({})", command.trim()),
+        path,
+        is_process: true,
+    })
 }
 
 /// The directory in which volume devices appear.
@@ -102,14 +106,9 @@ fn storage_id(path: &Path) -> Option<StorageId> {
 /// Verifies that no backing device or metadata file of the local node `me` is an alias of other configured storage.
 /// Missing paths are ignored.
 ///
-/// # Errors
 /// Describes the first alias found.
 pub fn check_distinct_storage(config: &Config, me: &str) -> Result<(), String> {
-    let served = fs::read_dir(DEVICE_DIRECTORY)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
+    let served = files::list(DEVICE_DIRECTORY);
     let served = served.map(|path| (format!("the volume device {}", path.display()), path));
     let shared = config.groups_of(me).flat_map(|group| &group.shared);
     let shared = shared.map(|disk| {

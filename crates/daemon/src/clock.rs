@@ -61,9 +61,6 @@ pub fn sleep_until(boot: u64) {
 }
 
 /// Returns a digest of the boot ID. A container has its own boot ID.
-///
-/// # Errors
-/// Fails if /proc is not readable.
 pub fn boot_digest() -> std::io::Result<u64> {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     Ok(hotspare_core::id::fnv1a(id.trim().as_bytes()))

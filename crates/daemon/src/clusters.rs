@@ -3,9 +3,11 @@
 //! A machine has one cluster in `cluster.kdl`, and can be a witness of others in `clusters.d`. A name alone does not
 //! identify a cluster, because two sites may choose the same one, so the keys of its nodes must match too.
 
-use crate::permissions::{CLUSTERS_DIRECTORY, other_cluster_files};
-use crate::{Exit, Failure, active_config, identity};
+use crate::permissions::other_cluster_files;
+use crate::{active_config, identity};
 use hotspare_config::{Config, Node, PATH};
+use hotspare_host::paths::CLUSTERS;
+use hotspare_host::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -62,9 +64,8 @@ pub fn has_registers(file: &Path, state: &Path) -> bool {
 
 /// Refuses an `operation` that would affect all clusters of this machine, if there are several.
 ///
-/// # Errors
 /// Fails with the names of the clusters, and `help`.
-pub fn ensure_single(operation: &str, help: &str) -> Result<(), Failure> {
+pub fn ensure_single(operation: &str, help: &str) -> Result {
     let names: Vec<String> = installed()
         .into_iter()
         .map(|it| it.config.cluster)
@@ -72,20 +73,18 @@ pub fn ensure_single(operation: &str, help: &str) -> Result<(), Failure> {
     if names.len() < 2 {
         return Ok(());
     }
-    Err(Failure::new(
-        Exit::No,
-        format!(
-            "cannot {operation}: it votes in the clusters {}\n{help}",
-            names.join(", ")
-        ),
+    Err(failure!(
+        No,
+        "cannot {operation}: it votes in the clusters {}",
+        names.join(", "),
+        help = "{help}"
     ))
 }
 
 /// Refuses to replace the machine's key while several clusters know it.
 ///
-/// # Errors
 /// Fails if the machine has several clusters.
-pub fn ensure_key_is_unshared() -> Result<(), Failure> {
+pub fn ensure_key_is_unshared() -> Result {
     ensure_single(
         "replace its key",
         "First move the votes of the other clusters away with `hotspare voters`.",
@@ -94,9 +93,8 @@ pub fn ensure_key_is_unshared() -> Result<(), Failure> {
 
 /// Refuses a change from a release up to 0.3.0, which does not say what cluster it means.
 ///
-/// # Errors
 /// Fails if the machine has several clusters.
-pub fn ensure_unambiguous() -> Result<(), Failure> {
+pub fn ensure_unambiguous() -> Result {
     ensure_single(
         "tell which cluster to change",
         "Upgrade hotspare on the node that runs this command.",
@@ -142,13 +140,12 @@ impl ClusterSelector<'_> {
     /// Returns the file that has the cluster, or that would get it. `is_abandoned` tells whether another cluster in
     /// [`PATH`] may be replaced.
     ///
-    /// # Errors
     /// Fails if another cluster has the same name, and with it the same directory of registers.
     pub fn select(
         &self,
         installed: &[InstalledCluster],
         is_abandoned: impl FnOnce() -> bool,
-    ) -> Result<PathBuf, Failure> {
+    ) -> Result<PathBuf> {
         if self.names.is_empty() && self.keys.is_empty() {
             return Ok(PATH.into());
         }
@@ -180,15 +177,16 @@ impl ClusterSelector<'_> {
                     config.cluster,
                     file.display()
                 );
-                Err(Failure::new(
-                    Exit::No,
-                    format!("{cause}\nClusters that share a machine need different names."),
+                Err(failure!(
+                    No,
+                    "{cause}",
+                    help = "Clusters that share a machine need different names."
                 ))
             }
         }
     }
 
-    fn unused_file(&self, installed: &[InstalledCluster]) -> Result<PathBuf, Failure> {
+    fn unused_file(&self, installed: &[InstalledCluster]) -> Result<PathBuf> {
         let message = "it belongs to another cluster\nTo share it, upgrade hotspare on the node that runs this command.";
         let name = self
             .names
@@ -196,7 +194,7 @@ impl ClusterSelector<'_> {
             .ok_or_else(|| Failure::new(Exit::No, message))?
             .replace('/', "-");
 
-        let path = |stem: &str| Path::new(CLUSTERS_DIRECTORY).join(format!("{stem}.kdl"));
+        let path = |stem: &str| Path::new(CLUSTERS).join(format!("{stem}.kdl"));
         Ok(path(&unused_name(&name, |stem| {
             installed.iter().any(|it| it.file == path(stem))
         })))

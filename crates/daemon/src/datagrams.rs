@@ -37,9 +37,6 @@ pub struct UdpSockets {
 
 impl UdpSockets {
     /// Listens on `port` on all addresses.
-    ///
-    /// # Errors
-    /// Fails if the port is in use.
     pub fn bind(port: u16, config: &Config) -> io::Result<UdpSockets> {
         let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
         let wants_v6 = config
@@ -69,7 +66,6 @@ impl UdpSockets {
 
     /// Receives the next datagram. Safe to cancel.
     ///
-    /// # Errors
     /// Only fails on a local socket error, never because of a peer.
     pub async fn receive(&self, buffer: &mut [u8; 2048]) -> io::Result<(usize, SocketAddr)> {
         loop {

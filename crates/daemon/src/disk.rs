@@ -16,8 +16,6 @@ struct Page([u8; BLOCK]);
 pub struct SharedDisk(File);
 
 impl SharedDisk {
-    /// # Errors
-    /// Fails if the disk is missing or not writable.
     pub fn open(path: &Path) -> io::Result<SharedDisk> {
         SharedDisk::from_file(File::options().read(true).write(true).open(path)?)
     }
@@ -40,8 +38,6 @@ impl SharedDisk {
         Ok(SharedDisk(file))
     }
 
-    /// # Errors
-    /// Fails on an I/O error.
     pub fn read(&self, block: u64) -> io::Result<[u8; BLOCK]> {
         let mut page = Box::new(Page([0; BLOCK]));
         self.0.read_exact_at(&mut page.0, block * BLOCK as u64)?;
@@ -49,9 +45,6 @@ impl SharedDisk {
     }
 
     /// Writes one block and flushes the disk's cache.
-    ///
-    /// # Errors
-    /// Fails on an I/O error.
     pub fn write(&self, block: u64, bytes: &[u8]) -> io::Result<()> {
         let mut page = Box::new(Page([0; BLOCK]));
         page.0.copy_from_slice(bytes);

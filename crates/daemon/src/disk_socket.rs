@@ -4,6 +4,7 @@
 //! because the disk's voter can hang in I/O.
 
 use hotspare_core::NodeId;
+use hotspare_host::paths::QUORUM_DISKS;
 use hotspare_wire::{Frame, decode, encode};
 use std::collections::BTreeMap;
 use std::io;
@@ -13,24 +14,18 @@ use std::path::{Path, PathBuf};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The parent of the runtime directories of the disks' voters.
-pub const DIRECTORY: &str = "/run/hotspare-quorum-disk";
-/// The socket of the lease client.
-pub const LEASED: &str = "/run/hotspare/quorum-disk.sock";
-/// The socket of the arbiter.
-pub const ARBITER: &str = "/run/hotspare-arbiter/quorum-disk.sock";
 const DATAGRAM_MAX: usize = 8192;
 
 /// Returns the socket of the voter of `disk`.
 #[must_use]
 pub fn voter_path(disk: &str) -> PathBuf {
-    Path::new(DIRECTORY).join(disk).join("voter.sock")
+    Path::new(QUORUM_DISKS).join(disk).join("voter.sock")
 }
 
 /// Returns the file in which the voter of `disk` publishes its status.
 #[must_use]
 pub fn status_path(disk: &str) -> PathBuf {
-    Path::new(DIRECTORY).join(disk).join("status.json")
+    Path::new(QUORUM_DISKS).join(disk).join("status.json")
 }
 
 /// A message between a quorum disk and a node, in either direction.
@@ -63,9 +58,6 @@ pub struct DiskSocket {
 
 impl DiskSocket {
     /// Listens at `path`. This needs a running async runtime.
-    ///
-    /// # Errors
-    /// Fails if the socket cannot be created.
     pub fn bind(path: &Path) -> io::Result<DiskSocket> {
         let _ = std::fs::remove_file(path); // Binding fails if this does.
         let socket = UnixDatagram::bind(path)?;
@@ -79,7 +71,6 @@ impl DiskSocket {
 
     /// Receives the next valid datagram. Safe to cancel.
     ///
-    /// # Errors
     /// Only fails on a local socket error.
     pub async fn receive(&self) -> io::Result<DiskDatagram> {
         loop {
@@ -119,7 +110,6 @@ fn read(socket: &UnixDatagram) -> io::Result<Option<DiskDatagram>> {
 
 /// Like [`DiskSocket::receive`], but never returns on a node without a quorum disk.
 ///
-/// # Errors
 /// Only fails on a local socket error.
 pub async fn receive(socket: Option<&DiskSocket>) -> io::Result<DiskDatagram> {
     match socket {

@@ -1,46 +1,34 @@
 //! The local node's identity: its name and private key.
 
-use crate::exit::{Exit, Failure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hotspare_config::{Config, Node};
 use hotspare_core::machines::Boot;
 use hotspare_core::{NodeId, VoterList};
+use hotspare_host::paths::KEY;
+use hotspare_host::paths::SECRET;
+use hotspare_host::prelude::*;
 use hotspare_wire::{Endpoint, HandshakeParameters, Key, Release, Service};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The private key that `hotspare keygen` writes and the units load as a credential.
-pub const KEY: &str = "/etc/hotspare/node.key";
-/// The optional shared secret of the cluster.
-pub const SECRET: &str = "/etc/hotspare/cluster.secret";
-
 /// The placeholder that units pass for a missing key (`SetCredential=`).
 const NO_KEY: &[u8] = b"none";
 
 /// Returns the host name.
-///
-/// # Errors
-/// Fails if the host name is unavailable or not UTF-8.
-pub fn host_name() -> Result<String, Failure> {
-    let name =
-        nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
-    name.into_string().map_err(|name| {
-        Failure::new(
-            Exit::OsErr,
-            format!("the host name {} is not valid UTF-8", name.display()),
-        )
-    })
+pub fn host_name() -> Result<String> {
+    let name = nix::unistd::gethostname().context(Exit::OsErr, "cannot read the host name")?;
+    name.into_string()
+        .map_err(|name| failure!(OsErr, "the host name {} is not valid UTF-8", name.display()))
 }
 
 /// Finds the local node by `name`, by host name or, failing that, by its key. The host name may be wrong or not yet
 /// set, because generators run before the network is up.
 ///
-/// # Errors
 /// Fails if no node matches, or if the node was declared lost.
-pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node, Failure> {
+pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node> {
     let given = name.is_some();
     let name = match name {
         Some(name) => name.to_owned(),
@@ -55,7 +43,7 @@ pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node,
             true => "",
             false => "\nSet the host name to the node's name with hostnamectl, or put this machine's public key into the configuration and run as root.",
         };
-        Failure::new(Exit::Config, format!("the cluster has no node \"{name}\" (configured nodes: {known}){help}"))
+        failure!(Config, "the cluster has no node \"{name}\" (configured nodes: {known}){help}")
     })?;
     if config.is_lost(&node.name) {
         let message = format!(
@@ -84,15 +72,14 @@ fn credential(name: &str, fallback: &str) -> PathBuf {
 
 /// Loads the private key from the credential `node.key`, or else from [`KEY`].
 ///
-/// # Errors
 /// Fails if the key is missing, invalid or not the one configured for `node`.
-pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
+pub fn load_key(config: &Config, node: &Node) -> Result<Key> {
     let path = credential("node.key", KEY);
     let shown = path.display();
     let key = read_key(&path).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => Failure::new(
-            Exit::NoPerm,
-            format!("cannot read the private key {shown}: only root can read it"),
+        ErrorKind::PermissionDenied => failure!(
+            NoPerm,
+            "cannot read the private key {shown}: only root can read it"
         ),
         _ => Exit::Config.context(format!(
             "cannot read the private key {shown} (create one with `hotspare keygen`)"
@@ -101,16 +88,15 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
     let key = key.ok_or_else(|| match hotspare_config::read(&path) {
         Ok(text) if text.trim_ascii() == NO_KEY => {
             let help = "Run `hotspare keygen`, then restart this daemon.";
-            Failure::new(
-                Exit::Config,
-                format!("this machine has no private key in {KEY}\n{help}"),
+            failure!(
+                Config,
+                "this machine has no private key in {KEY}",
+                help = "{help}"
             )
         }
-        _ => Failure::new(
-            Exit::DataErr,
-            format!("{shown} does not contain a valid private key"),
-        ),
+        _ => failure!(DataErr, "{shown} does not contain a valid private key"),
     })?;
+
     secret()?;
     if key.public() != node.key {
         let name = &node.name;
@@ -127,18 +113,12 @@ pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
                 )
             }
         };
-        return Err(Failure::new(
-            Exit::Config,
-            format!("{shown} is not the key of \"{name}\": {help}"),
-        ));
+        fail!(Config, "{shown} is not the key of \"{name}\": {help}");
     }
     Ok(key)
 }
 
 /// Reads a private key file in any supported encoding. Returns `None` if it contains no key.
-///
-/// # Errors
-/// Fails if the file cannot be read.
 pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
     Ok(hotspare_config::decode(&hotspare_config::read(path)?)
         .ok()
@@ -252,16 +232,18 @@ pub fn voter_list(config: &Config) -> VoterList {
 /// Reads the cluster secret, which is empty if there is none. An unreadable secret is an error, because no handshake
 /// would succeed. In a directory that the daemons cannot search it counts as absent, since systemd passes it as a
 /// credential.
-fn secret() -> Result<Vec<u8>, Failure> {
+fn secret() -> Result<Vec<u8>> {
     let path = credential("cluster.secret", SECRET);
     match hotspare_config::read(&path) {
         Err(error) if std::fs::metadata(&path).is_ok() => {
             let help = format!(
                 "Add LoadCredential=cluster.secret:{SECRET} to the daemon's unit in a drop-in."
             );
-            Err(Failure::new(
-                Exit::Config,
-                format!("cannot read the secret {}: {error}\n{help}", path.display()),
+            Err(failure!(
+                Config,
+                "cannot read the secret {}: {error}",
+                path.display(),
+                help = "{help}"
             ))
         }
         read => Ok(read.unwrap_or_default()),

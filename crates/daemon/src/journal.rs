@@ -127,9 +127,6 @@ fn unit_of(cgroup: &str) -> Option<&str> {
 }
 
 /// Writes a record synchronously, even outside a unit, so that operator actions are logged too.
-///
-/// # Errors
-/// Fails if journald is not available.
 pub fn record_operator_action(
     id: &str,
     priority: Priority,

@@ -1,6 +1,9 @@
 //! Runtime support shared by all programs: start-up, identity, clocks, logging and systemd notifications.
 
 #[macro_use]
+extern crate hotspare_host;
+
+#[macro_use]
 mod print;
 pub mod foreign_mounts;
 
@@ -29,6 +32,5 @@ pub mod watchdog;
 
 pub use exit::{run, set_version};
 pub use hotspare_host::{Annotate, Context, Exit, Failure, Result, cmd, ensure, fail, failure};
-pub use hotspare_host::{atomic_file, child, invocation};
 pub use journal::{Priority, record};
 pub use print::{escape_controls, print, print_error, shell_quote, strip_controls, try_print};

@@ -3,9 +3,9 @@
 //! The file `machine` has one fact per line: the node, the boot that wrote the file, the node's links that the machine
 //! had, and the permanent MAC addresses of its interfaces.
 
-use hotspare_host::atomic_file;
 use crate::clock;
 use hotspare_config::{Link, Node};
+use hotspare_host::atomic_file;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -230,9 +230,6 @@ impl MachineCheck {
     }
 
     /// Starts a thread that waits until the machine matches or the record is deleted, and then records this boot.
-    ///
-    /// # Errors
-    /// Fails if the thread cannot be started.
     pub fn start(&self) -> Result<(), crate::Failure> {
         let check = self.clone();
         let thread = std::thread::Builder::new()

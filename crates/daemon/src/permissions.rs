@@ -1,14 +1,13 @@
 //! Permission checks for configuration and key files. They evaluate mode bits, because root can read everything.
 
 use hotspare_config::PATH;
+use hotspare_host::paths::CLUSTERS;
 use std::fs::{File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// The user and group that the daemons run as.
 const DAEMON_USER: &str = "hotspare";
-/// The configurations of additional clusters that the arbiter votes in.
-pub(crate) const CLUSTERS_DIRECTORY: &str = "/etc/hotspare/clusters.d";
 
 /// Returns `path` and its ancestors, both as given and with symbolic links resolved.
 fn ancestors_of(path: &Path) -> Vec<(PathBuf, Metadata)> {
@@ -101,13 +100,13 @@ pub fn is_installed(file: &Path) -> bool {
         || (file.extension().is_some_and(|kdl| kdl == "kdl")
             && file
                 .parent()
-                .is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
+                .is_some_and(|directory| same(directory, CLUSTERS)))
 }
 
 /// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn other_cluster_files() -> Vec<PathBuf> {
-    let all = std::fs::read_dir(CLUSTERS_DIRECTORY)
+    let all = std::fs::read_dir(CLUSTERS)
         .into_iter()
         .flatten()
         .flatten()

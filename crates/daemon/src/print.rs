@@ -1,7 +1,7 @@
 //! Output that never panics and never passes control sequences to a terminal. Unlike with `println!`, a program whose
 //! standard output fails finishes its work and then exits with status 74. Errors on standard error are ignored.
 
-use crate::{Exit, Failure};
+use hotspare_host::prelude::*;
 use std::fmt::{Display, Write as _};
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
@@ -11,9 +11,8 @@ static FAILED: OnceLock<String> = OnceLock::new();
 
 /// Prints `text`. Returns false if the reader has closed the pipe.
 ///
-/// # Errors
 /// Fails on other write errors, such as a full disk.
-pub fn try_print(text: impl Display) -> Result<bool, Failure> {
+pub fn try_print(text: impl Display) -> Result<bool> {
     let out = std::io::stdout();
     write(
         &mut out.lock(),
@@ -61,7 +60,7 @@ macro_rules! eprint {
 }
 
 /// Returns the first error that [`print()`] encountered.
-pub(crate) fn output_result() -> Result<(), Failure> {
+pub(crate) fn output_result() -> Result {
     FAILED
         .get()
         .map_or(Ok(()), |why| Err(Failure::new(Exit::IoErr, why)))
@@ -134,7 +133,7 @@ pub fn strip_controls(reason: &str) -> String {
     plain
 }
 
-fn write(to: &mut impl Write, text: impl Display) -> Result<bool, Failure> {
+fn write(to: &mut impl Write, text: impl Display) -> Result<bool> {
     match write!(to, "{text}").and_then(|()| to.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),

@@ -6,9 +6,6 @@ use std::io;
 const FIRST_NAMESPACE: u64 = 0xEFFF_FFFC;
 
 /// Resets the machine through sysrq. Does nothing in a container, where it would reset the host.
-///
-/// # Errors
-/// Fails if /proc/sysrq-trigger cannot be written.
 pub fn sysrq_reboot() -> io::Result<()> {
     if nix::sys::stat::stat("/proc/self/ns/pid")
         .is_ok_and(|namespace| namespace.st_ino == FIRST_NAMESPACE)

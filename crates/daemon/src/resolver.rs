@@ -3,8 +3,8 @@
 //! A daemon only reads a cache, which one thread per name keeps up to date. A failed lookup keeps the last result, and
 //! the result is saved, so that a node can restart while DNS is down or is served by the cluster itself.
 
-use hotspare_host::atomic_file;
 use hotspare_config::Link;
+use hotspare_host::atomic_file;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -61,9 +61,6 @@ pub fn cached(link: &Link) -> Vec<IpAddr> {
 }
 
 /// Looks up the addresses of `link` that another node could use. This blocks.
-///
-/// # Errors
-/// Fails if the name does not resolve to such an address.
 pub fn lookup(link: &Link) -> io::Result<Vec<IpAddr>> {
     let Link::Name(name) = link else {
         return Ok(link.address().into_iter().collect());

@@ -7,9 +7,6 @@ use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Replaces `path` with a file that contains `bytes` and has `mode`.
-///
-/// # Errors
-/// Fails on an I/O error, leaving the old file in place.
 pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     write_as(path, bytes, |file| {
         file.set_permissions(Permissions::from_mode(mode))

@@ -23,7 +23,6 @@ static LOADING: Mutex<Vec<(PathBuf, JoinHandle<()>)>> = Mutex::new(Vec::new());
 
 /// Starts a check that leads its own process group. `Command::spawn` alone blocks while the program's disk hangs.
 ///
-/// # Errors
 /// Fails if the program has not started within `limit`, and from then on until that attempt has ended.
 pub fn spawn_within(mut command: Command, limit: Duration) -> io::Result<Child> {
     let program = PathBuf::from(command.get_program());

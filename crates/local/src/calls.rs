@@ -62,9 +62,6 @@ impl<Q: RequestType> CallQueue<Q> {
 }
 
 /// Accepts clients at `path` on the current runtime.
-///
-/// # Errors
-/// Fails if the socket cannot be created.
 pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
     let mut control_listener = ControlListener::open(path, mode)?;
     let (calls, receiver) = channel(CALLS_MAX);

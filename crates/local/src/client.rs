@@ -1,6 +1,7 @@
 //! The client side of a control socket, with timeouts.
 
-use crate::{ControlReply, ControlRequest, LEASED};
+use crate::{ControlReply, ControlRequest};
+use hotspare_host::paths::LEASED;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, UnixAddr, connect, setsockopt, socket, sockopt,

@@ -1,5 +1,6 @@
 //! The marker with which a volume command keeps a standby from taking over, even after a reboot.
 
+use hotspare_host::paths::STATE;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,5 +10,5 @@ pub const STANDBY_DELAY: Duration = Duration::from_secs(180);
 /// Returns the path of a group's marker. It contains the epoch in which the standby was stopped.
 #[must_use]
 pub fn marker(group: &str) -> PathBuf {
-    format!("/var/lib/hotspare/{group}.data-change").into()
+    format!("{STATE}/{group}.data-change").into()
 }

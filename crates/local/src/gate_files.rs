@@ -1,6 +1,6 @@
 //! The gate's files under `/run`.
 
-use crate::GATES;
+use hotspare_host::paths::GATES;
 use std::path::{Path, PathBuf};
 
 /// The directory of the generated units, which systemd empties before it runs the generators.

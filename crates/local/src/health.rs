@@ -1,16 +1,13 @@
 //! The findings that hotspare-health.service and the start check publish in files.
 
+use hotspare_host::paths::GATE_STATE;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The findings file. It is removed when the service stops.
-pub const FINDINGS_FILE: &str = "/run/hotspare-health/found";
 /// A findings file that has not been rewritten for this long indicates that the monitor is hung.
 pub const STALE_AFTER: Duration = Duration::from_secs(60);
-/// Keeps the findings of the start check across a reboot.
-const GATE_STATE: &str = "/var/lib/hotspare-gate";
 /// Precedes the health problem in a `state` sentence. Older releases match on this text, so it must not change.
 pub const NOT_WELL: &str = "; not well: ";
 
@@ -97,13 +94,14 @@ pub fn read(file: &Path) -> io::Result<Vec<Finding>> {
 /// and the second survives a reboot.
 #[must_use]
 pub fn start_check_files(group: &str) -> [PathBuf; 2] {
-    [crate::GATES, GATE_STATE].map(|directory| Path::new(directory).join(format!("{group}.unfit")))
+    [hotspare_host::paths::GATES, GATE_STATE]
+        .map(|directory| Path::new(directory).join(format!("{group}.unfit")))
 }
 
 /// Returns whether `group` runs on this node, in which case it needs no start check.
 #[must_use]
 pub fn runs_here(group: &str) -> bool {
-    Path::new(crate::GATES)
+    Path::new(hotspare_host::paths::GATES)
         .join(format!("{group}.open"))
         .exists()
 }

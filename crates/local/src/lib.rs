@@ -21,6 +21,7 @@ pub mod timers;
 
 pub use client::{Client, ControlError, connect_with_timeout, wait_readable};
 use hotspare_core::eligibility::Reason;
+use hotspare_host::paths::ARBITER;
 use serde::{Deserialize, Serialize};
 pub use status::lease::{
     CandidateSummary, FenceStatus, FenceTest, GroupStatus, NodeStatus, PinSummary, Role,
@@ -30,25 +31,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// The lease client's control socket.
-pub const LEASED: &str = "/run/hotspare/control.sock";
-/// The arbiter's status socket.
-pub const ARBITER: &str = "/run/hotspare-arbiter/control.sock";
-/// The heartbeat daemon's status socket.
-pub const HEARTBEAT: &str = "/run/hotspare-heartbeat/control.sock";
-/// The gates' runtime directory, with claims, stop proofs, configuration and open markers.
-pub const GATES: &str = "/run/hotspare-gate";
-/// The runtime directory of the volume daemons.
-pub const REPLICAS_DIR: &str = "/run/hotspare-replicate";
-/// The directory that records reserved shared disks.
-pub const DISKS: &str = "/run/hotspare-disk";
-/// Exists when another node has written a poison pill for this node to the heartbeat disk.
-pub const PILL: &str = "/run/hotspare-heartbeat/pill";
-/// The results of `hotspare-fence test`, one file per node.
-pub const FENCE_TESTS: &str = "/run/hotspare-fence";
-/// Markers for groups whose units are older than the configuration. They have their own directory, because systemd
-/// wakes up for every new file in a directory that it watches (docs/internals/design.md).
-pub const STALE: &str = "/run/hotspare-stale";
 /// The error for a configuration whose voter list differs from the registers (V5).
 pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl lists different voters than the cluster uses, so it can neither \
      become primary nor vote. Copy the configuration from a working node and run `hotspare apply` here (to change the voters, see `hotspare voters --help`)";
@@ -64,25 +46,19 @@ impl Trigger {
     #[must_use]
     pub fn new(about: &str, what: &str) -> Trigger {
         Trigger(
-            Path::new("/run/hotspare/orders")
+            Path::new(hotspare_host::paths::ORDERS)
                 .join(format!("{about}.{what}"))
                 .join("given"),
         )
     }
 
     /// Creates the directory, so that systemd watches it instead of a parent.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be created.
     pub fn prepare(&self) -> io::Result<()> {
         let directory = self.0.parent().unwrap_or(&self.0);
         std::fs::create_dir_all(directory).map_err(|error| write_error(directory, &error))
     }
 
     /// Sets the trigger.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn set(&self) -> io::Result<()> {
         self.fire_with("")
     }
@@ -123,8 +99,6 @@ fn write_error(path: &Path, error: &io::Error) -> io::Error {
 pub const FULL: &str =
     "no room here: this node leads as many groups as its `room` allows, and they come first";
 
-/// Exists while this node is out for maintenance.
-pub const OUT_FILE: &str = "/var/lib/hotspare/out";
 /// The `state` of a node in maintenance. Older releases match on this text, so it must not change.
 pub const OUT: &str = "out for maintenance until `hotspare back`";
 

@@ -87,8 +87,6 @@ pub struct ControlListener {
 }
 
 impl ControlListener {
-    /// # Errors
-    /// If there can be no socket at `path`.
     pub fn open(path: &Path, mode: u32) -> Result<ControlListener> {
         let _ = std::fs::remove_file(path);
         let listener = UnixListener::bind(path)?;
@@ -164,9 +162,6 @@ impl ControlConnection {
     }
 
     /// Reads the next line, or `None` at end of file. This method is cancel safe.
-    ///
-    /// # Errors
-    /// If the line is too long, or the connection broke.
     pub async fn line(&mut self) -> Result<Option<Vec<u8>>> {
         let most = if self.is_root() {
             LINE_MAX
@@ -199,9 +194,6 @@ impl ControlConnection {
     }
 
     /// Reads the first line with a timeout.
-    ///
-    /// # Errors
-    /// As [`ControlConnection::line`], or on timeout.
     pub async fn first_line(&mut self) -> Result<Option<Vec<u8>>> {
         let wait_limit = self.wait_limit;
         let late = |_| {
@@ -214,9 +206,6 @@ impl ControlConnection {
     }
 
     /// Sends `bytes` without a timeout.
-    ///
-    /// # Errors
-    /// If the caller is gone.
     pub async fn send(&self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             self.stream.writable().await?;
@@ -230,9 +219,6 @@ impl ControlConnection {
     }
 
     /// Like [`ControlConnection::send`], but with a timeout.
-    ///
-    /// # Errors
-    /// Fails if the client disconnects or does not read in time.
     pub async fn answer(&self, bytes: &[u8]) -> Result<()> {
         timeout(self.wait_limit, self.send(bytes))
             .await

@@ -3,7 +3,8 @@
 //! The directory and everything below it get the immutable attribute (`chattr +i`). Unlike permissions it also stops
 //! root, and it applies from the moment of an unmount and across reboots. It does not affect a file system mounted on top.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::paths::PROTECTED_MOUNTS;
+use hotspare_host::prelude::*;
 use rustix::fs::{
     AtFlags, CWD, Dir, FileType, IFlags, Mode, OFlags, StatxAttributes, StatxFlags, ioctl_getflags,
     ioctl_setflags, openat, statat, statx,
@@ -12,11 +13,8 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-/// Holds a symbolic link to each protected directory, so that it can be released after it has left the configuration.
-const RECORDS: &str = "/var/lib/hotspare-gate/protected";
-
 fn record(path: &Path) -> PathBuf {
-    Path::new(RECORDS).join(hotspare_config::unit_of_path(
+    Path::new(PROTECTED_MOUNTS).join(hotspare_config::unit_of_path(
         &path.to_string_lossy(),
         "mount",
     ))
@@ -28,7 +26,7 @@ pub fn protect(path: &Path) {
         std::fs::create_dir_all(path)?;
         let directory = open_directory(path)?;
         if !record(path).is_symlink() {
-            std::fs::create_dir_all(RECORDS)?;
+            std::fs::create_dir_all(PROTECTED_MOUNTS)?;
             std::os::unix::fs::symlink(path, record(path))?;
         }
         set_immutable(&directory, true)
@@ -42,19 +40,16 @@ pub fn protect(path: &Path) {
 }
 
 /// Makes `path` writable again, if it was protected and nothing is mounted on it.
-///
-/// # Errors
-/// Fails if an attribute cannot be cleared.
-pub fn release(path: &Path) -> Result<(), Failure> {
+pub fn release(path: &Path) -> Result {
     if record(path).is_symlink() && unprotect(path)? {
         std::fs::remove_file(record(path))
-            .map_err(Exit::OsErr.context(format!("cannot update {RECORDS}")))?;
+            .context(Exit::OsErr, format!("cannot update {PROTECTED_MOUNTS}"))?;
     }
     Ok(())
 }
 
 /// Clears the attributes. Returns false if a mount hides the directory.
-fn unprotect(path: &Path) -> Result<bool, Failure> {
+fn unprotect(path: &Path) -> Result<bool> {
     let attempt = || -> io::Result<bool> {
         if !path.exists() {
             return Ok(true);
@@ -66,14 +61,14 @@ fn unprotect(path: &Path) -> Result<bool, Failure> {
         }
         Ok(!is_mount_root(&directory)?)
     };
-    attempt().map_err(Exit::OsErr.context(format!("cannot make {} writable", path.display())))
+    attempt().context(
+        Exit::OsErr,
+        format!("cannot make {} writable", path.display()),
+    )
 }
 
 /// Releases every protected directory that is not in `keep`.
-///
-/// # Errors
-/// Fails if one cannot be released.
-pub fn release_except(keep: &[&Path]) -> Result<(), Failure> {
+pub fn release_except(keep: &[&Path]) -> Result {
     recorded()
         .filter(|path| !keep.contains(&path.as_path()))
         .map(|path| release(&path))
@@ -81,12 +76,13 @@ pub fn release_except(keep: &[&Path]) -> Result<(), Failure> {
 }
 
 /// Lifts the protection until [`resume`], for package scripts that modify their data directory on every node.
-pub fn suspend() -> Result<Exit, Failure> {
+pub fn suspend() -> Result<Exit> {
     for path in recorded() {
-        let flagged = std::fs::create_dir_all(crate::GATES)
+        let flagged = std::fs::create_dir_all(hotspare_host::paths::GATES)
             .and_then(|()| std::fs::write(suspended_flag(), ""));
-        flagged.map_err(
-            Exit::CantCreate.context(format!("cannot write {}", suspended_flag().display())),
+        flagged.context(
+            Exit::CantCreate,
+            format!("cannot write {}", suspended_flag().display()),
         )?;
         unprotect(&path)?;
     }
@@ -110,7 +106,7 @@ fn suspended_flag() -> PathBuf {
 }
 
 fn recorded() -> impl Iterator<Item = PathBuf> {
-    std::fs::read_dir(RECORDS)
+    std::fs::read_dir(PROTECTED_MOUNTS)
         .into_iter()
         .flatten()
         .flatten()

@@ -4,8 +4,6 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 
-/// A JSON object on each line, the oldest first.
-pub const FILE: &str = "/var/lib/hotspare/moves";
 /// Records retained per group.
 const MAX_PER_GROUP: usize = 100;
 
@@ -23,9 +21,6 @@ pub struct FailoverRecord {
 }
 
 /// Reads the history, skipping damaged lines.
-///
-/// # Errors
-/// Fails if the file exists but cannot be read.
 pub fn read(file: &Path) -> io::Result<Vec<FailoverRecord>> {
     match std::fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

@@ -9,6 +9,7 @@ mod watch;
 
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
+use hotspare_host::paths::RUNTIME;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,8 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::time::Duration;
 pub use watch::{LeaseState, LeaseWatch};
 
-/// The directory of the `GROUP.page` files.
-pub const DIRECTORY: &str = "/run/hotspare";
 /// "hotspar" and the version of the layout.
 const MAGIC: u64 = u64::from_be_bytes(*b"hotspar\x01");
 const WORDS: usize = 16;
@@ -32,7 +31,7 @@ const TRIES: usize = 1000;
 /// The path of `group`'s page.
 #[must_use]
 pub fn path(group: &str) -> PathBuf {
-    Path::new(DIRECTORY).join(format!("{group}.page"))
+    Path::new(RUNTIME).join(format!("{group}.page"))
 }
 
 /// Why a page could not be opened.
@@ -88,9 +87,6 @@ pub struct PageWriter(Map);
 
 impl PageWriter {
     /// Opens or creates the page at `path` and returns its previous contents, if any.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be created or mapped, or is not a lease page.
     pub fn open(path: &Path) -> Result<(PageWriter, Option<LeaseTerm>), PageError> {
         let open = |source| PageError::Open {
             path: path.to_owned(),
@@ -167,9 +163,6 @@ pub struct PageReader(Map);
 
 impl PageReader {
     /// Maps the page at `path`.
-    ///
-    /// # Errors
-    /// If there is none, or it is something else.
     pub fn open(path: &Path) -> Result<PageReader, PageError> {
         let open = |source| PageError::Open {
             path: path.to_owned(),

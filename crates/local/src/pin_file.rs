@@ -48,9 +48,6 @@ pub fn read(path: &Path) -> io::Result<PinRecord> {
 }
 
 /// Returns whether `GROUP.pin` in `directory` would bind the lease client when it starts with `config`.
-///
-/// # Errors
-/// Fails if the file exists but cannot be read.
 pub fn has_stored_promise(directory: &Path, config: &Config, group: &str) -> io::Result<bool> {
     let pin = read(&directory.join(format!("{group}.pin")))?.pin;
     let is_voter = config

@@ -133,9 +133,6 @@ pub struct ReplicaClient {
 
 impl ReplicaClient {
     /// Connects to the lease client.
-    ///
-    /// # Errors
-    /// Fails if it is not running.
     pub fn connect(group: &str) -> Result<ReplicaClient, ReplicaError> {
         let mut client = Client::leased()?;
         client.set_timeout(Some(REPLY_TIMEOUT))?;
@@ -146,9 +143,6 @@ impl ReplicaClient {
     }
 
     /// Performs `action` and returns the record.
-    ///
-    /// # Errors
-    /// Fails if the lease client rejects the request or does not answer.
     pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord, ReplicaError> {
         match self.client.call(&ControlRequest::Replica {
             group: self.group.clone(),
@@ -168,9 +162,6 @@ impl ReplicaClient {
     }
 
     /// Returns the record. On the primary, it first waits up to `timeout` for the record to settle.
-    ///
-    /// # Errors
-    /// Fails if the record does not settle in time.
     pub fn read(&mut self, timeout: Duration) -> Result<ReplicaRecord, ReplicaError> {
         let began = Instant::now();
         loop {
@@ -187,7 +178,6 @@ impl ReplicaClient {
 
     /// Records `set` and `stamp` with the voters. A stamp below the recorded one leaves it unchanged.
     ///
-    /// # Errors
     /// Fails unless the set is chosen in `epoch` and no other proposal is open.
     pub fn record(
         &mut self,

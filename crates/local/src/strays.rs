@@ -29,7 +29,7 @@ pub fn has_had_primary(group: &str) -> bool {
 }
 
 fn first_primary_marker(group: &str) -> PathBuf {
-    Path::new(crate::OUT_FILE).with_file_name(format!("{group}.led"))
+    Path::new(hotspare_host::paths::OUT_FILE).with_file_name(format!("{group}.led"))
 }
 
 /// Returns whether `units` have run since before `group` had its first primary, as they do during `setup`.
@@ -58,25 +58,16 @@ pub fn units_in(slice: &Path) -> impl Iterator<Item = String> + use<> {
 }
 
 /// Creates the directory that systemd watches.
-///
-/// # Errors
-/// Fails if it cannot be created.
 pub fn prepare() -> io::Result<()> {
     order().prepare()
 }
 
 /// Triggers a cleanup of `groups`.
-///
-/// # Errors
-/// If it cannot be written.
 pub fn name(groups: &[String]) -> io::Result<()> {
     order().fire_with(&groups.join("\n"))
 }
 
 /// Returns the groups of the last request. The writer is unprivileged, so only valid group names are accepted.
-///
-/// # Errors
-/// If it cannot be read.
 pub fn named() -> io::Result<Vec<String>> {
     let mut text = String::new();
     std::fs::File::open(order().0)?

@@ -1,5 +1,6 @@
 //! Stamp files, whose modification time is the last run of a `Persistent=` timer.
 
+use hotspare_host::paths::STATE;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -13,7 +14,7 @@ pub fn systemd_stamp(timer: &str) -> PathBuf {
 /// Returns the stamp in which the lease client records runs on other nodes.
 #[must_use]
 pub fn peer_stamp(timer: &str) -> PathBuf {
-    format!("/var/lib/hotspare/stamp-{timer}").into()
+    format!("{STATE}/stamp-{timer}").into()
 }
 
 /// Reads a stamp.
@@ -23,9 +24,6 @@ pub fn modified(stamp: &Path) -> Option<SystemTime> {
 }
 
 /// Creates or updates a stamp.
-///
-/// # Errors
-/// Fails if it cannot be written.
 pub fn set_modified(stamp: &Path, time: SystemTime) -> io::Result<()> {
     std::fs::create_dir_all(stamp.with_file_name(""))?;
     std::fs::File::options()

@@ -2,9 +2,10 @@
 
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{active_config, permissions};
+use hotspare_host::paths::GATES;
+use hotspare_local::NodeStatus;
 use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{GATES, NodeStatus};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -109,7 +110,7 @@ pub fn describe_differences(
 
 /// Returns the digest of the configuration that hotspare-leased runs with.
 pub fn digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
+    std::fs::read_to_string(Path::new(hotspare_host::paths::RUNTIME).join("digest")).ok()
 }
 
 /// Loads the configuration file, or explains why it is ignored.

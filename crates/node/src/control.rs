@@ -1,9 +1,10 @@
 //! Requests to this node's daemons, with timeouts and progress messages.
 
-use hotspare_daemon::{Exit, Failure};
+use hotspare_host::paths::ARBITER;
+use hotspare_host::prelude::*;
 use hotspare_local::status::volume::{self, VolumeStatus};
 use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{ARBITER, Client, ControlError, ControlReply, ControlRequest, NodeStatus};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// Sends a request to hotspare-leased and returns its reply.
-pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
+pub fn call(request: &ControlRequest) -> Result<ControlReply> {
     let mut client = Client::leased().map_err(to_failure)?;
     let sent = client.send(request);
     match request {
@@ -26,7 +27,7 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
             reason,
             retry: true,
         }) if !matches!(request, ControlRequest::Switchover { .. }) => {
-            Err(Failure::new(Exit::TempFail, format!("refused: {reason}")))
+            Err(failure!(TempFail, "refused: {reason}"))
         }
         received => received.map_err(|error| to_failure(sent.err().unwrap_or(error))),
     }
@@ -44,7 +45,7 @@ pub fn group_status(name: &str) -> Option<hotspare_local::GroupStatus> {
 pub fn follow<T>(
     request: &ControlRequest,
     mut on_reply: impl FnMut(ControlReply) -> Option<T>,
-) -> Result<T, Failure> {
+) -> Result<T> {
     let mut client = Client::leased().map_err(to_failure)?;
     client.send(request).map_err(to_failure)?;
     loop {
@@ -56,7 +57,7 @@ pub fn follow<T>(
 }
 
 /// Converts a reply into its success message or an error.
-pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
+pub fn into_result(reply: ControlReply) -> Result<String> {
     match reply {
         ControlReply::Done { text } => Ok(text),
         ControlReply::Refused { reason, retry } => Err(Failure::new(
@@ -68,15 +69,12 @@ pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
             denied: true,
         } => Err(Failure::new(Exit::NoPerm, reason)),
         ControlReply::Error { reason, .. } => Err(Failure::new(Exit::Usage, reason)),
-        other => Err(Failure::new(
-            Exit::Protocol,
-            format!("unexpected reply {other:?}"),
-        )),
+        other => Err(failure!(Protocol, "unexpected reply {other:?}")),
     }
 }
 
 /// Returns the status of this node's arbiter in each of its clusters.
-pub fn arbiter_status() -> Result<Vec<ClusterStatus>, Failure> {
+pub fn arbiter_status() -> Result<Vec<ClusterStatus>> {
     let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(to_failure)?;
     wait(&mut client, "hotspare-arbiter", REPLY_TIMEOUT)?;
     serde_json::from_str(&client.line().map_err(to_failure)?)
@@ -84,31 +82,30 @@ pub fn arbiter_status() -> Result<Vec<ClusterStatus>, Failure> {
 }
 
 /// Returns the status of this node's replica of a volume.
-pub fn volume_status(name: &str) -> Result<VolumeStatus, Failure> {
+pub fn volume_status(name: &str) -> Result<VolumeStatus> {
     volume::query(name, REPLY_TIMEOUT).map_err(|error| match error {
-        ControlError::Absent { .. } => {
-            let message =
-                format!("the replica of {name} is not running here\nRun: systemctl start hotspare-replicate@{name}");
-            Failure::new(Exit::Unavailable, message)
-        }
-        error => to_failure(error),
-    })
-}
-
-fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result<(), Failure> {
-    let seconds = timeout.as_secs();
-    let waits = || eprintln!("hotspare: waiting for {what} (timeout {seconds} s)");
-    client.wait(timeout, waits).map_err(|error| match error {
-        ControlError::Slow { .. } => Failure::new(
-            Exit::TempFail,
-            format!("timed out after {seconds} s waiting for {what}"),
+        ControlError::Absent { .. } => failure!(
+            Unavailable,
+            "the replica of {name} is not running here",
+            help = "Run: systemctl start hotspare-replicate@{name}"
         ),
         error => to_failure(error),
     })
 }
 
+fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result {
+    let seconds = timeout.as_secs();
+    let waits = || eprintln!("hotspare: waiting for {what} (timeout {seconds} s)");
+    client.wait(timeout, waits).map_err(|error| match error {
+        ControlError::Slow { .. } => {
+            failure!(TempFail, "timed out after {seconds} s waiting for {what}")
+        }
+        error => to_failure(error),
+    })
+}
+
 /// Waits for the reply to a switchover. While the primary is stopping, names the units and does not time out.
-fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> {
+fn wait_for_switchover(client: &mut Client, group: &str) -> Result {
     let (mut progress_at, mut shown) = (Instant::now(), String::new());
     loop {
         match client.wait(Duration::from_secs(1), || {}) {
@@ -116,8 +113,7 @@ fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> 
             result => return result.map_err(to_failure),
         }
         let mut what = format!("the switchover of {group}");
-        let state = status(call)
-            .and_then(|status| status.groups.into_iter().find(|state| state.name == group));
+        let state = group_status(group);
         if let Some((units, holder)) = state.and_then(|state| state.stopping.zip(state.holder)) {
             progress_at = Instant::now();
             if !units.is_empty() {
@@ -126,10 +122,7 @@ fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> 
         }
         if progress_at.elapsed() > SWITCHOVER_TIMEOUT {
             let seconds = SWITCHOVER_TIMEOUT.as_secs();
-            return Err(Failure::new(
-                Exit::TempFail,
-                format!("timed out after {seconds} s waiting for {what}"),
-            ));
+            fail!(TempFail, "timed out after {seconds} s waiting for {what}");
         }
         if what != shown {
             eprintln!("hotspare: waiting for {what}");
@@ -147,7 +140,7 @@ fn to_failure(error: ControlError) -> Failure {
     if let ControlError::Absent { .. } = &error
         && let Some(why) = crate::node::startup_problem()
     {
-        return Failure::new(Exit::Unavailable, format!("{error}\nFix this first: {why}"));
+        return failure!(Unavailable, "{error}", help = "Fix this first: {why}");
     }
     let exit = match &error {
         ControlError::Denied { .. } => Exit::NoPerm,
@@ -158,9 +151,7 @@ fn to_failure(error: ControlError) -> Failure {
     Failure::new(exit, error)
 }
 
-pub fn status(
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Option<Box<NodeStatus>> {
+pub fn status(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Option<Box<NodeStatus>> {
     match call(&ControlRequest::Status) {
         Ok(ControlReply::Status(status)) => Some(status),
         _ => None,

@@ -3,7 +3,8 @@
 use crate::file::{override_read_only, replace};
 use crate::manual;
 use hotspare_config::{Config, Link, PATH, limits, quoted};
-use hotspare_daemon::{Exit, Failure, say};
+use hotspare_daemon::say;
+use hotspare_host::prelude::*;
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,20 +13,22 @@ use std::path::Path;
 pub use hotspare_daemon::strip_controls as plain;
 
 /// Loads this node's configuration for a command that changes it. Requires root.
-pub fn load() -> Result<Config, Failure> {
+pub fn load() -> Result<Config> {
     require_root()?;
     Ok(hotspare_config::load(Path::new(PATH))?)
 }
 
-pub fn require_root() -> Result<(), Failure> {
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
-    }
+pub fn require_root() -> Result {
+    ensure!(
+        hotspare_host::is_root(),
+        NoPerm,
+        "only root can run this command"
+    );
     Ok(())
 }
 
 /// Applies `edit` to the configuration file.
-pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result<(), Failure> {
+pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
     write(&edited(
         &hotspare_config::read_as_standard_kdl(Path::new(PATH))?,
         edit,
@@ -33,9 +36,9 @@ pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result<(), Failure> {
 }
 
 /// Applies `edit` to a configuration, and validates the result.
-pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<String, Failure> {
+pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<String> {
     let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(before))
-        .map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
+        .context(Exit::Config, format!("cannot read {PATH}"))?;
     edit(&mut document);
     let text = document.to_string();
     if text.len() > limits::FILE {
@@ -50,7 +53,7 @@ pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<Strin
 }
 
 /// Replaces the configuration file, even if it is read-only.
-pub fn write(text: &str) -> Result<(), Failure> {
+pub fn write(text: &str) -> Result {
     let path = Path::new(PATH);
     let written = match replace(path, text) {
         Err(error) if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem => {
@@ -61,7 +64,7 @@ pub fn write(text: &str) -> Result<(), Failure> {
         }
         result => result,
     };
-    let generated = written.map_err(Exit::CantCreate.context(format!("cannot write {PATH}")))?;
+    let generated = written.writing(PATH)?;
     if let Some(generated) = generated {
         say!(
             "{PATH} now overrides {} until the next boot or nixos-rebuild switch.",
@@ -170,10 +173,7 @@ pub fn set_links(document: &mut KdlDocument, name: &str, links: &[Link]) {
 }
 
 /// Removes a group's lines whose `node=` names a node that `is_leaving`, unless one has a block, which applies to all nodes.
-pub fn remove_node_lines(
-    lines: &mut Vec<KdlNode>,
-    is_leaving: impl Fn(&str) -> bool,
-) -> Result<(), Failure> {
+pub fn remove_node_lines(lines: &mut Vec<KdlNode>, is_leaving: impl Fn(&str) -> bool) -> Result {
     let leaving_node = |line: &KdlNode| {
         line.get("node")?
             .as_string()
@@ -185,21 +185,18 @@ pub fn remove_node_lines(
         .filter(|line| line.children().is_some())
         .find_map(leaving_node)
     {
-        return Err(refusal(format!(
-            "cannot remove the address line with node={name}: its block applies to all nodes\n\
-             Move the block to another line for that address in {PATH}, and run: hotspare push"
-        )));
+        fail!(
+            No,
+            "cannot remove the address line with node={name}: its block applies to all nodes",
+            help =
+                "Move the block to another line for that address in {PATH}, and run: hotspare push"
+        );
     }
     lines.retain(|line| leaving_node(line).is_none());
     Ok(())
 }
 
-/// Builds the error for an operation that is valid but not possible in the current state.
-pub fn refusal(message: impl Into<String>) -> Failure {
-    Failure::new(Exit::No, message.into())
-}
-
 /// Parses and validates the text of a configuration.
-pub fn parse(text: &str) -> Result<Config, Failure> {
+pub fn parse(text: &str) -> Result<Config> {
     Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))
 }

@@ -1,14 +1,17 @@
 //! Runs the user's notification hook and passes it the event.
 
+use hotspare_bus::Unit;
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, escape_controls};
-use hotspare_host::atomic_file;
-use nix::unistd::{User, geteuid};
+use hotspare_daemon::escape_controls;
+use hotspare_host::paths::NOTIFY_HOOK;
+use hotspare_host::paths::NOTIFY_RUNTIME;
+use hotspare_host::prelude::*;
+use hotspare_host::{atomic_file, files, is_root, systemctl};
+use nix::unistd::User;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub const PROGRAM: &str = "/etc/hotspare/notify";
 /// Time limit for the hook, in seconds.
 const TIMEOUT_SECONDS: &str = "60";
 
@@ -60,84 +63,70 @@ pub enum Hook<'a> {
 
 impl Hook<'_> {
     /// Checks that the hook can run, so that errors surface during setup and not at the first event.
-    pub fn validate(self) -> Result<(), Failure> {
-        let why = match self {
-            Hook::Program if Path::new(PROGRAM).exists() => return Ok(()),
-            Hook::Program => format!(
-                "{PROGRAM} does not exist\nInstall a notification program there. Examples are in {}.",
+    pub fn validate(self) -> Result {
+        let Hook::Unit(name) = self else {
+            ensure!(
+                Path::new(NOTIFY_HOOK).exists(),
+                Config,
+                "{NOTIFY_HOOK} does not exist",
+                help = "Install a notification program there. Examples are in {}.",
                 super::manual::page("notify")
-            ),
-            Hook::Unit(_) if !geteuid().is_root() => {
-                return Err(Failure::new(Exit::NoPerm, "starting a unit requires root"));
-            }
-            Hook::Unit(name) => {
-                let unit = format!("{name}.service");
-                let asked = Command::new("systemctl")
-                    .args(["show", "-p", "LoadState,Type,RemainAfterExit", "--", &unit])
-                    .output();
-                let asked = asked.map_err(Exit::OsErr.context("cannot run systemctl"))?;
-                let has = |line: &str| {
-                    String::from_utf8_lossy(&asked.stdout)
-                        .lines()
-                        .any(|property| property == line)
-                };
-                if !asked.status.success() {
-                    let why = format!(
-                        "cannot query {unit}: {}",
-                        String::from_utf8_lossy(&asked.stderr).trim()
-                    );
-                    return Err(Failure::new(Exit::Unavailable, why));
-                } else if !has("LoadState=loaded") {
-                    format!(
-                        "{unit} is not installed, is masked or is invalid\nCheck: systemctl status {unit}"
-                    )
-                } else if !has("Type=oneshot") || has("RemainAfterExit=yes") {
-                    format!(
-                        "{unit} would miss events while it is active\nSet Type=oneshot and remove RemainAfterExit=."
-                    )
-                } else {
-                    return Ok(());
-                }
-            }
+            );
+            return Ok(());
         };
-        Err(Failure::new(Exit::Config, why))
+
+        ensure!(is_root(), NoPerm, "starting a unit requires root");
+        let name = format!("{name}.service");
+        let unit = Unit::read(&name)?;
+        ensure!(
+            unit.is_loaded(),
+            Config,
+            "{name} is not installed, is masked or is invalid",
+            help = "Check: systemctl status {name}"
+        );
+        ensure!(
+            unit.get("Type") == "oneshot" && !unit.flag("RemainAfterExit"),
+            Config,
+            "{name} would miss events while it is active",
+            help = "Set Type=oneshot and remove RemainAfterExit=."
+        );
+        Ok(())
     }
 
     /// Returns the state directory. For a unit it is owned by root, because the environment file controls the unit.
     pub fn state_directory(self) -> PathBuf {
         match self {
             Hook::Program => std::env::var_os("RUNTIME_DIRECTORY")
-                .unwrap_or_else(|| "/run/hotspare-notify".into())
+                .unwrap_or_else(|| NOTIFY_RUNTIME.into())
                 .into(),
-            Hook::Unit(name) => format!("/run/hotspare-notify-{name}").into(),
+            Hook::Unit(name) => format!("{NOTIFY_RUNTIME}-{name}").into(),
         }
     }
 
     /// Runs the hook and waits for it, so that events are delivered in order.
     pub fn run(self, notification: &Notification) -> Result<(), String> {
         let Hook::Unit(name) = self else {
-            return run_to_completion(PROGRAM, &mut program(notification));
+            return run_to_completion(NOTIFY_HOOK, &mut program(notification));
         };
         let unit = format!("{name}.service");
         let file = self.state_directory().join("event.env");
-        let written = atomic_file::create_directory(&self.state_directory())
-            .and_then(|()| atomic_file::write(&file, notification.file().as_bytes(), 0o644));
-        written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+        atomic_file::create_directory(&self.state_directory()).writing(&file)?;
+        files::write(file, notification.file(), 0o644)?;
+
         // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
-        let _ = Command::new("systemctl")
-            .args(["reset-failed", "--", &unit])
-            .output();
+        let _ = systemctl::run("reset-failed", &unit);
         // `start` would merely join a run that is still hanging from the previous event.
+        let restart = systemctl::command("restart", &[&unit]);
         run_to_completion(
             &unit,
-            Command::new("timeout").args([TIMEOUT_SECONDS, "systemctl", "restart", "--", &unit]),
+            cmd!("timeout", TIMEOUT_SECONDS, restart.get_program()).args(restart.get_args()),
         )
     }
 }
 
 /// Runs the hook program, if it exists, as the user of hotspare-notify.service.
 pub fn run_unprivileged(notification: &Notification) -> Result<(), String> {
-    if !Path::new(PROGRAM).exists() {
+    if !Path::new(NOTIFY_HOOK).exists() {
         return Ok(());
     }
     let mut program = program(notification);
@@ -148,13 +137,13 @@ pub fn run_unprivileged(notification: &Notification) -> Result<(), String> {
             .env("HOME", user.dir)
             .current_dir("/");
     }
-    run_to_completion(PROGRAM, &mut program)
+    run_to_completion(NOTIFY_HOOK, &mut program)
 }
 
 fn program(notification: &Notification) -> Command {
     let mut program = Command::new("timeout");
     program
-        .args([TIMEOUT_SECONDS, PROGRAM])
+        .args([TIMEOUT_SECONDS, NOTIFY_HOOK])
         .envs(notification.variables());
     program
 }
@@ -173,7 +162,7 @@ fn run_to_completion(what: &str, command: &mut Command) -> Result<(), String> {
 }
 
 /// Sends a notification about a failed drill, if a hook program is installed.
-pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result<(), Failure> {
+pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result {
     let notification = Notification {
         event: "drill".into(),
         cluster: config.cluster.clone(),
@@ -181,12 +170,8 @@ pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result<(
         text: text.into(),
         ..Notification::default()
     };
-    run_unprivileged(&notification).map_err(|why| {
-        Failure::new(
-            Exit::No,
-            format!("{text}\ncannot send the notification: {why}"),
-        )
-    })
+    run_unprivileged(&notification)
+        .map_err(|why| failure!(No, "{text}\ncannot send the notification: {why}"))
 }
 
 #[cfg(test)]

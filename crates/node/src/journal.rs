@@ -1,9 +1,9 @@
 //! journalctl matches that select hotspare's records and exclude records forged by local users.
 
 use hotspare_daemon::message_id;
+use hotspare_host::Run;
 use nix::unistd::User;
 use std::collections::BTreeSet;
-use std::process::Command;
 
 /// The daemons' units, which may run as any user.
 const UNITS: [&str; 3] = [
@@ -47,11 +47,8 @@ pub fn matches(user: Option<u32>, units: &BTreeSet<String>, group: Option<&str>)
 
 /// Lists hotspare's units that have logged, and the configured units that may log later.
 pub fn units() -> BTreeSet<String> {
-    let known = Command::new("journalctl")
-        .args(["--field", "_SYSTEMD_UNIT"])
-        .output();
-    let known = known
-        .map(|known| String::from_utf8_lossy(&known.stdout).into_owned())
+    let known = cmd!("journalctl", "--field", "_SYSTEMD_UNIT")
+        .run()
         .unwrap_or_default();
     let mut units: BTreeSet<String> = hotspare_units(&known)
         .chain(UNITS.map(str::to_owned))

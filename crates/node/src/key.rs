@@ -1,20 +1,17 @@
 //! This node's private key file.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_daemon::identity;
 use hotspare_host::atomic_file;
+use hotspare_host::paths::SPARE_KEY;
+use hotspare_host::prelude::*;
 use hotspare_wire::Key;
 use std::path::Path;
 
-/// During a key rotation, the key that is not active: first the new one, then the old one.
-pub const SPARE: &str = "/etc/hotspare/node.key.spare";
-
 /// Returns the public key of the private key in `path`.
-pub fn public(path: &str) -> Result<String, Failure> {
-    let key = identity::read_key(Path::new(path))
-        .map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
-    let key =
-        key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{path} does not hold a key")))?;
+pub fn public(path: &str) -> Result<String> {
+    let key = identity::read_key(Path::new(path)).reading(path)?;
+    let key = key.ok_or_else(|| failure!(DataErr, "{path} does not hold a key"))?;
     Ok(identity::format_key(&key).1)
 }
 
@@ -28,12 +25,12 @@ pub fn is_configured(config: &Config, path: &str) -> bool {
 /// Swaps the active and the spare key if `config` names the spare one.
 pub fn select(config: &Config) -> std::io::Result<()> {
     use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-    if is_configured(config, SPARE) {
+    if is_configured(config, SPARE_KEY) {
         renameat2(
             AT_FDCWD,
-            SPARE,
+            SPARE_KEY,
             AT_FDCWD,
-            identity::KEY,
+            hotspare_host::paths::KEY,
             RenameFlags::RENAME_EXCHANGE,
         )?;
     }
@@ -41,10 +38,9 @@ pub fn select(config: &Config) -> std::io::Result<()> {
 }
 
 /// Generates a private key and writes it to `out`.
-pub fn generate(out: &Path) -> Result<(), Failure> {
+pub fn generate(out: &Path) -> Result {
     let private = identity::format_key(&Key::generate()).0;
-    write(out, &private)
-        .map_err(Exit::CantCreate.context(format!("cannot write {}", out.display())))
+    write(out, &private).writing(out)
 }
 
 pub fn write(out: &Path, private: &str) -> std::io::Result<()> {

@@ -12,8 +12,8 @@ pub mod journal;
 pub mod key;
 pub mod local_data;
 pub mod manual;
+pub mod nftables;
 pub mod node;
-pub mod process;
 pub mod revisions;
 #[cfg(test)]
 #[path = "../../../tests/words/mod.rs"]

@@ -45,9 +45,6 @@ pub fn check(before: &Config, group: &Group, after: &Config) -> Option<String> {
     ))
 }
 
-/// The last configuration that passed [`check`] and in which this node had local data. `hotspare keep` maintains it.
-pub const RECORD: &str = "/var/lib/hotspare-keep/local-data.kdl";
-
 /// Returns the groups whose data only `node` has.
 pub fn groups_held<'a>(config: &'a Config, node: &'a str) -> impl Iterator<Item = &'a Group> {
     config

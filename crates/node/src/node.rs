@@ -1,12 +1,10 @@
 //! This node's part in the active configuration, and diagnostics for daemons that are not running.
 
 use hotspare_config::{Config, Group, Node, PATH};
-use hotspare_daemon::{Exit, Failure, active_config, identity};
+use hotspare_daemon::{active_config, identity};
+use hotspare_host::prelude::*;
 use hotspare_local::gate_files;
 use std::path::Path;
-
-/// The arbiter's state directory.
-pub const REGISTERS: &str = "/var/lib/hotspare-arbiter";
 
 /// Returns the active configuration and this node's name in it.
 pub fn config_and_name() -> Option<(Config, String)> {
@@ -40,7 +38,7 @@ pub fn as_generated<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Group> {
 }
 
 /// Returns the active configuration for `file`, with a warning if that is not the file itself.
-pub fn load(file: &Path) -> Result<Config, Failure> {
+pub fn load(file: &Path) -> Result<Config> {
     let found = active_config::find(file, hotspare_config::load)?;
     if let Some(why) = &found.refused {
         eprintln!(
@@ -126,7 +124,7 @@ pub fn startup_problem() -> Option<String> {
     identity::load_key(&config, me)
         .err()
         .filter(|failure| failure.exit != Exit::NoPerm)
-        .map(|failure| failure.message)
+        .map(String::from)
 }
 
 /// Explains why `daemon` is not expected to run on this node.
@@ -167,10 +165,7 @@ fn redirect_message(config: &Config, me: &Node, daemon: &str) -> Option<String> 
 
 /// Explains the effect of this host not matching any configured node.
 pub fn unknown_node_message(failure: &Failure) -> String {
-    format!(
-        "all cluster services are blocked on this host: {}",
-        failure.message
-    )
+    format!("all cluster services are blocked on this host: {failure}")
 }
 
 #[cfg(test)]

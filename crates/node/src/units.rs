@@ -1,46 +1,30 @@
 //! The state of systemd units on this host.
 
-use super::process;
+use hotspare_bus::{Unit, unit};
 
+/// Returns a string property, which is empty if it cannot be read.
 pub fn property(unit: &str, name: &str) -> String {
-    process::output("systemctl", &["show", "--value", "-p", name, "--", unit])
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
+    Unit::read(unit).unwrap_or_default().value(name)
 }
 
+/// A unit whose state is unknown counts as running.
 pub fn is_running(unit: &str) -> bool {
-    !matches!(
-        property(unit, "ActiveState").as_str(),
-        "inactive" | "failed"
-    )
+    !Unit::read(unit).is_ok_and(|unit| unit.is_stopped())
 }
 
 /// Lists the services that run, are enabled or have an active trigger.
 pub fn loaded_services() -> Option<Vec<String>> {
-    let list = process::output(
-        "systemctl",
-        &[
-            "list-units",
-            "--type=service",
-            "--state=loaded",
-            "--plain",
-            "--legend=no",
-        ],
-    )?;
-    Some(
-        list.lines()
-            .filter_map(|line| line.split_whitespace().next())
-            .map(str::to_owned)
-            .collect(),
-    )
+    let services = unit::list("*.service").ok()?.into_iter();
+    let loaded = services.filter(|unit| unit.load_state == "loaded");
+    Some(loaded.map(|unit| unit.name).collect())
 }
 
 /// Counts the automatic restarts of `units` since they were started.
 pub fn restarts(units: &[String]) -> u64 {
+    let units = Unit::read_all(units).unwrap_or_default();
     units
         .iter()
-        .filter_map(|unit| property(unit, "NRestarts").parse::<u64>().ok())
+        .map(|unit| u64::from(unit.value::<u32>("NRestarts")))
         .sum()
 }
 
@@ -50,12 +34,14 @@ pub fn running_with_dependents(units: &[String]) -> Vec<String> {
     let mut all = units.to_vec();
     let mut next = 0;
     while let Some(unit) = all.get(next) {
-        let related = property(unit, "TriggeredBy,RequiredBy,BoundBy,ConsistsOf");
+        let related = Unit::read(unit).unwrap_or_default().list(&[
+            "ConsistsOf",
+            "RequiredBy",
+            "BoundBy",
+            "TriggeredBy",
+        ]);
         // A role is not a dependent, and must not be stopped or started this way.
-        for unit in related
-            .split_whitespace()
-            .filter(|unit| !unit.starts_with("cluster-"))
-        {
+        for unit in related.iter().filter(|unit| !unit.starts_with("cluster-")) {
             if !all.iter().any(|known| known == unit) && is_running(unit) {
                 all.push(unit.into());
             }

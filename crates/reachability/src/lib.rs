@@ -157,6 +157,7 @@ impl<N: Network> Monitor<N> {
         } else {
             Vec::new()
         };
+
         let target = |net: IpNetwork| {
             let others = config.nodes.iter().filter(|node| node.id != me);
             let neighbours = others.filter_map(|node| {
@@ -175,8 +176,10 @@ impl<N: Network> Monitor<N> {
                 survey: surveyed.contains(&net.ip()).then(Survey::default),
             }
         };
+
         let services = config.groups.iter().filter(|group| !group.is_lock());
         let items: usize = services.map(|group| 1 + group.addresses.len()).sum();
+
         Monitor {
             network,
             me,
@@ -389,6 +392,7 @@ impl<N: Network> Monitor<N> {
                 .map(|(_, method)| *method)
                 .min()
         };
+
         let mut changed = false;
         for target in &mut self.targets {
             let address = target.net.ip();
@@ -428,6 +432,7 @@ impl<N: Network> Monitor<N> {
         let mut checks = BTreeSet::new();
         let mut bursts = BTreeSet::new();
         let mut gateways = None;
+
         for target in &mut self.targets {
             if target.source.is_some() {
                 checks.extend(
@@ -478,6 +483,7 @@ impl<N: Network> Monitor<N> {
                 checks.extend(methods.into_iter().map(|method| (ip, method, node)));
             }
         }
+
         let probes = bursts.iter().flat_map(|probe| [probe; BURST]);
         for &(target, method, node) in checks.difference(&bursts).chain(probes) {
             if method != Method::Echo {

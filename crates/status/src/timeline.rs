@@ -8,7 +8,6 @@ use hotspare_daemon::message_id as id;
 use hotspare_host::{paths, prelude::*, process};
 use hotspare_local::moves::{self, FailoverRecord};
 use hotspare_node::journal;
-use hotspare_remote::{NodeReply, NodeRequest};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -169,14 +168,8 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timelin
     let mut records = Vec::new();
     let mut away = Vec::new();
     for node in &config.nodes {
-        match hotspare_remote::call(
-            &node.name,
-            &NodeRequest::Journal {
-                units: relevant_units(of),
-            },
-        ) {
-            Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
-            Ok(_) => away.push(node.name.clone()),
+        match hotspare_remote::Node::ssh(&node.name).journal(&relevant_units(of)) {
+            Ok(text) => records.extend(read(&text, &node.name)),
             Err(error) => {
                 eprintln!(
                     "hotspare: cannot read the journal of {}: {}",

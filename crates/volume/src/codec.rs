@@ -275,7 +275,6 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
 
 /// Decodes a message without its length prefix. A bitmap with more than `extents` words is rejected.
 ///
-/// # Errors
 /// Fails if the message is malformed or a data checksum does not match.
 pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     let mut r = Reader(bytes);
@@ -371,6 +370,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
         }
         _ => return Ok(Message::ToPrimary(decode_to_primary(kind, r, extents)?)),
     };
+
     let data = match &message {
         ToReplica::Write {
             what: WriteKind::Data,
@@ -535,6 +535,7 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
             });
         }
     };
+
     if r.0.is_empty() {
         Ok(message)
     } else {

@@ -122,6 +122,7 @@ impl Volume {
         let Some(growth) = primary.growth.clone() else {
             return;
         };
+
         if let ResizeStage::Saving(number) = growth.stage {
             if self.saved(number) {
                 self.grown(growth.to);
@@ -131,6 +132,7 @@ impl Volume {
         if let Some(node) = self.missing() {
             return self.abort_resize(ResizeError::Missing(node));
         }
+
         let next = match growth.stage {
             ResizeStage::Zeroing {
                 at,
@@ -169,6 +171,7 @@ impl Volume {
             }
             _ => return,
         };
+
         if let Role::Primary(primary) = &mut self.role
             && let Some(growth) = &mut primary.growth
         {

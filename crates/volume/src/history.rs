@@ -143,6 +143,7 @@ impl Volume {
         if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }
+
         let now = is_disabled(VolumeFault::RollbackBySequenceOnly);
         // A replica that the primary has no mark for is fully compared, because this invalidates the marks that others
         // hold.
@@ -161,6 +162,7 @@ impl Volume {
             local_rolled_back && (!peer_rolled_back || theirs_later),
             peer_rolled_back && !(local_rolled_back && theirs_later),
         );
+
         if peer_rolled_back && member {
             return Some(SessionRefusal::PrimaryRolledBack);
         }
@@ -170,11 +172,13 @@ impl Volume {
         if !local_rolled_back && !peer_rolled_back && !is_pending {
             return None;
         }
+
         let reported = self.superblock.history.restored;
         self.on_rollback();
         if local_rolled_back && !unknown && !reported {
             self.journal(Event::RolledBack { by: peer });
         }
+
         // The bitmaps of both sides no longer cover all differences.
         match &self.full_resync_pages {
             _ if is_disabled(VolumeFault::BitmapsSurviveRollback) => {}
@@ -192,6 +196,7 @@ impl Volume {
             return Some(SessionRefusal::Busy);
         }
         self.full_resync_pages = None;
+
         self.superblock.history.known[slot] = HistoryMark::default();
         if local_rolled_back {
             self.superblock.history.starts.compared = epoch;

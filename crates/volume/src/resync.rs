@@ -27,6 +27,7 @@ impl Volume {
         if primary.sealed {
             return;
         }
+
         let busy =
             |(node, peer): (&NodeId, &Peer)| (peer.step == PeerState::Resyncing).then_some(*node);
         for node in primary.peers.iter().filter_map(busy).collect::<Vec<_>>() {
@@ -38,6 +39,7 @@ impl Volume {
             let Some(peer) = primary.peers.get_mut(&node) else {
                 continue;
             };
+
             let zeroing = peer.covers(sent) < peer.zeroed_by;
             let left = peer.resync_queue.left() > 0 || !peer.copies.is_empty() || zeroing;
             if left && !is_disabled(VolumeFault::JoinsTooEarly) {
@@ -54,6 +56,7 @@ impl Volume {
             if !self.saved(self.incarnation_sequence) {
                 continue; // The incarnation must be durable before the peer learns of it.
             }
+
             let Role::Primary(primary) = &mut self.role else {
                 return;
             };
@@ -78,6 +81,7 @@ impl Volume {
         let Role::Primary(primary) = &mut self.role else {
             return false;
         };
+
         let copy = primary.next + 1;
         let busy = now.saturating_sub(primary.last_request_at) < BUSY_FOR;
         let most = if busy {
@@ -85,6 +89,7 @@ impl Volume {
         } else {
             RESYNC_DEPTH
         };
+
         let Some(peer) = primary
             .peers
             .get_mut(&node)
@@ -97,6 +102,7 @@ impl Volume {
             size: self.shape.size.min(peer.room).max(common),
             ..self.shape
         };
+
         // From now on, writes to the range are replicated.
         let (range, method) = if let Some(run) = peer.resync_queue.take_run() {
             let (at, end) = (

@@ -63,6 +63,7 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     body.option(report.stopping.as_ref(), |w, units| {
         w.text(units, UNITS_TEXT_MAX)
     });
+
     let users = report
         .uids
         .iter()
@@ -73,12 +74,14 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
         body.text(name, USER_NAME_MAX);
         body.0.extend(uid.to_be_bytes());
     }
+
     let timers = report.timers.iter().take(CandidateReport::TIMERS_MAX);
     body.u8(u8::try_from(timers.len()).expect("bounded"));
     for (timer, last_run) in timers {
         body.u64(*timer);
         body.u64(*last_run);
     }
+
     let mut tail = Writer(Vec::new());
     report
         .evidence
@@ -90,6 +93,7 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
         report.reasons.iter().partition(is_trailing);
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
+
     write_reasons(&mut body, &reasons, tail.0.len() + 2 + size_of::<u64>());
     body.0.extend(tail.0);
     if report.evidence.is_some() {

@@ -162,6 +162,7 @@ numbered!(answer_byte, answer_of, SwitchoverReply, "answer", { Granted = 0, Busy
 #[must_use]
 pub fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(128 * frames.len()));
+
     for frame in frames {
         if !matches!(
             frame.body,
@@ -200,7 +201,6 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
 
 /// Decodes the plaintext of a datagram. Its length bounds the number of frames.
 ///
-/// # Errors
 /// Fails if any frame is malformed. No frame is returned then.
 pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let mut r = Reader(bytes);
@@ -208,6 +208,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let mut eligibility = Vec::new();
     let mut observed = Vec::new();
     let mut relayed = Vec::new();
+
     while !r.0.is_empty() {
         let group = GroupId(r.u64()?);
         let body = match r.u8()? {
@@ -269,6 +270,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
         };
         frames.push(Frame { group, body });
     }
+
     if !eligibility.is_empty() {
         let (group, report) = candidate::read(&eligibility)?;
         frames.push(Frame {
@@ -625,9 +627,6 @@ pub fn encode_beat(beat: &Heartbeat) -> Vec<u8> {
 }
 
 /// Decodes a heartbeat.
-///
-/// # Errors
-/// Fails if `bytes` is malformed.
 pub fn decode_beat(bytes: &[u8]) -> Result<Heartbeat, Malformed> {
     let mut r = Reader(bytes);
     let beat = Heartbeat {

@@ -137,9 +137,6 @@ pub fn encode_slot_table(cluster: u64, nodes: &[NodeId]) -> Vec<u8> {
 }
 
 /// Decodes the slot table.
-///
-/// # Errors
-/// Fails if the block is not a slot table of this cluster.
 pub fn decode_slot_table(cluster: u64, bytes: &[u8]) -> Result<Vec<NodeId>, BlockError> {
     read::<0>(SLOT_TABLE, cluster, bytes).map(|(_, nodes)| nodes)
 }
@@ -150,8 +147,6 @@ pub fn encode_disk_beat(cluster: u64, beat: &DiskHeartbeat) -> Vec<u8> {
     block(BEAT, cluster, &words, Some(&beat.hears))
 }
 
-/// # Errors
-/// Fails if the block is not a heartbeat of this cluster.
 pub fn decode_disk_beat(cluster: u64, bytes: &[u8]) -> Result<DiskHeartbeat, BlockError> {
     let ([node, boot, sequence, config], hears) = read(BEAT, cluster, bytes)?;
     Ok(DiskHeartbeat {
@@ -168,8 +163,6 @@ pub fn encode_pill(cluster: u64, pill: PoisonPill) -> Vec<u8> {
     block(PILL, cluster, &[pill.node.0, pill.boot, pill.by.0], None)
 }
 
-/// # Errors
-/// Fails if the block is not a pill of this cluster.
 pub fn decode_pill(cluster: u64, bytes: &[u8]) -> Result<PoisonPill, BlockError> {
     let ([node, boot, by], _) = read(PILL, cluster, bytes)?;
     Ok(PoisonPill {

@@ -52,9 +52,6 @@ pub fn encode_header(header: &Header, size: usize) -> Vec<u8> {
 }
 
 /// Decodes a header, or returns `None` if the block does not start like one.
-///
-/// # Errors
-/// Fails if it is corrupt or has another version.
 pub fn decode_header(block: &[u8]) -> Result<Option<Header>, Malformed> {
     let mut r = Reader(block);
     if r.take::<8>()? != MAGIC {
@@ -111,9 +108,6 @@ pub fn encode_sector(sector: Option<&Sector>, size: usize) -> Vec<u8> {
 }
 
 /// Decodes a sector, or returns `None` if it is empty. Encoding the result gives `block` again.
-///
-/// # Errors
-/// Fails if it is corrupt.
 pub fn decode_sector(block: &[u8]) -> Result<Option<Sector>, Malformed> {
     if block.iter().all(|byte| *byte == 0) {
         return Ok(None);

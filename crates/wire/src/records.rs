@@ -118,7 +118,6 @@ impl Encryptor {
 impl Decryptor {
     /// Decrypts `record`, given without its length prefix, into `out` and returns the plaintext length.
     ///
-    /// # Errors
     /// Fails if the record was modified, reordered, replayed or forged.
     pub fn decrypt(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
         assert!(
@@ -132,7 +131,6 @@ impl Decryptor {
 
     /// Decrypts the record in `bytes[start..]` to the beginning of `bytes`, and returns the plaintext length.
     ///
-    /// # Errors
     /// As [`Decryptor::decrypt`]. The content of `bytes` is then unspecified.
     pub fn decrypt_within(&mut self, bytes: &mut [u8], start: usize) -> Result<usize, StreamError> {
         let opened = self

@@ -47,7 +47,6 @@ pub enum InvalidRegister {
 
 /// Decodes both slots and returns the newer one with its sequence number.
 ///
-/// # Errors
 /// Fails if the register is corrupt, has another version or does not belong to `owner`.
 pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRegister> {
     if bytes.len() != BYTES {

@@ -465,6 +465,7 @@ impl Endpoint {
         }
         let named = u32::from_be_bytes(signed.get(11..15)?.try_into().ok()?);
         let ephemeral: [u8; 32] = signed.get(15..47)?.try_into().ok()?;
+
         for (node, peer) in &self.peers {
             if let Some(answer) = peer.inbound.cached_response(&ephemeral) {
                 return Some(ReceiveResult {
@@ -473,6 +474,7 @@ impl Endpoint {
                 });
             }
         }
+
         let prologue = self.prologue();
         let mut state = self.builder(&prologue).build_responder().ok()?;
         let mut payload = [0; 256];
@@ -482,6 +484,7 @@ impl Endpoint {
         let introduction = Introduction::parse(now, payload.get(12..length).unwrap_or_default());
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
+
         let local = self.fresh_index();
         let mut noise = [0; 256];
         let length = state
@@ -498,6 +501,7 @@ impl Endpoint {
             answer.len() <= datagram.len(),
             "a response must not be larger than its initiation"
         );
+
         let session = new_session(state, remote, now, false, introduction)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
@@ -531,6 +535,7 @@ impl Endpoint {
         };
         let (node, peer) = self.peers.iter_mut().find(|(_, peer)| opens(peer))?;
         let node = *node;
+
         let mut payload = [0; 256];
         // On a forged response, snow restores the handshake state, so the real one is still accepted.
         let length = peer
@@ -543,6 +548,7 @@ impl Endpoint {
             .first_chunk()
             .map_or(named, |index| u32::from_be_bytes(*index));
         let introduction = Introduction::parse(now, payload.get(4..length).unwrap_or_default());
+
         let session = new_session(
             peer.handshake.take()?.state,
             remote,
@@ -553,6 +559,7 @@ impl Endpoint {
         peer.admit(now, introduction, source(node), self.reply_timeout)?;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
+
         let mut waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
         if waiting.is_empty() {
             waiting.push(Vec::new()); // Confirms the session to the responder.
@@ -581,6 +588,7 @@ impl Endpoint {
         if now >= session.created + SESSION_LIFETIME {
             return None;
         }
+
         let mut plain = vec![0; datagram.len()];
         let length = session
             .transport
@@ -590,9 +598,11 @@ impl Endpoint {
             return None; // A duplicate from another link, or a replay.
         }
         plain.truncate(length);
+
         let created = session.created;
         let peer = self.peers.get_mut(&node)?;
         peer.admit(now, session.introduction, source(node), self.reply_timeout)?;
+
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
@@ -607,6 +617,7 @@ impl Endpoint {
                 .map(|message| (node, encrypt(session, message)))
                 .collect();
         }
+
         let message = (!plain.is_empty()).then_some((node, plain));
         Some(ReceiveResult { message, send })
     }

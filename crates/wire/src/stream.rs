@@ -134,9 +134,6 @@ fn with_length(noise: &[u8]) -> Vec<u8> {
 }
 
 /// Starts a handshake with `peer` for `volume`, and returns the bytes to send.
-///
-/// # Errors
-/// Fails if the public key is invalid.
 pub fn initiate(
     key: &Key,
     cluster: &HandshakeParameters,
@@ -161,7 +158,6 @@ pub fn initiate(
 impl Initiator {
     /// Completes the handshake with the response, given without its length prefix.
     ///
-    /// # Errors
     /// Fails if the response is not from the intended peer.
     pub fn finish(
         mut self,
@@ -179,9 +175,6 @@ impl Initiator {
 }
 
 /// Parses the header of an initiation into the volume ID and the length of the Noise message.
-///
-/// # Errors
-/// Fails if the version or cluster does not match.
 pub fn parse_header(
     cluster: &HandshakeParameters,
     head: &[u8; HEADER_BYTES],
@@ -201,7 +194,6 @@ pub fn parse_header(
 
 /// Responds to an initiation. Returns the initiator's public key, the bytes to send and both halves of the stream.
 ///
-/// # Errors
 /// Fails if the initiation is not addressed to this node, cluster and volume.
 pub fn respond(
     key: &Key,

@@ -168,8 +168,10 @@ fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
 
 /// Stops processes outside the group from writing to a file system, so that no write succeeds after the last flush.
 fn shut_down(device: &BlockDevice) {
-    let (mut users, paths): (Vec<String>, Vec<Option<PathBuf>>) =
-        block::used_by(&device.node()).into_iter().unzip();
+    let (mut users, paths): (Vec<String>, Vec<Option<PathBuf>>) = block::used_by(&device.node())
+        .into_iter()
+        .map(|user| (user.description, user.path))
+        .unzip();
     let namespace = teardown::other_namespace(device);
     users.extend(namespace.iter().map(|(user, _)| user.clone()));
     if !users.is_empty() {

@@ -43,8 +43,8 @@ fn check_shared(group: &Group, device: &Path) -> Result<(), Finding> {
     read_head(device, BLOCK_BYTES)?;
     let mut users = hotspare_daemon::block::used_by(device).into_iter();
     let user = users
-        .find(|(user, mounted)| mounted.is_some() || user.starts_with("held by"))
-        .map(|(user, _)| user);
+        .find(|user| user.path.is_some() || !user.is_process)
+        .map(|user| user.description);
 
     // btrfs has anonymous device numbers, so only the source of its mount names the disk.
     let by_source = || {

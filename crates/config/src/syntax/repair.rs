@@ -99,11 +99,13 @@ impl RepairPass<'_> {
             ..CurrentNode::default()
         };
         let mut terminated = true;
+
         while !self.scan.aborted {
             let starts_line = self.scan.line_start == self.scan.at;
             self.scan.skip_space();
             let (at, rest) = (self.scan.at, self.scan.rest());
             let Some(c) = self.scan.peek() else { break };
+
             match c {
                 _ if is_newline(c) || rest.starts_with("//") => {
                     node.joins.push((at..at, " \\ "));

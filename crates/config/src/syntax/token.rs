@@ -90,6 +90,7 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
         .is_some_and(|after| after.starts_with(is_newline));
     let quotes = if multiline { TRIPLE_QUOTE } else { "\"" };
     let (body, closing) = (&quoted[quotes.len()..], format!("{quotes}{hashes}"));
+
     let Some(length) = string_length(body, &closing, raw, multiline) else {
         let line = scan.rest_of_line();
         let (message, help) = match line.contains(is_double_quote) {
@@ -109,6 +110,7 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
     let (body, content) = (&body[..length], content..content + length);
     scan.at = content.end + closing.len();
     let span = start..scan.at;
+
     let simple = !raw
         && body
             .bytes()
@@ -129,6 +131,7 @@ fn string(scan: &mut Scanner<'_>) -> Option<Token> {
         None if raw => body.into(),
         None => unescape(scan, content.clone()),
     };
+
     Some(Token {
         span,
         content,

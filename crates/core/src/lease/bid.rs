@@ -198,6 +198,7 @@ impl Lease {
         if !self.wants_lease() || defers {
             return self.drop_bid(); // what is parked is forgotten when it is not repeated
         }
+
         let (now, timetable, proof) = (self.now, self.config.timetable, self.proof());
         if matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.is_stale(now, timetable.lease))
         {
@@ -206,12 +207,14 @@ impl Lease {
                 bid.proposal = Proposal::new(ballot, now);
             }
         }
+
         let Phase::Bidding(bid) = &mut self.phase else {
             return;
         };
         if now.boot < bid.proposal.next_send.boot {
             return;
         }
+
         let (ballot, proof) = (bid.proposal.ballot, proof);
         let message = match &bid.proposal.accept {
             None => ToVoter::Prepare {
@@ -228,6 +231,7 @@ impl Lease {
             Some(_) => now.plus(timetable.step()),
             None => now.next_turn(timetable.read_every()),
         };
+
         let too_late = bid
             .proposal
             .accept
@@ -250,6 +254,7 @@ impl Lease {
         let (quorum, now, me, incarnation_id) =
             (self.quorum(), self.now, self.config.me, self.incarnation);
         let lease = self.config.timetable.lease;
+
         match &mut self.phase {
             Phase::Bidding(bid)
                 if bid.proposal.ballot == ballot && bid.proposal.accept.is_none() =>
@@ -268,6 +273,7 @@ impl Lease {
                     self.bid_not_before = now.plus(lease); // a promise costs the voters a write
                     return;
                 }
+
                 let Phase::Bidding(bid) = &mut self.phase else {
                     return;
                 };
@@ -276,6 +282,7 @@ impl Lease {
                     .max(self.config.epoch_floor)
                     .next();
                 let incarnation = bid.incarnation_id;
+
                 // H12: only a majority shows reliably that no other node has been primary since.
                 self.interrupted = self.is_interrupted_term(current).then_some(epoch);
                 if self.interrupted.is_none() && !self.may_bid() {
@@ -284,6 +291,7 @@ impl Lease {
                 let Some(copies) = self.proposed_in_sync_set(current) else {
                     return self.abandon_bid();
                 };
+
                 let Phase::Bidding(bid) = &mut self.phase else {
                     return;
                 };
@@ -390,6 +398,7 @@ impl Lease {
                 } else {
                     accept.first_sent
                 };
+
                 let lease_term = LeaseTerm {
                     value: accept.value,
                     sent,
@@ -405,12 +414,14 @@ impl Lease {
                 let before = held.lease_term.sent;
                 let chosen = held.on_accepted(self.now, from, ballot, lease, credit, quorum);
                 let Some(chosen) = chosen else { return };
+
                 let changed = held.lease_term.value.copies != chosen.copies;
                 held.set_is_chosen(chosen);
                 let lease_term = held.lease_term;
                 if lease_term.sent != before {
                     self.out.push(Command::Publish(lease_term));
                 }
+
                 self.forget_proof();
                 self.note_refresh(ballot);
                 if changed {

@@ -59,7 +59,6 @@ impl Lease {
 
     /// Checks whether [`super::Input::Takeover`] would be accepted.
     ///
-    /// # Errors
     /// Returns the reason for the refusal.
     pub fn check_takeover(&self, from: NodeId) -> Result<(), TakeoverRefusal> {
         if self.depends_on() != Some(from) {

@@ -106,10 +106,12 @@ impl Lease {
             .filter(|refresh| refresh.accept.is_none() && ending.is_some());
         let prepared =
             prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
+
         self.out.push(Command::Publish(LeaseTerm {
             held: false,
             ..lease_term
         }));
+
         let why = ending
             .as_ref()
             .map_or(stop_reason(how), |ending| ending.why);
@@ -122,6 +124,7 @@ impl Lease {
                 None => self.pause.on && self.is_reachable(*node),
             };
         let successor = named.filter(true_still).or_else(|| self.best_peer());
+
         match (&ending, how) {
             _ if !self.config.automatic => {}
             (None, GateOutcome::Stopped) if !role_up => self.back_off_after_failure(),
@@ -129,6 +132,7 @@ impl Lease {
             (None, _) => self.note_interrupted(lease_term.value.epoch),
             _ => {}
         }
+
         let Some(successor) = successor else {
             if why == StopReason::ServiceFailed {
                 self.journal(Event::NoSuccessor {
@@ -171,6 +175,7 @@ impl Lease {
             return;
         };
         let value = handover.value;
+
         if now.any_past(handover.since.plus(timetable.lease)) {
             let (why, asked) = (handover.why, handover.proposal.accept.is_some());
             self.journal(Event::Released {
@@ -187,6 +192,7 @@ impl Lease {
         if handover.proposal.is_stale(now, timetable.lease) {
             self.restart_handover();
         }
+
         let Phase::HandingOver(handover) = &mut self.phase else {
             return;
         };
@@ -218,10 +224,12 @@ impl Lease {
                 now,
             );
         }
+
         if now.boot < proposal.next_send.boot {
             return;
         }
         proposal.next_send = now.plus(timetable.step());
+
         let ballot = proposal.ballot;
         let message = match &proposal.accept {
             None => ToVoter::Prepare {

@@ -434,6 +434,7 @@ impl Lease {
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
+
         // Retries must fit into the granted lease, which is shorter if the voters have a different configuration.
         let pace = Timetable::new(lease.min(held.lease_term.lease));
         let prepared_for_handover = held.awaits_handover(self.config.data, self.flush.required);
@@ -450,6 +451,7 @@ impl Lease {
             held.refresh_not_before = now.plus(pace.lease / 4);
             self.begin_refresh();
         }
+
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
@@ -463,6 +465,7 @@ impl Lease {
         if refresh.is_stale(now, lease) {
             self.begin_refresh(); // the services take their time to stop: be ready when they have (H10)
         }
+
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
@@ -507,6 +510,7 @@ impl Lease {
                 ),
             }
         }
+
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
@@ -517,6 +521,7 @@ impl Lease {
             return;
         }
         refresh.next_send = now.plus(pace.step());
+
         let message = match &refresh.accept {
             None => ToVoter::Prepare {
                 ballot,

@@ -305,6 +305,7 @@ impl Lease {
                 holder,
             }); // P6: this term was chosen under that promise
         }
+
         let pin = self.current_pin();
         if !pin.is_promise() && pin.epoch <= epoch && is_wanted && is_settled {
             let version = if pin.epoch == epoch {
@@ -318,6 +319,7 @@ impl Lease {
                 holder,
             });
         }
+
         let pin = self.current_pin();
         if !pin.is_promise() || (pin.epoch, pin.holder) != (epoch, holder) {
             return;
@@ -325,6 +327,7 @@ impl Lease {
         if self.relies_on_pin() && (is_wanted || !self.is_majority_renewing()) {
             return;
         }
+
         self.pinning.record.relied = None;
         let goal = if is_wanted {
             self.pinning.release_at = None;
@@ -345,6 +348,7 @@ impl Lease {
             .barrier
             .filter(|(known, _)| Some(*known) == goal);
         self.pinning.barrier = unchanged.or(goal.map(|goal| (goal, self.counter)));
+
         match goal {
             Some(goal @ Goal::Rely) if is_disabled(Fault::PinWithoutRefresh) => self.reach(goal),
             Some(goal @ Goal::Release) if is_disabled(Fault::UnpinWithoutRefresh) => {

@@ -84,6 +84,7 @@ impl Lease {
         if self.merge_request(request, expected.is_some()) {
             return;
         }
+
         self.refuse_request(Verdict::Superseded);
         let holding = matches!(self.phase, Phase::Held(_));
         let to = match request.to {
@@ -98,6 +99,7 @@ impl Lease {
                 None => return self.answer(request, Verdict::NoSuccessor),
             },
         };
+
         if let Some(epoch) = self.epoch_of_phase().filter(|_| to == me) {
             let verdict = if holding {
                 Verdict::Held(epoch)
@@ -116,6 +118,7 @@ impl Lease {
             self.backoff = None;
             self.next_hello = self.now;
         }
+
         let granted = expected.map(|expected| expected.epoch);
         self.pending = Some(PendingRequest {
             request,
@@ -226,6 +229,7 @@ impl Lease {
         let Some(pending) = &self.pending else { return };
         let (now, lease, pending) = (self.now, self.config.timetable.lease, pending.clone());
         let waited = now.longest_since(pending.since);
+
         if self
             .peers
             .get(&pending.to)
@@ -245,12 +249,14 @@ impl Lease {
         if promotion_blocker || came_back {
             return self.refuse_request(Verdict::NotReady(pending.to));
         }
+
         if matches!(self.phase, Phase::Held(_)) && pending.granted.is_none() {
             return self.request_locally(pending.to);
         }
         if matches!(self.phase, Phase::Held(_)) || !pending.request.ask {
             return;
         }
+
         let lease_view = self.lease_view();
         let verdict = match lease_view {
             _ if now.any_past(pending.deadline) => Some(Verdict::TimedOut),
@@ -289,6 +295,7 @@ impl Lease {
         if let Some(verdict) = verdict {
             return self.refuse_request(verdict);
         }
+
         if let (LeaseView::Live(live), true) = (
             lease_view,
             now.boot >= pending.next_ask.boot && pending.granted.is_none(),

@@ -132,6 +132,7 @@ impl Lease {
         };
         let lease_view = self.lease_view();
         let holds = matches!(self.phase, Phase::Held(_));
+
         // Replies to a parked bid carry the grant but not the register.
         let granted = self
             .voters
@@ -150,6 +151,7 @@ impl Lease {
             .chain(recorded)
             .max();
         let is_recent = |at| self.now.longest_since(at) < self.config.timetable.lease * 2;
+
         Status {
             at: self.now,
             phase: self.phase(),

@@ -72,6 +72,7 @@ impl Lease {
         if view.other_voters.is_some() {
             return false;
         }
+
         view.last_seen = Some(now);
         // During a handover, the refusal can refer to the successor.
         if matches!(
@@ -93,6 +94,7 @@ impl Lease {
             } => false,
             _ => view.grants && !matches!(self.phase, Phase::Watching),
         };
+
         let (counter, live) = match *message {
             FromVoter::State {
                 promised,

@@ -126,6 +126,7 @@ impl DiskGroup {
                 Effects::default(),
             ));
         }
+
         let mut voter = self
             .running
             .take()
@@ -133,6 +134,7 @@ impl DiskGroup {
         // Other differences wait for the next write. Two instances would otherwise undo each other's for ever.
         let needs_write =
             (voter.stored.era, voter.stored.voters) != (sector.stored.era, sector.stored.voters);
+
         let mut effects = Effects {
             needs_write,
             ..Effects::default()
@@ -166,6 +168,7 @@ impl DiskGroup {
             }
         }
         voter.tick(now, &mut effects);
+
         let memory = voter.memory();
         let mut next = Sector {
             stored: voter.stored,
@@ -183,6 +186,7 @@ impl DiskGroup {
             && effects.needs_write
             && voter.stored.stage == JoinStage::Joined;
         self.running = Some(voter).filter(|_| !has_joined);
+
         if !effects.needs_write && next.released == sector.released {
             self.outbox.append(&mut effects.messages);
             return None;

@@ -138,15 +138,18 @@ impl ClusterFacts {
             observed.push((group.id, group.rules.clone(), seen));
             outlooks.insert(group.id, outlook);
         }
+
         let rooms = self.known_rooms(loss);
         let plan = PlacementPlan::new(&observed, &rooms);
         let settled = plan.settled();
         let full = plan.without_room();
+
         let contention = self.contention(loss, rooms.clone(), &outlooks, &settled);
         let at_risk: BTreeMap<_, _> = contention
             .at_risk()
             .map(|it| (it.group.id, &it.able))
             .collect();
+
         for group in &self.groups {
             let outlook = outlooks.get_mut(&group.id).expect("every group has one");
             outlook.primary = settled.get(&group.id).copied();
@@ -265,6 +268,7 @@ impl ClusterFacts {
             voters: group.holder.as_slice(),
             ..quorum
         };
+
         let assess = |node: NodeId, evidence: &Evidence| {
             let quorum = if is_solo && group.holder == Some(node) {
                 solo
@@ -288,6 +292,7 @@ impl ClusterFacts {
         let obstacles: BTreeMap<_, _> = remaining(group, loss)
             .filter_map(|it| Some((it.node, obstacle(it)?)))
             .collect();
+
         let holder = remaining(group, loss).find(|it| Some(it.node) == group.holder);
         let keeps_lease = holder.is_some_and(|holder| {
             // A renewal needs a prompt answer, but no disk.
@@ -306,6 +311,7 @@ impl ClusterFacts {
                     .as_ref()
                     .is_some_and(lacks_majority)
         });
+
         let bidders = |accepted: &[Readiness]| -> Vec<NodeId> {
             let nodes = remaining(group, loss)
                 .filter(|it| accepted.contains(&it.readiness))

@@ -25,7 +25,6 @@ pub struct LeaseWatch {
 impl LeaseWatch {
     /// Watches this node's lease term in `group`.
     ///
-    /// # Errors
     /// Fails if the page is missing or the lease is not held.
     pub fn open(group: &str) -> Result<LeaseWatch, PageError> {
         let page = PageReader::open(&path(group))?;

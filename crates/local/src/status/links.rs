@@ -1,7 +1,8 @@
 //! The status of hotspare-heartbeat.
 
-use crate::{ControlError, HEARTBEAT};
+use crate::ControlError;
 use hotspare_core::heartbeat::Health;
+use hotspare_host::paths::HEARTBEAT;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
@@ -55,9 +56,6 @@ impl LinkQuality {
 }
 
 /// Returns the state of every link.
-///
-/// # Errors
-/// Fails if the daemon does not reply in time, or if the reply is invalid.
 pub fn query(timeout: Duration) -> Result<Vec<LinkStatus>, ControlError> {
     let mut client = super::request(Path::new(HEARTBEAT), "hotspare-heartbeat", timeout)?;
     let mut links = Vec::new();

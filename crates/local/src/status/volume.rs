@@ -1,6 +1,7 @@
 //! The status of hotspare-replicate.
 
-use crate::{ControlError, REPLICAS_DIR};
+use crate::ControlError;
+use hotspare_host::paths::REPLICAS_DIR;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -99,9 +100,6 @@ pub fn path(volume: &str) -> PathBuf {
 }
 
 /// Returns the status of the local replica of `volume`.
-///
-/// # Errors
-/// Fails if the daemon does not reply in time, or if the reply is invalid.
 pub fn query(volume: &str, timeout: Duration) -> Result<VolumeStatus, ControlError> {
     Ok(serde_json::from_str(
         &super::request(&path(volume), "hotspare-replicate", timeout)?.line()?,

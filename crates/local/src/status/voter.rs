@@ -1,11 +1,12 @@
 //! The status of hotspare-arbiter.
 
 use crate::reachability::Reachability;
-use crate::{ARBITER, Client, ControlError, ResyncSummary};
+use crate::{Client, ControlError, ResyncSummary};
 use hotspare_core::eligibility::{CandidateCondition, Reason};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Phase;
 use hotspare_core::takeover::Evidence;
+use hotspare_host::paths::ARBITER;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
