@@ -51,3 +51,10 @@ def current(node) -> Path:
 def replace_files(node, files: Path) -> None:
     """Installs `files` as a package manager does: a running program keeps its old file."""
     subprocess.run(["cp", "-a", "--remove-destination", f"{files}/.", str(node.root)], check=True)
+
+
+def remove_files(node, files: Path) -> None:
+    """Uninstalls `files`, so that a release which is installed next finds no program or unit of a later version."""
+    for path in files.rglob("*"):
+        if not path.is_dir():
+            (node.root / path.relative_to(files)).unlink()
