@@ -13,8 +13,8 @@ def wait_for_action(node: Nspawn, words: str) -> str:
     return node.wait_until_succeeds(f"(hotspare status -v || true) | grep '^  action: ' | grep -F {shlex.quote(words)}", timeout=120)
 
 
-def follow(node: Nspawn, words: str, last_status: int = 0) -> None:
-    """Waits until status on `node` has an action that contains `words`, and runs its commands there."""
+def follow(node: Nspawn, words: str, last_status: int = 0) -> str:
+    """Waits until status on `node` has an action that contains `words`, and runs its commands there. Returns the last output."""
     action = wait_for_action(node, words)
     assert set(re.findall(r"on (\S+), run", action)) <= {node.name}, action
     commands = re.findall(r"(?:run|then) `([^`]+)`", action)
@@ -24,3 +24,4 @@ def follow(node: Nspawn, words: str, last_status: int = 0) -> None:
         # Like the last command, `config sync` reports a node that it cannot reach.
         expected = last_status if command == commands[-1] or "config sync" in command else 0
         assert status == expected, (command, status, output)
+    return output

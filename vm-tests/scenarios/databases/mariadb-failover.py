@@ -1,5 +1,6 @@
 # `hotspare setup --database` replicates one running MariaDB, and no acknowledged commit is lost in a switchover, a power
 # cut, a partition or a restart. The old primary rejoins by itself. The clone is an exact copy.
+# A replica that has missed writes is never promoted, except by `hotspare force`.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
@@ -15,3 +16,5 @@ with subtest("the clone has the same definitions, and the same values in columns
     t.assertEqual(describe_samples(beta), original)
 
 situations.failover(db)
+db.switch_to(alpha)
+situations.stale(db)
