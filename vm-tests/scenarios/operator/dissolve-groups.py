@@ -23,7 +23,7 @@ logins(alpha, beta, witness)
 alpha.wait_until_succeeds("hotspare status", timeout=120)
 
 with subtest("each service stays on its node"):
-    undo = alpha.succeed("hotspare dissolve --yes", timeout=180).splitlines()[-1]
+    undo = alpha.succeed("hotspare dissolve --yes", timeout=180).split("run on every node:\n")[1].splitlines()[0]
     alpha.succeed("systemctl is-active one; test ! -e /run/ran-two")
     beta.succeed("systemctl is-active two; test ! -e /run/ran-one")
 
