@@ -33,17 +33,21 @@ with subtest("the only in-sync replica is on a dead node"):
     alpha.crash()
     beta.succeed("systemctl start hotspare-replicate@data")
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
-    follow(beta, "if that data is gone for good", last_status=75)  # push reports that it could not reach alpha
+    # While beta lacks quorum, an action with the same condition only refers to `hotspare status`.
+    follow(beta, "if that data is gone for good: on beta, run `hotspare config sync", last_status=75)  # push reports that it could not reach alpha
     wait_writes(beta)
     alpha.start()
     alpha.wait_for_unit("ssh.service")
+    beta.succeed("ip neigh flush all")
     follow(beta, "if alpha is running")
     follow(beta, "is missing or refused")
     beta.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("the only in-sync backing is replaced by a copy"):
     outdate(alpha, beta)
-    beta.succeed("systemctl stop cluster-primary.target", "systemctl stop hotspare-replicate@data")
+    beta.succeed("systemctl stop cluster-primary.target")
+    beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")  # the writer stops after the target
+    beta.succeed("systemctl stop hotspare-replicate@data")
     beta.succeed("cp /var/lib/data.img /var/lib/copy.img; cp /var/lib/copy.img /var/lib/data.img")
     for node in (alpha, beta):
         node.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
