@@ -23,6 +23,7 @@ with subtest("a volume and a service that writes to it, by the words of the manu
     beta.succeed("hotspare volume create data; systemctl start hotspare-replicate@data", timeout=60)
     wait_writes(alpha)
     wait_equal(alpha, beta)
+    alpha.succeed("hotspare drift --accept /var/lib")  # the writer records its acknowledged writes there, outside the volume
     witness.wait_until_succeeds("hotspare status", timeout=90)
 
 with subtest("the disk answers nothing: the other node leads, with everything; then the copy is made equal, and counts"):
