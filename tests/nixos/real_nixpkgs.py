@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from machine import MachineError
-from nixos_store import REPO, Store, documented
+from machines.nixos_store import REPO, Store, documented
 
 EXAMPLES = REPO / "nixos-module/examples"
 EXPRESSIONS = REPO / "tests/nixos/real/evaluate.nix"

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from nixos_store import REPO, Store
+from machines.nixos_store import REPO, Store
 
 HERE = REPO / "tests/nixos"
 

@@ -54,7 +54,7 @@ def log_speedups(pair: dict, key: str) -> list[float]:
     return [math.log(off[key] / on[key]) for on, off in zip(pair["on"], pair["off"], strict=True)]
 
 
-alpha.copy_from_host(str(REPO / "vm-tests/driver/footprint_load.py"), GENERATOR)
+alpha.copy_from_host(str(REPO / "vm-tests/driver/measure/footprint_load.py"), GENERATOR)
 machine_leads(alpha, beta, witness, client)
 client.succeed("systemctl stop watcher")
 alpha.copy_text("/etc/nginx/conf.d/shop.conf", SITE)

@@ -6,8 +6,8 @@ import random
 import statistics
 import time
 
-from patroni import Patroni, address
-from replicated_postgresql import Postgresql
+from measure.patroni import Patroni, address
+from databases.replicated_postgresql import Postgresql
 
 SAMPLES = int(os.environ.get("SAMPLES") or 5)
 TARGETS = {"power cut of the primary": 0.1, "power cut of the replica": 0.1, "switchover": 1}

@@ -7,8 +7,8 @@ import re
 import statistics
 import time
 
-from replicated import logged
-from replicated_postgresql import PROGRAMS, Postgresql, await_sql, sql
+from databases.replicated import logged
+from databases.replicated_postgresql import PROGRAMS, Postgresql, await_sql, sql
 
 SAMPLES, SECONDS = int(os.environ.get("SAMPLES") or 40), int(os.environ.get("TIME") or 2)
 managed, plain = Postgresql([alpha, beta, witness], client), Postgresql([gamma, delta], client)

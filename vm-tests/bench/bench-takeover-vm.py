@@ -3,7 +3,7 @@
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; mount "/srv/data" type="ext4"; }; unit "db.service"; outage-budget "6s"; hold-down "1s"; moves-per-hour 0
 from database import Database
-from takeover_steps import measure, remove_web_server
+from measure.takeover_steps import measure, remove_web_server
 
 alpha.data_mb = beta.data_mb = 256
 remove_web_server(alpha, beta, witness)

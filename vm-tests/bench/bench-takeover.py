@@ -1,5 +1,5 @@
 # The steps of a switchover and of a power failure, for PostgreSQL on ext4 on a volume, at native speed. A client commits throughout.
-# Each step lasts from one journal message to the next (driver/takeover_steps.py). hotspare's share is everything except the lease's
+# Each step lasts from one journal message to the next (driver/measure/takeover_steps.py). hotspare's share is everything except the lease's
 # expiry and the database's own stop, start and recovery. The backings are files in memory. SAMPLES (5) sets the number of runs.
 #
 # Containers have no NBD or ublk device, so nbdfuse and a loop device stand in for it, and their setup counts towards hotspare's
@@ -10,7 +10,7 @@ import re
 
 from data_site import FILES
 from database import INITDB, Database
-from takeover_steps import measure, remove_web_server
+from measure.takeover_steps import measure, remove_web_server
 
 STATIC_CONFIG = "[Service]\nExecStartPre=\nExecStart=\nExecStart=/usr/bin/hotspare-replicate --config /etc/socket.kdl serve %i\n"
 

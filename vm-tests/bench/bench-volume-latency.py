@@ -1,5 +1,5 @@
 # A volume with the default frontend next to DRBD 8.4 (protocol C), over links with a round trip of 0.2 ms and on disks that take
-# 1 ms to flush. The host adds both delays (driver/latency.py). The benchmark measures them in the machines, and fails if one is
+# 1 ms to flush. The host adds both delays (driver/machines/latency.py). The benchmark measures them in the machines, and fails if one is
 # off by more than 30 %.
 #
 # DRBD 8.4 does not wait for the peer to complete a flush, but it does wait for a write with FUA. Only the jobs with FUA therefore
@@ -7,7 +7,7 @@
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; }; unit "user.service"; outage-budget "22s"
 from drbd_pair import IS_EMULATED, DrbdPair
-from latency import flush_time, round_trip, slow_down_flushes, slow_links
+from machines.latency import flush_time, round_trip, slow_down_flushes, slow_links
 
 ROUND_TRIP, FLUSH, TOLERANCE = 0.2, 1.0, 0.3
 LAB_FLUSH = 0.1  # what the lab itself adds to a flush, in ms

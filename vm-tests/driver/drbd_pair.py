@@ -9,7 +9,7 @@ from functools import partial
 import fio
 from comparison import compare
 from machine import Machine
-from replicated_postgresql import PROGRAMS
+from databases.replicated_postgresql import PROGRAMS
 from virtual import Virtual
 from volumes import create_copies, use_volume, wait_equal
 

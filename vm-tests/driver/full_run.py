@@ -46,8 +46,9 @@ def with_imports(paths: list[Path]) -> list[Path]:
     """Adds the driver modules that these Python files import, directly or not."""
     found = list(paths)
     for path in found:
-        names = set(re.findall(r"^\s*(?:from|import) (\w+)", path.read_text(), re.MULTILINE))
-        modules = [TESTS / f"driver/{name}.py" for name in names]
+        imports = re.findall(r"^\s*(?:from|import) ([\w.]+)(.*)", path.read_text(), re.MULTILINE)
+        names = {name for name, _ in imports} | {f"{name}.{item}" for name, rest in imports for item in re.findall(r"\w+", rest)}
+        modules = [TESTS / f"driver/{name.replace('.', '/')}.py" for name in names]
         found += [module for module in modules if module.exists() and module not in found]
     return found
 

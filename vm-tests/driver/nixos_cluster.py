@@ -10,8 +10,8 @@ from typing import Any
 
 from cluster import PROGRAMS, REPO, Cluster
 from machine import MachineError
-from nixos_driver import DriverMachine
-from nixos_store import Store
+from machines.nixos_driver import DriverMachine
+from machines.nixos_store import Store
 from nspawn import Nspawn, sh
 
 NODES = ("alpha", "beta", "witness")

@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-import service_faults
-from impairments import lossy_ports, separated, slow_voter_disk
+from fixtures import service_faults
+from fixtures.impairments import lossy_ports, separated, slow_voter_disk
 from layers import ARCHIVES
 from nspawn import sh
 

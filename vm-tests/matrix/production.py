@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import shlex
 
-import replicated_mariadb
+from databases import replicated_mariadb
 from machine import MachineError
 
 from .testbed import Node, Testbed

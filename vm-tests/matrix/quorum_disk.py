@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 import iscsi
-from impairments import separated
+from fixtures.impairments import separated
 from machine import Machine
 
 from .oracle import Outage, Rule, Violation

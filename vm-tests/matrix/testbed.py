@@ -12,7 +12,7 @@ from typing import BinaryIO
 import cluster
 import layers
 import packages
-import untidy
+from fixtures import untidy
 from machine import Log, MachineError
 from nspawn import NETWORKS, Nspawn, sh
 from uml import StockUml

@@ -1,6 +1,6 @@
 """An rsync daemon on both nodes of an OCFS2 file system. Each request writes through one address and reads through the other."""
 
-import uml_ocfs2
+from machines import uml_ocfs2
 
 from ..testbed import Testbed
 from ..workload import ADDRESS, CANDIDATES, Workload

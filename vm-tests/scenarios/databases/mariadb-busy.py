@@ -1,9 +1,9 @@
 # A MariaDB server that is busy is neither stopped nor given up. A changed password and exhausted connections are reported.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
-from replicated import TIMEOUT, await_status, logged
-from replicated_mariadb import Mariadb, holds, sql
+from databases import situations
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_mariadb import Mariadb, holds, sql
 
 db = Mariadb([alpha, beta, witness], client)
 sql(alpha, "INSTALL SONAME 'simple_password_check'")

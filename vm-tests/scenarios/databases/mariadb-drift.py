@@ -4,10 +4,10 @@
 # lab-slow: yes
 import re
 
-import situations
+from databases import situations
 from cluster import REPO
-from replicated import TIMEOUT, await_status, logged
-from replicated_mariadb import OPTIONS, Mariadb, holds, sql
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_mariadb import OPTIONS, Mariadb, holds, sql
 
 db = Mariadb([alpha, beta, witness], client)
 for node in (alpha, beta):

@@ -3,8 +3,8 @@
 # A replica that has missed writes is never promoted, except by `hotspare force`.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
-from replicated_mariadb import Mariadb, create_samples, describe_samples
+from databases import situations
+from databases.replicated_mariadb import Mariadb, create_samples, describe_samples
 
 db = Mariadb([alpha, beta, witness], client)
 create_samples(alpha)

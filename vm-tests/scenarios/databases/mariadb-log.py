@@ -4,10 +4,10 @@
 # lab-slow: yes
 import re
 
-import situations
+from databases import situations
 from cluster import REPO
-from replicated import TIMEOUT, logged
-from replicated_mariadb import Mariadb, holds, mariadb, sql
+from databases.replicated import TIMEOUT, logged
+from databases.replicated_mariadb import Mariadb, holds, mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 sql(alpha, "CREATE DATABASE more; USE more; CREATE TABLE t (n INT, b BLOB); INSERT INTO t VALUES (1, x'00ff5c27')")

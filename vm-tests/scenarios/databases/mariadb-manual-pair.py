@@ -1,11 +1,11 @@
 # The primary of a manual pair runs MariaDB alone and dies. The takeover warns of its writes, and it rejoins afterwards.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
+from databases import situations
 from cluster import VIP4
 from manual_pair import wait_for_status
-from replicated import TIMEOUT
-from replicated_mariadb import Mariadb, holds, sql
+from databases.replicated import TIMEOUT
+from databases.replicated_mariadb import Mariadb, holds, sql
 
 db = Mariadb([alpha, beta], client)
 db.setup = f"hotspare setup alpha beta --manual-failover --database {db.UNIT} --address {VIP4}/24 --yes"

@@ -7,8 +7,8 @@ import re
 import shlex
 
 from cluster import REPO, VIP4
-from replicated import CONFIG, TIMEOUT, await_status, logged
-from replicated_mariadb import OPTIONS, Mariadb, holds, mariadb, sql
+from databases.replicated import CONFIG, TIMEOUT, await_status, logged
+from databases.replicated_mariadb import OPTIONS, Mariadb, holds, mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 

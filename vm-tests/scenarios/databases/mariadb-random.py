@@ -1,8 +1,8 @@
 # MariaDB loses no acknowledged commit under random, overlapping faults. MINUTES and SEED in the environment select the run.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
-from replicated_mariadb import Mariadb
+from databases import situations
+from databases.replicated_mariadb import Mariadb
 
 db = Mariadb([alpha, beta, witness], client)
 situations.start(db)

@@ -2,9 +2,9 @@
 # adapter while it changes the in-sync set loses nothing. A clone that would not fit is refused.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
-from replicated import await_status
-from replicated_mariadb import OPTIONS, Mariadb, sql
+from databases import situations
+from databases.replicated import await_status
+from databases.replicated_mariadb import OPTIONS, Mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 situations.start(db)

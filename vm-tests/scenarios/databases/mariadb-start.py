@@ -5,8 +5,8 @@
 # lab-slow: yes
 import time
 
-from replicated import TIMEOUT, await_status, logged
-from replicated_mariadb import Mariadb, holds, sql
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_mariadb import Mariadb, holds, sql
 
 db = Mariadb([alpha, beta, witness], client)
 

@@ -1,14 +1,14 @@
 # Stopping a MariaDB primary acknowledges no commit that is waiting for the standby. With a healthy standby, the stop is clean.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
+from databases import situations
 from cluster import REPO
-from replicated import TIMEOUT, await_status, logged
-from replicated_mariadb import Mariadb, holds, mariadb, sql
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_mariadb import Mariadb, holds, mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 situations.start(db)
-alpha.copy_from_host(str(REPO / "vm-tests/driver/stalled_commits.py"), "/usr/local/lib/stalled_commits.py")
+alpha.copy_from_host(str(REPO / "vm-tests/driver/databases/stalled_commits.py"), "/usr/local/lib/stalled_commits.py")
 term = alpha.succeed("hotspare-lease show default")
 
 

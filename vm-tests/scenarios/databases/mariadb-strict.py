@@ -3,9 +3,9 @@
 # Writes resume after the standby's acknowledgements were lost.
 # lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
-import situations
-from replicated import CONFIG, TIMEOUT, await_status, logged
-from replicated_mariadb import Mariadb, await_waiter, holds, mariadb, sql
+from databases import situations
+from databases.replicated import CONFIG, TIMEOUT, await_status, logged
+from databases.replicated_mariadb import Mariadb, await_waiter, holds, mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 

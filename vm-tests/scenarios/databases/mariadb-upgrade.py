@@ -1,9 +1,9 @@
 # The manual's procedure upgrades a cluster from MariaDB 10.11 to 11.8 while a client commits.
 # lab-packages: mariadb-server/bookworm mariadb-server-core/bookworm mariadb-client/bookworm mariadb-client-core/bookworm mariadb-backup/bookworm openssh-server
 # lab-slow: yes
-import situations
+from databases import situations
 from layers import ARCHIVES
-from replicated_mariadb import OPTIONS, Mariadb, sql
+from databases.replicated_mariadb import OPTIONS, Mariadb, sql
 
 db = Mariadb([alpha, beta, witness], client)
 

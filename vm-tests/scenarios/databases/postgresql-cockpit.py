@@ -1,11 +1,11 @@
 # The Cockpit page shows a database replica's sync state, lag and clone progress.
 # lab-packages: postgresql-17 openssh-server cockpit chromium-driver
 # lab-slow: yes
-import situations
+from databases import situations
 from browser import Browser
 from nspawn import sh
-from replicated import TIMEOUT
-from replicated_postgresql import Postgresql
+from databases.replicated import TIMEOUT
+from databases.replicated_postgresql import Postgresql
 
 DRIVER = "192.0.2.250"
 

@@ -3,9 +3,9 @@
 # A delay of the replay is removed, and a role from another server's dump gets its rights.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated import TIMEOUT, await_status, logged
-from replicated_postgresql import PROGRAMS, SETTINGS, Postgresql, await_sql, holds, sql
+from databases import situations
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_postgresql import PROGRAMS, SETTINGS, Postgresql, await_sql, holds, sql
 
 db = Postgresql([alpha, beta, witness], client)
 for node in (alpha, beta):

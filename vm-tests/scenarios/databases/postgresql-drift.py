@@ -4,9 +4,9 @@
 # lab-slow: yes
 import shlex
 
-import situations
-from replicated import TIMEOUT, await_status, logged
-from replicated_postgresql import SETTINGS, Postgresql, await_sql, psql, sql
+from databases import situations
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_postgresql import SETTINGS, Postgresql, await_sql, psql, sql
 
 LOCALE = "cp -aT /usr/lib/locale/C.utf8 /usr/lib/locale/de_DE.utf8"
 EXTRA = f"{SETTINGS}/conf.d/z.conf"

@@ -3,8 +3,8 @@
 # A replica that has missed writes is never promoted, except by `hotspare force`.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated_postgresql import Postgresql, psql, sql
+from databases import situations
+from databases.replicated_postgresql import Postgresql, psql, sql
 
 db = Postgresql([alpha, beta, witness], client)
 situations.start(db)

@@ -2,9 +2,9 @@
 # A clone that would not fit is refused.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated import await_status
-from replicated_postgresql import Postgresql, psql
+from databases import situations
+from databases.replicated import await_status
+from databases.replicated_postgresql import Postgresql, psql
 
 WRITE_WAL = psql("SELECT pg_logical_emit_message(true, 'ballast', repeat('x', 60000000))")
 

@@ -1,9 +1,9 @@
 # The manual's procedures for PostgreSQL work: changing a limit in both directions, a new port, a new password and a point-in-time restore.
 # lab-packages: postgresql-17 openssh-server pgbackrest sudo
 # lab-slow: yes
-import situations
-from replicated import TIMEOUT, await_status, logged
-from replicated_postgresql import SETTINGS, Postgresql, await_sql, holds, sql
+from databases import situations
+from databases.replicated import TIMEOUT, await_status, logged
+from databases.replicated_postgresql import SETTINGS, Postgresql, await_sql, holds, sql
 
 db = Postgresql([alpha, beta, witness], client)
 for node in (alpha, beta):

@@ -1,8 +1,8 @@
 # PostgreSQL loses no acknowledged commit under random, overlapping faults. MINUTES and SEED in the environment select the run.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated_postgresql import Postgresql
+from databases import situations
+from databases.replicated_postgresql import Postgresql
 
 db = Postgresql([alpha, beta, witness], client)
 situations.start(db)

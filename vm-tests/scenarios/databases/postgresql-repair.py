@@ -3,9 +3,9 @@
 # A replica applies its backlog before it is promoted, and one that is half rewound does not start.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated import logged, on_disk
-from replicated_postgresql import Postgresql, sql
+from databases import situations
+from databases.replicated import logged, on_disk
+from databases.replicated_postgresql import Postgresql, sql
 
 db = Postgresql([alpha, beta, witness], client)
 situations.start(db)

@@ -3,8 +3,8 @@
 # the server writable as it was, and can be repeated.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-from replicated import CONFIG, TIMEOUT
-from replicated_postgresql import Postgresql, sql
+from databases.replicated import CONFIG, TIMEOUT
+from databases.replicated_postgresql import Postgresql, sql
 
 DROP_IN = "/etc/systemd/system/cluster-promote.service.d"
 

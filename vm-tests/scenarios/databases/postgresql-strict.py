@@ -2,9 +2,9 @@
 # continue while one standby is in sync, and never complete on one node alone.
 # lab-packages: postgresql-17 openssh-server
 # lab-slow: yes
-import situations
-from replicated import CONFIG, await_status, logged
-from replicated_postgresql import Postgresql, sql
+from databases import situations
+from databases.replicated import CONFIG, await_status, logged
+from databases.replicated_postgresql import Postgresql, sql
 
 gamma = witness
 db = Postgresql([alpha, beta, gamma], client, candidates=3)

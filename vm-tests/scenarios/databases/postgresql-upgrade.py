@@ -1,9 +1,9 @@
 # The manual's procedure upgrades a cluster from PostgreSQL 15 to 17.
 # lab-packages: postgresql-15/bookworm postgresql-17 openssh-server sudo
 # lab-slow: yes
-import situations
-from replicated import TIMEOUT, append, on_disk
-from replicated_postgresql import Postgresql, sql
+from databases import situations
+from databases.replicated import TIMEOUT, append, on_disk
+from databases.replicated_postgresql import Postgresql, sql
 
 
 class Postgresql15(Postgresql):

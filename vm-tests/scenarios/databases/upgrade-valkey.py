@@ -3,8 +3,8 @@
 # lab-release: 0.4.0
 # lab-slow: yes
 from manual_pair import epoch, wait_for_status
-from replicated_valkey import Valkey
-from upgrade import RollingUpgrade
+from databases.replicated_valkey import Valkey
+from fixtures.upgrade import RollingUpgrade
 
 KEY = "cat /etc/hotspare/node.key"
 cluster = RollingUpgrade("0.4.0", alpha, beta, witness)

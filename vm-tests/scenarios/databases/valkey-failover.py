@@ -2,8 +2,8 @@
 # cut, a partition or a restart. The old primary rejoins by itself.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated_valkey import Valkey
+from databases import situations
+from databases.replicated_valkey import Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

@@ -2,9 +2,9 @@
 # Exhausted connections are reported on either node, and cause no failover.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated import TIMEOUT, await_status
-from replicated_valkey import CLI, Valkey
+from databases import situations
+from databases.replicated import TIMEOUT, await_status
+from databases.replicated_valkey import CLI, Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.full_disks(db)

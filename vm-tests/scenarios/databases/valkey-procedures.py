@@ -2,11 +2,11 @@
 # restart, a new password, a restore and an upgrade.
 # lab-packages: valkey-server openssh-server sudo
 # lab-slow: yes
-import situations
+from databases import situations
 from cluster import VIP4
 from layers import ARCHIVES
-from replicated import TIMEOUT, await_status
-from replicated_valkey import CLI, SETTINGS, Valkey
+from databases.replicated import TIMEOUT, await_status
+from databases.replicated_valkey import CLI, SETTINGS, Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

@@ -1,8 +1,8 @@
 # Valkey loses no confirmed write under random, overlapping faults. MINUTES and SEED in the environment select the run.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated_valkey import Valkey
+from databases import situations
+from databases.replicated_valkey import Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

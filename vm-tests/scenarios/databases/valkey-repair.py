@@ -2,8 +2,8 @@
 # adapter while it changes the in-sync set loses nothing.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated_valkey import Valkey
+from databases import situations
+from databases.replicated_valkey import Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

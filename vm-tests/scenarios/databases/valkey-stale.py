@@ -1,8 +1,8 @@
 # A Valkey replica that has missed writes is never promoted, except by `hotspare force`.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated_valkey import Valkey
+from databases import situations
+from databases.replicated_valkey import Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

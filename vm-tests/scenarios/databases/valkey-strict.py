@@ -2,9 +2,9 @@
 # refused without a standby.
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
-import situations
-from replicated import CONFIG, append, await_status
-from replicated_valkey import CLI, SETTINGS, Valkey
+from databases import situations
+from databases.replicated import CONFIG, append, await_status
+from databases.replicated_valkey import CLI, SETTINGS, Valkey
 
 db = Valkey([alpha, beta, witness], client)
 

@@ -1,8 +1,8 @@
 # MariaDB loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
 # lab-stock: trixie mariadb-server mariadb-backup
 # lab-machines: alpha beta
-import situations
-from replicated_mariadb import Mariadb
+from databases import situations
+from databases.replicated_mariadb import Mariadb
 
 db = Mariadb([alpha, beta, witness], client)
 situations.start(db)

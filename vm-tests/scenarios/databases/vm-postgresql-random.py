@@ -1,8 +1,8 @@
 # PostgreSQL loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
 # lab-stock: trixie postgresql-17
 # lab-machines: alpha beta
-import situations
-from replicated_postgresql import Postgresql
+from databases import situations
+from databases.replicated_postgresql import Postgresql
 
 db = Postgresql([alpha, beta, witness], client)
 situations.start(db)

@@ -1,8 +1,8 @@
 # Valkey loses no confirmed write under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
 # lab-stock: trixie valkey-server
 # lab-machines: alpha beta
-import situations
-from replicated_valkey import Valkey
+from databases import situations
+from databases.replicated_valkey import Valkey
 
 db = Valkey([alpha, beta, witness], client)
 situations.start(db)

@@ -3,7 +3,7 @@
 # lab-config: outage-budget "6s"; hold-down "1s"
 import time
 
-from impairments import lossy_ports
+from fixtures.impairments import lossy_ports
 
 start_all()
 alpha.wait_for_unit("cluster-up.service", timeout=90)

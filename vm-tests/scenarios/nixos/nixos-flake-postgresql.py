@@ -1,8 +1,8 @@
 # The PostgreSQL example in docs/nixos.md creates its volume and loses no committed row in a power cut, a switch, a rollback or a disk replacement.
 # lab-machines: alpha beta
 from database import COMMITS
-from nixos_steps import switch_without_failover, wait_until_healthy
-from nixos_store import documented
+from fixtures.nixos_steps import switch_without_failover, wait_until_healthy
+from machines.nixos_store import documented
 
 # A directory from tmpfiles and a service with DynamicUser=, both on volumes.
 EXTRAS = """{ config, lib, ... }: {

@@ -1,6 +1,6 @@
 # The flake in docs/nixos.md serves nginx, survives a power cut, and is upgraded and rolled back without a failover.
-from nixos_steps import HOSTNAME_PAGE, switch_command, switch_without_failover, wait_until_healthy
-from nixos_store import documented
+from fixtures.nixos_steps import HOSTNAME_PAGE, switch_command, switch_without_failover, wait_until_healthy
+from machines.nixos_store import documented
 
 WITHOUT_HOTSPARE = "{ lib, ... }: { services.hotspare.enable = lib.mkForce false; }"
 CHANGES = """{

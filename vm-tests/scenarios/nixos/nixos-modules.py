@@ -2,8 +2,8 @@
 # lab-packages: postgresql-17 mariadb-server mariadb-backup valkey-server libnbd-bin fuse3 e2fsprogs
 # lab-slow: yes
 from data_site import FILES
-from nixos_steps import LONG_LEASE, switch_command, switch_without_failover, wait_until_healthy
-from nixos_store import REPO
+from fixtures.nixos_steps import LONG_LEASE, switch_command, switch_without_failover, wait_until_healthy
+from machines.nixos_store import REPO
 
 GROUP = """{ config, lib, ... }: {
   imports = [ ../notes.nix ];

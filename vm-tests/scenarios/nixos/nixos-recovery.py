@@ -3,7 +3,7 @@
 import re
 
 from cluster import REPO
-from nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
+from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
 
 KEY = "persist/node.key"
 OWN_FILE = """{ config, pkgs, ... }: {

@@ -1,7 +1,7 @@
 # Services with the shape that NixOS gives them (nginx, PostgreSQL, a container, a target) run only on the primary once a group names them.
 # lab-packages: postgresql-17 podman crun busybox-static
-from nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
-from nixos_store import documented
+from fixtures.nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
+from machines.nixos_store import documented
 
 SERVICES = """{ config, pkgs, ... }: {
   boot.extraSystemdUnitPaths = [ "/etc/systemd-mutable/system" ];

@@ -4,7 +4,7 @@
 import json
 import shlex
 
-from administrator import FILE, as_admin, edit, start_site
+from fixtures.administrator import FILE, as_admin, edit, start_site
 
 SETUP = "hotspare setup alpha admin@192.0.2.2 rented --address 192.0.2.100/24 --unit nginx.service"
 PAIR = SETUP.replace(" rented", "")

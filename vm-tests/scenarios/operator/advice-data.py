@@ -2,7 +2,7 @@
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-config: outage-budget "6s"; volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; hold-down "2s"
 # lab-slow: yes
-from advice import follow, wait_for_action
+from fixtures.advice import follow, wait_for_action
 from nspawn import Nspawn
 from packages import logins
 from volumes import make_copies, wait_writes

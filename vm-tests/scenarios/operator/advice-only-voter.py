@@ -3,7 +3,7 @@
 # lab-slow: yes
 import re
 
-from advice import wait_for_action
+from fixtures.advice import wait_for_action
 
 FILE = "/etc/hotspare/cluster.kdl"
 

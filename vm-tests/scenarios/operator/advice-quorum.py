@@ -3,7 +3,7 @@
 # lab-packages: openssh-server openssh-client sudo polkitd
 # lab-config: outage-budget "12s"
 # lab-slow: yes
-from advice import follow, wait_for_action
+from fixtures.advice import follow, wait_for_action
 from packages import logins
 
 start_all()

@@ -4,10 +4,10 @@
 # lab-release: 0.2.0
 # lab-slow: yes
 import first
-from administrator import FILE, as_admin, edit, start_site
+from fixtures.administrator import FILE, as_admin, edit, start_site
 from cluster import REPO
 from releases import commit_of
-from watcher import start_watching, stop_watching
+from fixtures.watcher import start_watching, stop_watching
 
 RELEASE = "0.2.0"
 nodes = [alpha, beta, witness]

@@ -3,7 +3,7 @@
 # lab-slow: yes
 import shutil
 
-from administrator import FILE, edit
+from fixtures.administrator import FILE, edit
 from packages import logins
 
 RULES = 'table inet filter\ndelete table inet filter\ninclude "input.nft"\n'

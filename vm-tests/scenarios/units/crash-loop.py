@@ -1,6 +1,6 @@
 # A crash loop fails over whatever the unit's restart settings are. A single crash and clean exits move nothing.
 # lab-config: outage-budget "8s"
-from unit_groups import add_group, observe
+from fixtures.unit_groups import add_group, observe
 
 SERVICE = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=always\n"
 CRASHES = SERVICE + "ExecStart=sh -c 'test -e /run/broken || exec sleep infinity; sleep 2; exit 1'\n"

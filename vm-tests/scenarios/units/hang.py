@@ -2,7 +2,7 @@
 # lab-config: outage-budget "8s"; boot-grace "60s"; on-hang "failover"
 import shutil
 
-from unit_groups import add_group, observe
+from fixtures.unit_groups import add_group, observe
 
 SERVER = """
 import os, signal, socket, sys, time

@@ -4,7 +4,7 @@
 # lab-slow: yes
 import os
 
-from unit_groups import observe
+from fixtures.unit_groups import observe
 
 MINUTES = int(os.environ.get("MINUTES") or 10)
 SERVERS = "nginx apache2 postgresql@17-main"

@@ -3,7 +3,7 @@
 # lab-slow: yes
 import os
 
-from stock_servers import Server, run_batch
+from fixtures.stock_servers import Server, run_batch
 
 BATCH_SIZE = 7
 

@@ -2,7 +2,7 @@
 # lab-stock: trixie postgresql rsync e2fsprogs xfsprogs btrfs-progs kmod
 # lab-machines: alpha beta
 # lab-slow: yes
-from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
+from databases.stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
 
 COMMAND = f"{SETUP} --witness witness --data {DATA} --disk /dev/vdb 2>&1"
 EXTRA = "/etc/postgresql/17/main/conf.d/extra.conf"

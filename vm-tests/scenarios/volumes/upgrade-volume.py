@@ -3,7 +3,7 @@
 # lab-release: 0.4.0
 # lab-slow: yes
 from data_site import DATA, SETUP, DataSite, refuse, run
-from upgrade import RollingUpgrade
+from fixtures.upgrade import RollingUpgrade
 from volumes import wait_equal
 
 INVOCATION = "systemctl show -P InvocationID app"

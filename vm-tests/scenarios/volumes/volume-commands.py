@@ -2,7 +2,7 @@
 # lab-stock: trixie postgresql rsync e2fsprogs xfsprogs btrfs-progs kmod
 # lab-machines: alpha beta
 # lab-slow: yes
-from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, sql, start_writer
+from databases.stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, sql, start_writer
 
 IMAGE = "/var/lib/hotspare-volumes/data.img"
 

@@ -3,7 +3,7 @@
 # lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; outage-budget "6s"
 import json
 
-from impairments import lossy_ports, slow_backing
+from fixtures.impairments import lossy_ports, slow_backing
 from machine import until
 from volumes import make_copies, nothing_is_lost, wait_equal, wait_writes
 

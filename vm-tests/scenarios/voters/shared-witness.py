@@ -4,7 +4,7 @@
 # lab-config: outage-budget "5s"
 # lab-slow: yes
 from packages import logins
-from shared_witness import share
+from fixtures.shared_witness import share
 
 start_all()
 logins(alpha, beta, witness, gamma, delta)

@@ -7,7 +7,7 @@ from iscsi import DISK, EXPORT, LOGIN, initiator
 from manual_pair import epoch, wait_for_status
 from packages import logins
 from shared_disk import SLOW, UNIT
-from upgrade import RollingUpgrade
+from fixtures.upgrade import RollingUpgrade
 
 HAS_ADDRESS = "ip -o address show dev eth1 | grep -F 192.0.2.100/"
 nodes = (alpha, beta)

@@ -6,7 +6,7 @@
 import json
 
 from packages import logins
-from watcher import start_watching, stop_watching
+from fixtures.watcher import start_watching, stop_watching
 
 FILE = "/etc/hotspare/cluster.kdl"
 COMMAND = "hotspare voters alpha beta cloud"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from nspawn import Nspawn
-from replicated import TIMEOUT, Database, append
+from databases.replicated import TIMEOUT, Database, append
 
 SETTINGS = "/etc/valkey/valkey.conf"
 CLI = "REDISCLI_AUTH=secret valkey-cli -e"

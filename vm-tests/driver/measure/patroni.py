@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from nspawn import Nspawn
-from replicated import TIMEOUT
-from replicated_postgresql import PROGRAMS
+from databases.replicated import TIMEOUT
+from databases.replicated_postgresql import PROGRAMS
 
 CONFIG = "/etc/patroni/config.yml"
 PATRONICTL = f"patronictl -c {CONFIG}"

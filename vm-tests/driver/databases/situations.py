@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from nspawn import Nspawn
-from replicated import CONFIG, TIMEOUT, Database, await_status, logged, on_disk
+from databases.replicated import CONFIG, TIMEOUT, Database, await_status, logged, on_disk
 
 t = unittest.TestCase()
 

@@ -25,7 +25,7 @@ from nspawn import NETWORKS, sh
 from uml import Uml
 from virtual import MAC
 
-SLOW_FLUSH = Path(__file__).resolve().parents[1] / "tools/slow_flush.c"
+SLOW_FLUSH = Path(__file__).resolve().parents[2] / "tools/slow_flush.c"
 # From linux/if_tun.h. With these offloads, large TCP segments pass through the relay in one piece.
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
 TAP_WITH_VNET_HEADER, CHECKSUM_AND_TSO = 0x5002, 0x7

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from nspawn import Nspawn
-from replicated import TIMEOUT, Database, append
+from databases.replicated import TIMEOUT, Database, append
 
 PROGRAMS = "/usr/lib/postgresql/17/bin"
 SETTINGS = "/etc/postgresql/17/main"

@@ -15,7 +15,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from commit_writer import Mariadb
+from databases.commit_writer import Mariadb
 
 SESSIONS = 600
 

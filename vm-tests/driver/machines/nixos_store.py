@@ -13,7 +13,7 @@ from typing import Any
 
 from machine import MachineError
 
-REPO = Path(__file__).resolve().parents[2]
+REPO = Path(__file__).resolve().parents[3]
 # Nix copies the source for each evaluation, so large directories of test data are left out.
 UNUSED_FILES = shutil.ignore_patterns(".*", "__pycache__", "target", "corpus", "expected")
 SYSTEM = f"{platform.machine()}-linux"

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from nspawn import Nspawn
-from replicated import TIMEOUT, Database, append
+from databases.replicated import TIMEOUT, Database, append
 
 OPTIONS = "/etc/mysql/mariadb.conf.d/90-lab.cnf"
 

@@ -1,0 +1,1 @@
+"""Machines that boot a system built by Nix, and additions to the test kernel."""
