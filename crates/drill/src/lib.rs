@@ -140,8 +140,15 @@ impl Plan<'_> {
             result.why = Some(why.into());
             None
         });
-        result.protected =
-            result.why.is_none() || self.recovery_state().is_some_and(|state| state.protected);
+        result.protected = result.why.is_none();
+        if !result.protected
+            && let Some(state) = self.recovery_state()
+        {
+            result.protected = state.protected;
+            if let Some(primary) = state.primary {
+                result.to = primary;
+            }
+        }
 
         std::thread::sleep(SAMPLE_MARGIN);
         self.evaluate(&mut result, client);
