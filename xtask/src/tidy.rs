@@ -184,17 +184,23 @@ fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
             .difference(&ids)
             .map(|id| format!("catalog entry {id} has no message id")),
     );
-    let used = ["bins", "crates"]
+
+    let sources = ["bins", "crates"]
         .map(|directory| files(&root.join(directory), "rs"))
         .concat()
         .iter()
         .map(std::fs::read_to_string)
-        .collect::<Result<String, _>>()?;
+        .collect::<Result<Vec<_>, _>>()?;
+    let used: BTreeSet<&str> = sources
+        .iter()
+        .filter(|text| text.contains("message_id::"))
+        .flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'))
+        .collect();
     for name in source
         .lines()
         .filter_map(|line| line.strip_prefix("pub const ")?.split(':').next())
     {
-        if name != "ALL" && !used.contains(&format!("message_id::{name}")) {
+        if name != "ALL" && !used.contains(name) {
             errors.push(format!("message id {name} is never written"));
         }
     }

@@ -1,11 +1,11 @@
 //! Pins the control protocol and the files in /run, which scripts and programs of other releases depend on.
 
+use hotspare_host::paths::{ARBITER, FENCE_TESTS, HEARTBEAT, LEASED, STALE};
 use hotspare_local::status::links::LinkStatus;
 use hotspare_local::status::volume::VolumeStatus;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{
-    ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, GateExit, HEARTBEAT,
-    IncarnationJson, LEASED, STALE, StopProof,
+    ControlReply, ControlRequest, FenceTest, GateExit, IncarnationJson, StopProof,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

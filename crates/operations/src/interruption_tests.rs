@@ -135,11 +135,13 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
             let mut text =
                 format!("{nodes}group default {{\ncandidates alpha beta\n{service}\n}}\n");
             let facts = hosts.iter().map(|(name, host)| {
-                let mut facts = Facts::default();
-                facts.installed = vec!["app.service".into(), "db.service".into()];
-                facts.runs = host.has_daemons;
-                facts.knows_no_primary = cluster.world.borrow().epoch == 0;
-                facts.text = Some(host.config.active.clone()).filter(|text| !text.is_empty());
+                let mut facts = Facts {
+                    installed: vec!["app.service".into(), "db.service".into()],
+                    runs: host.has_daemons,
+                    knows_no_primary: cluster.world.borrow().epoch == 0,
+                    text: Some(host.config.active.clone()).filter(|text| !text.is_empty()),
+                    ..Facts::default()
+                };
                 facts
                     .running
                     .extend(host.is_standalone.then(|| "app.service".into()));

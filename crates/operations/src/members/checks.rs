@@ -410,10 +410,12 @@ mod tests {
         let config = parse(text).unwrap();
         let witness = config.node("witness").unwrap();
         let problem = |config: &Config, installed: Option<&str>, has_voted: bool| {
-            let mut facts = Facts::default();
-            facts.text = installed.map(str::to_owned);
-            facts.runs = has_voted;
-            facts.knows_no_primary = !has_voted;
+            let facts = Facts {
+                text: installed.map(str::to_owned),
+                runs: has_voted,
+                knows_no_primary: !has_voted,
+                ..Facts::default()
+            };
             ensure_no_former_state(config, witness, &facts)
                 .err()
                 .map(String::from)
