@@ -15,6 +15,8 @@ for node in (alpha, beta, witness):
     node.succeed("/root/.cargo/bin/hotspare install", timeout=120)
 alpha.succeed("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service", timeout=180)
 alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
+for monitor in ("hotspare-health", "hotspare-footprint"):
+    beta.wait_until_succeeds(f"test /proc/$(systemctl show -P MainPID {monitor})/exe -ef /usr/bin/{monitor}")
 alpha.crash()
 client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
 
