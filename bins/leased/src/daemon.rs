@@ -89,7 +89,7 @@ impl Daemon {
         let machine = hotspare_daemon::machine::MachineCheck::open(&state_directory(), &me);
         groups
             .values_mut()
-            .for_each(|run| run.eligibility.machine = machine.clone());
+            .for_each(|run| run.eligibility.set_machine(machine.clone()));
         machine.start()?;
 
         // The gate reads this to identify the active configuration.

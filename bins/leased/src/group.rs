@@ -197,7 +197,7 @@ impl GroupDriver {
         input: Input,
     ) -> Vec<GroupAction> {
         if let Input::Voter { from, .. } = input {
-            if self.eligibility.machine.difference().is_some() {
+            if self.eligibility.may_be_copy() {
                 return Vec::new(); // M4: a possible copy has no quorum.
             }
             self.coverage.note_reply(from, now);
@@ -324,7 +324,7 @@ impl GroupDriver {
             failed: self.recovery.last_failure(),
             uplink_problem: self.fitness.uplink_problem(),
             unhealthy: self.fitness.sole_health_problem(),
-            restrictions: &self.eligibility.observed,
+            restrictions: self.eligibility.observed(),
         }
     }
 
@@ -362,22 +362,14 @@ impl GroupDriver {
                 return Some(self.fitness.set_no_carrier(interfaces));
             }
             GroupEvent::Health(health) => return Some(self.fitness.set_health(health)),
-            GroupEvent::Accounts(accounts) => {
-                self.eligibility.accounts = accounts;
-                return Some(Input::Tick);
-            }
+            GroupEvent::Accounts(accounts) => return Some(self.eligibility.set_accounts(accounts)),
             GroupEvent::IncompleteStops(state) => {
-                self.eligibility.incomplete_stops = state;
-                return Some(Input::Tick);
+                return Some(self.eligibility.set_incomplete_stops(state));
             }
             GroupEvent::OutdatedUnits(are_outdated) => {
-                self.eligibility.has_outdated_units = are_outdated;
-                return Some(Input::Tick);
+                return Some(self.eligibility.set_outdated_units(are_outdated));
             }
-            GroupEvent::BadLinks(reasons) => {
-                self.eligibility.bad_links = reasons;
-                return Some(Input::Tick);
-            }
+            GroupEvent::BadLinks(reasons) => return Some(self.eligibility.set_bad_links(reasons)),
 
             GroupEvent::UnitState { unit, active } => self.outages.note_unit(&unit, active),
             GroupEvent::Services(services) => {

@@ -113,14 +113,9 @@ impl Daemon {
                     let timetable = run.config.timetable;
                     let vote = disk_test
                         .map(|disk| disk.with_round_trip(self.round_trips.median(from), timetable));
-                    run.eligibility.evidence.record_reply(now, from, vote);
+                    run.eligibility.record_vote(now, from, vote);
                     if let FromVoter::Renewed { lease, .. } = message {
-                        run.eligibility.voter_budgets.record(
-                            clock::now(),
-                            from,
-                            lease,
-                            timetable.lease,
-                        );
+                        run.eligibility.record_renewal(from, lease, timetable.lease);
                     }
                     self.input(group, Input::Voter { from, message }, out);
                 }

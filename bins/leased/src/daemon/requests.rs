@@ -122,7 +122,7 @@ impl Daemon {
                 Some(Input::Tick)
             }),
             Request::Reasons { group, reasons } => self.note(&group, client, out, |run| {
-                run.eligibility.reported.insert(client.id, reasons);
+                run.eligibility.record_reasons(client.id, reasons);
                 Some(Input::Tick)
             }),
             Request::Unclaimed {

@@ -14,7 +14,7 @@ use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::EligibilityImpact::{Ineligible, LastResort, Warning};
 use hotspare_core::eligibility::{Cause, Reason, describe, is_eligible, lease_causes, restriction};
 use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterStatus};
-use hotspare_core::takeover::{Evidence, FenceEvidence};
+use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_daemon::machine::MachineCheck;
@@ -34,18 +34,18 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 /// The observations behind the reasons that the lease state machine cannot derive itself.
 #[derive(Default)]
 pub struct Eligibility {
-    pub accounts: Accounts,
-    pub machine: MachineCheck,
-    pub bad_links: Vec<Reason>,
+    accounts: Accounts,
+    machine: MachineCheck,
+    bad_links: Vec<Reason>,
     /// The loaded units come from a configuration other than the active one.
-    pub has_outdated_units: bool,
-    pub margins: LeaseMargins,
-    pub evidence: EvidenceCollector,
-    pub voter_budgets: VoterBudgets,
+    has_outdated_units: bool,
+    margins: LeaseMargins,
+    evidence: EvidenceCollector,
+    voter_budgets: VoterBudgets,
     /// Reasons that other local programs report.
-    pub reported: BTreeMap<Caller, Vec<Reason>>,
+    reported: BTreeMap<Caller, Vec<Reason>>,
     /// The services whose stop commands have not finished.
-    pub incomplete_stops: StopState,
+    incomplete_stops: StopState,
     /// The reporting client and current failure of each `check`, by its number.
     checks: BTreeMap<usize, (Caller, Option<String>)>,
     config_differs_since: Option<Timestamp>,
@@ -54,11 +54,53 @@ pub struct Eligibility {
     /// The primary kept serving after a standby unit failed.
     standby_fell_behind: bool,
     /// The result of the last evaluation, which the state machine has received as its restriction.
-    pub(super) observed: Vec<Reason>,
+    observed: Vec<Reason>,
     sent: Option<(Timestamp, CandidateReport)>,
 }
 
 impl Eligibility {
+    pub fn set_machine(&mut self, machine: MachineCheck) {
+        self.machine = machine;
+    }
+
+    /// Returns whether this machine may be a copy of the configured node.
+    pub fn may_be_copy(&self) -> bool {
+        self.machine.difference().is_some()
+    }
+
+    pub fn set_accounts(&mut self, accounts: Accounts) -> Input {
+        self.accounts = accounts;
+        Input::Tick
+    }
+
+    pub fn set_incomplete_stops(&mut self, state: StopState) -> Input {
+        self.incomplete_stops = state;
+        Input::Tick
+    }
+
+    pub fn set_outdated_units(&mut self, are_outdated: bool) -> Input {
+        self.has_outdated_units = are_outdated;
+        Input::Tick
+    }
+
+    pub fn set_bad_links(&mut self, reasons: Vec<Reason>) -> Input {
+        self.bad_links = reasons;
+        Input::Tick
+    }
+
+    pub fn record_vote(&mut self, now: Duration, voter: NodeId, vote: Option<VoteEvidence>) {
+        self.evidence.record_reply(now, voter, vote);
+    }
+
+    /// Compares the lease that a voter has granted with this node's own.
+    pub fn record_renewal(&mut self, voter: NodeId, granted: Duration, own: Duration) {
+        self.voter_budgets.record(clock::now(), voter, granted, own);
+    }
+
+    pub fn record_reasons(&mut self, caller: Caller, reasons: Vec<Reason>) {
+        self.reported.insert(caller, reasons);
+    }
+
     pub fn record_check(&mut self, caller: Caller, number: usize, failure: Option<String>) {
         self.checks.insert(number, (caller, failure));
     }
@@ -67,6 +109,14 @@ impl Eligibility {
         self.checks
             .get(&number)
             .is_some_and(|(_, failure)| failure.is_some())
+    }
+
+    pub fn observed(&self) -> &[Reason] {
+        &self.observed
+    }
+
+    pub fn least_margin(&self) -> Option<Duration> {
+        self.margins.least()
     }
 
     pub fn hung_up(&mut self, caller: Caller) {

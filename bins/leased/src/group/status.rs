@@ -169,7 +169,7 @@ impl GroupDriver {
                 .collect(),
             replicas: self.replica_unit.peers(),
             if_this_node_died: String::new(),
-            lease_margin_ms: self.eligibility.margins.least().map(millis),
+            lease_margin_ms: self.eligibility.least_margin().map(millis),
             why: self.why.clone(),
             reachability: self.outages.monitor.summary(config, uptime()),
             summary: self.wording(config, &status, me).summary(),
