@@ -68,6 +68,18 @@ pub fn reclaim(
     Ok(())
 }
 
+/// Returns a size with room for twice the data.
+fn default_size(data: &DataFacts, options: &DataOptions) -> u64 {
+    let for_inodes = if options.format == "ext4" {
+        data.entries * BYTES_PER_INODE
+    } else {
+        0
+    };
+    (data.bytes.max(for_inodes) * 2)
+        .max(1)
+        .next_multiple_of(DEFAULT_SIZE_MIN)
+}
+
 impl Migration {
     /// Runs all checks without changing anything.
     pub fn check(
@@ -144,17 +156,43 @@ impl Migration {
         let data = &facts[source];
         self.running.clone_from(&data.running);
         if self.size == 0 {
-            let for_inodes = if options.format == "ext4" {
-                data.entries * BYTES_PER_INODE
-            } else {
-                0
-            };
-            self.size = (data.bytes.max(for_inodes) * 2)
-                .max(1)
-                .next_multiple_of(DEFAULT_SIZE_MIN);
+            self.size = default_size(data, options);
         }
 
         let mut problems = self.compare_ids(cluster, &data.accounts, options.align_ids)?;
+        problems.extend(self.check_limits(&facts, options));
+
+        let dir = options.data.join(" and ");
+        let name = &self.volume.volume.name;
+        let mut summary = format!(
+            "{dir} on {source} ({}) will be copied to volume {name}.\n",
+            bytes(data.bytes)
+        );
+        summary += &self.check_host_name(data);
+        summary += &self.check_new_ids(cluster, &mut problems)?;
+        if options.align_ids {
+            summary += "If the service later uses another account, repeat `volume add \
+                        --align-ids` while it does.\n";
+        }
+        summary += &self.check_links(data, options, &mut problems);
+        summary += &self.check_nodes(cluster, &facts, options, &mut problems);
+
+        self.summary = summary
+            + "The service stops only for the last pass. Every node keeps its \
+               original directory.\n";
+        Ok(problems)
+    }
+
+    /// Lists the reasons why the volume or a node cannot take these directories.
+    fn check_limits(
+        &self,
+        facts: &BTreeMap<String, DataFacts>,
+        options: &DataOptions,
+    ) -> Vec<String> {
+        let source = &self.source;
+        let data = &facts[source];
+
+        let mut problems = Vec::new();
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
             problems.push(format!(
                 "{} of data does not fit on a volume of {}",
@@ -167,6 +205,7 @@ impl Migration {
                 "{source}: a new file system needs no external metadata; remove `metadata`"
             ));
         }
+
         let dir = options.data.join(" and ");
         for (node, _) in facts
             .iter()
@@ -183,12 +222,12 @@ impl Migration {
                 "your shell would stay in the old copy of {dir}; change to another directory"
             ));
         }
+        problems
+    }
 
-        let name = &self.volume.volume.name;
-        let mut summary = format!(
-            "{dir} on {source} ({}) will be copied to volume {name}.\n",
-            bytes(data.bytes)
-        );
+    /// Records a directory that is named after the source, and returns the warning for the plan.
+    fn check_host_name(&mut self, data: &DataFacts) -> String {
+        let source = &self.source;
         let keeps_name = |path: &str| {
             self.volume
                 .group
@@ -202,17 +241,25 @@ impl Migration {
             .filter(|path| !keeps_name(path))
         {
             self.named_after_host = Some(path.clone());
-            summary += &format!(
+            return format!(
                 "warning: {path} is named after the host, so the service may not find its data under another name. To keep \
                  the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
             );
         }
-        summary += &self.check_new_ids(cluster, &mut problems)?;
-        if options.align_ids {
-            summary += "If the service later uses another account, repeat `volume add \
-                        --align-ids` while it does.\n";
-        }
+        String::new()
+    }
 
+    /// Checks for links to data outside the volume, and returns the lines for the plan.
+    fn check_links(
+        &self,
+        data: &DataFacts,
+        options: &DataOptions,
+        problems: &mut Vec<String>,
+    ) -> String {
+        let source = &self.source;
+        let dir = options.data.join(" and ");
+
+        let mut summary = String::new();
         for link in &data.outside_links {
             if options.ignore_links {
                 summary += &format!("warning: {link}, which will not be replicated.\n");
@@ -223,8 +270,23 @@ impl Migration {
                 ));
             }
         }
+        summary
+    }
 
-        for (node, theirs) in &facts {
+    /// Checks the disk and the service's files on each node, and returns the lines for the plan.
+    fn check_nodes(
+        &mut self,
+        cluster: &dyn Cluster,
+        facts: &BTreeMap<String, DataFacts>,
+        options: &DataOptions,
+        problems: &mut Vec<String>,
+    ) -> String {
+        let source = &self.source;
+        let data = &facts[source];
+        let dir = options.data.join(" and ");
+
+        let mut summary = String::new();
+        for (node, theirs) in facts {
             match self
                 .volume
                 .check_disk(cluster, node, self.size, self.overwrite)
@@ -254,11 +316,7 @@ impl Migration {
                 }
             }
         }
-
-        self.summary = summary
-            + "The service stops only for the last pass. Every node keeps its \
-               original directory.\n";
-        Ok(problems)
+        summary
     }
 
     /// Checks that each node can take its new ids, and returns the lines for the plan.

@@ -4,7 +4,7 @@ use crate::migration::{Migration, interrupted_source, reclaim};
 use crate::procedure::{Cluster, Plan, start_primary};
 use crate::volume::{ClusterVolume, Configurations};
 use crate::volume_config;
-use hotspare_config::PATH;
+use hotspare_config::{Config, PATH};
 use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_protocol::session::HostAction;
@@ -20,25 +20,7 @@ pub fn plan(
     name: &str,
     options: &DataOptions,
 ) -> Result<Plan> {
-    let storage = |text| {
-        let groups = parse(text)?
-            .groups
-            .into_iter()
-            .filter(|group| group.has_data());
-        Ok::<Vec<_>, Failure>(
-            groups
-                .map(|group| (group.name, group.volumes, group.replica))
-                .collect(),
-        )
-    };
-    if base != configs.newest && storage(base)? != storage(&configs.newest)? {
-        fail!(
-            No,
-            "an unapplied edit of {PATH} changes volumes or replicas",
-            help = "Push or undo it first."
-        );
-    }
-
+    ensure_same_storage(base, &configs.newest)?;
     let mut volume = ClusterVolume::read(
         cluster,
         &volume_config::add(base, group, name, options)?,
@@ -48,30 +30,7 @@ pub fn plan(
     volume.ensure_not_paused()?;
 
     let group = &volume.group.name.clone();
-    let primary = volume.primary();
-    let is_running = primary.is_ok();
-    let candidates = parse(&configs.newest)?
-        .group(group)
-        .map(|group| group.candidates.clone());
-    if let Some(node) = candidates
-        .iter()
-        .flatten()
-        .find(|node| !volume.group.candidates.contains(node))
-    {
-        fail!(
-            No,
-            "an unapplied edit of {PATH} removes the candidate {node}",
-            help = "Push or undo it first."
-        );
-    }
-    let only_candidate = candidates
-        .filter(|all| all.len() == 1)
-        .and_then(|mut all| all.pop());
-    let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
-    let source = &match interrupted_source(&volume) {
-        Some(source) if volume.states[&source].configured => source,
-        _ => primary.or_else(|failure| only_candidate.ok_or(failure))?,
-    };
+    let source = &choose_source(&volume, &configs.newest)?;
 
     // The voters still record the data of a volume that the group had earlier.
     if parse(base)?
@@ -97,7 +56,66 @@ pub fn plan(
         );
     }
     let migration = Migration::check(cluster, volume, source, options)?;
-    let volume = &migration.volume;
+    ensure_new_units_are_stopped(&migration, &active)?;
+    cluster.preview(&migration.volume.text)?;
+    Ok(plan_steps(&migration, configs.of(source)))
+}
+
+fn ensure_same_storage(base: &str, newest: &str) -> Result {
+    let storage = |text| {
+        let groups = parse(text)?
+            .groups
+            .into_iter()
+            .filter(|group| group.has_data());
+        Ok::<Vec<_>, Failure>(
+            groups
+                .map(|group| (group.name, group.volumes, group.replica))
+                .collect(),
+        )
+    };
+    if base != newest && storage(base)? != storage(newest)? {
+        fail!(
+            No,
+            "an unapplied edit of {PATH} changes volumes or replicas",
+            help = "Push or undo it first."
+        );
+    }
+    Ok(())
+}
+
+/// Returns the node that has the data: that of a committed run, the primary, or the only candidate so far.
+fn choose_source(volume: &ClusterVolume, newest: &str) -> Result<String> {
+    let candidates = parse(newest)?
+        .group(&volume.group.name)
+        .map(|group| group.candidates.clone());
+    if let Some(node) = candidates
+        .iter()
+        .flatten()
+        .find(|node| !volume.group.candidates.contains(node))
+    {
+        fail!(
+            No,
+            "an unapplied edit of {PATH} removes the candidate {node}",
+            help = "Push or undo it first."
+        );
+    }
+
+    let only_candidate = candidates
+        .filter(|all| all.len() == 1)
+        .and_then(|mut all| all.pop());
+    let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
+    match interrupted_source(volume) {
+        Some(source) if volume.states[&source].configured => Ok(source),
+        _ => volume
+            .primary()
+            .or_else(|failure| only_candidate.ok_or(failure)),
+    }
+}
+
+/// Refuses running units that join the group with this change, because stopping the group would not stop them.
+fn ensure_new_units_are_stopped(migration: &Migration, active: &Config) -> Result {
+    let Migration { volume, source, .. } = migration;
+    let group = &volume.group.name;
     let is_new = |unit: &&String| {
         active
             .group(group)
@@ -116,7 +134,14 @@ pub fn plan(
             help = "Stop it first."
         );
     }
-    cluster.preview(&volume.text)?;
+    Ok(())
+}
+
+/// Lists the steps of a checked migration. `before` is the active configuration of its source.
+fn plan_steps(migration: &Migration, before: &str) -> Plan {
+    let Migration { volume, source, .. } = migration;
+    let group = &volume.group.name;
+    let name = volume.volume.name.as_str();
 
     let mut plan = Plan::default();
     if !migration.is_committed {
@@ -131,9 +156,8 @@ pub fn plan(
         volume.ensure_current(&mut plan, source);
     }
 
-    if !migration.is_committed && is_running {
-        let [before, text, name, source] =
-            [configs.of(source), &volume.text, name, source].map(str::to_owned);
+    if !migration.is_committed && volume.primary().is_ok() {
+        let [before, text, name, source] = [before, &volume.text, name, source].map(str::to_owned);
         plan.reversal = Some(Box::new(move |cluster| {
             reverse(cluster, &before, &text, &name, &source)
         }));
@@ -143,7 +167,7 @@ pub fn plan(
         volume.request(source, VolumeAction::SetAside),
         start_primary(group),
     ];
-    plan.commit(source, configs.of(source), &volume.text, finish);
+    plan.commit(source, before, &volume.text, finish);
     plan.check_service(
         if migration.is_committed {
             &volume.nodes
@@ -167,7 +191,7 @@ pub fn plan(
         "volume {name} is replicated on {}\n",
         volume.nodes.join(", ")
     );
-    Ok(plan)
+    plan
 }
 
 fn reverse(
