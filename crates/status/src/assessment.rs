@@ -1,6 +1,6 @@
 //! Turns a snapshot into a verdict, without I/O. A group is OK only if there is evidence that a standby would take over.
 
-mod advice;
+pub(crate) mod advice;
 mod manual;
 mod outage;
 mod reachability;
@@ -11,6 +11,7 @@ mod versions;
 use super::group::{self, GroupState};
 use super::snapshot::Snapshot;
 use super::verdict::{Assessment, Finding, Grade, Problem, Verdict};
+use crate::explanation::Explanation;
 use hotspare_config::PATH;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::Cause;
@@ -147,10 +148,9 @@ fn assess_group<'a>(
             Problem::CutOff | Problem::QuorumAtRisk | Problem::NoMajority
         );
         if lacks_votes && !mismatched.is_empty() {
-            finding.reasons.push(format!(
-                "{} running with another configuration",
-                are(&mismatched)
-            ));
+            finding
+                .reasons
+                .push(format!("{} running with another configuration", are(&mismatched)).into());
             finding.actions.insert(0, advice::SYNC_CONFIG.into());
         }
     }
@@ -159,7 +159,7 @@ fn assess_group<'a>(
         let text = format!("{}, but {} has a problem", state.runs_on(), snapshot.me);
         Finding {
             text,
-            reasons: vec![fault.text.clone()],
+            reasons: vec![fault.text.clone().into()],
             ..fault.clone()
         }
     }));
@@ -188,7 +188,7 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Finding> {
         for reason in node.reasons().iter().filter(|it| it.is_advisory()) {
             let mut finding = if reason.cause == Cause::Footprint {
                 finding!(Footprint, "{runs}, but may not work the same on every node")
-                    .because([format!("{name}: {}", reason.text)])
+                    .because([Explanation::reported(name, &reason.text)])
                     .advise(["run `hotspare drift` to fix or accept it".into()])
             } else {
                 finding!(Warning, "{} on {name}: {}", state.group.name, reason.text)
@@ -203,7 +203,7 @@ fn reported_by_nodes(snapshot: &Snapshot, state: &GroupState) -> Vec<Finding> {
             findings.push(
                 finding!(WitnessUnhealthy, "{runs}, but {name} is unhealthy")
                     .on(name)
-                    .because([format!("{name}: {}", reason.text)])
+                    .because([Explanation::reported(name, &reason.text)])
                     .advise([format!("on {name}, run `hotspare health`")]),
             );
         }

@@ -1,5 +1,6 @@
 //! The verdict as findings of `hotspare doctor`.
 
+use crate::assessment::advice;
 use crate::verdict::{self, Problem, Verdict};
 use hotspare_checks::Report;
 
@@ -11,10 +12,11 @@ pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
     }
 
     for group in &verdict.groups {
+        let own = advice::run_doctor(me);
+        let actions = crate::select(group.actions(), |action| !action.starts_with(&own));
         let text = group
-            .text()
+            .text_with(&actions)
             .lines()
-            .filter(|line| !advises_doctor(line, me))
             .collect::<Vec<_>>()
             .join("; ");
 
@@ -30,8 +32,4 @@ pub fn report_verdict(verdict: &Verdict, me: &str, report: &mut Report) {
             Some(_) => report.warn("status", text),
         }
     }
-}
-
-pub fn advises_doctor(line: &str, me: &str) -> bool {
-    line.starts_with(&format!("action: on {me}, run `hotspare doctor`"))
 }

@@ -62,6 +62,9 @@ fn caveats(config: &Config, state: &GroupState, event: &WhatIf, outlook: &Outloo
     if let Some(obstacle) = outlook.obstacles.get(&NodeId::from_name(&node.name)) {
         let reasons = takeover::explain(config, state, node, obstacle, outlook.writers)
             .reasons
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
             .join("; ");
         caveats.extend(match obstacle {
             Obstacle::NoRoom => Some(format!(
@@ -234,6 +237,9 @@ fn describe_restrictions(
                 "not eligible",
                 takeover::explain(config, facts, node, obstacle, outlook.writers)
                     .reasons
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
                     .join("; "),
             ),
             _ => ("only a last resort", own),

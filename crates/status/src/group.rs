@@ -2,6 +2,7 @@
 
 use super::absence::Absence;
 use super::legacy;
+use crate::explanation::Explanation;
 use CandidateCondition::{Incomplete, Primary, Ready, Starting, Stopping, Unready};
 use hotspare_config::{Config, Group};
 use hotspare_core::NodeId;
@@ -241,21 +242,22 @@ impl CandidateState {
     }
 
     /// Describes why the node is not a healthy standby.
-    pub fn problem(&self) -> String {
+    pub fn problem(&self) -> Explanation {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!(
                 "{} failed on {}",
                 legacy::failed_subject(&failed.what),
                 self.name
-            ),
+            )
+            .into(),
             (None, None) => self.absence.as_ref().map_or_else(
-                || format!("{} is unreachable", self.name),
-                |it| it.reason.clone(),
+                || Explanation::Unreachable(vec![self.name.clone()]),
+                |it| it.reason.clone().into(),
             ),
             (None, Some(condition)) if condition != Stopping && !self.faults().is_empty() => {
-                format!("{}: {}", self.name, describe(&self.faults()))
+                Explanation::reported(&self.name, &describe(&self.faults()))
             }
-            (None, Some(_)) => format!("{}: {}", self.name, self.state),
+            (None, Some(_)) => Explanation::reported(&self.name, &self.state),
         }
     }
 

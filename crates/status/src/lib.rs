@@ -13,6 +13,7 @@ macro_rules! finding {
 mod absence;
 pub mod assessment;
 pub mod doctor;
+pub mod explanation;
 pub mod forecast;
 pub mod group;
 pub mod legacy;

@@ -1,6 +1,7 @@
 //! The result of an assessment. Every interface renders this, and none derives a grade of its own.
 
 use super::group::GroupState;
+use crate::explanation::Explanation;
 use hotspare_core::eligibility::Cause;
 use hotspare_host::prelude::*;
 use serde::Serialize;
@@ -67,10 +68,10 @@ pub struct Finding {
     /// The cause that this node has reported, if that is the source of the finding.
     pub reported: Option<Cause>,
     pub text: String,
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Explanation>,
     /// Those of the reasons that only verbose output shows.
     #[serde(skip)]
-    pub details: Vec<String>,
+    pub details: Vec<Explanation>,
     /// Alternatives, the least destructive one first.
     pub actions: Vec<String>,
 }
@@ -96,8 +97,9 @@ impl Finding {
         }
     }
 
-    pub fn because(mut self, reasons: impl IntoIterator<Item = String>) -> Finding {
-        self.reasons.extend(reasons);
+    pub fn because(mut self, reasons: impl IntoIterator<Item = impl Into<Explanation>>) -> Finding {
+        self.reasons
+            .extend(reasons.into_iter().map(Into::<Explanation>::into));
         self
     }
 
@@ -107,7 +109,7 @@ impl Finding {
     }
 
     /// Adds pairs of a reason and its action.
-    pub fn explain(mut self, pairs: impl IntoIterator<Item = (String, String)>) -> Finding {
+    pub fn explain(mut self, pairs: impl IntoIterator<Item = (Explanation, String)>) -> Finding {
         for (reason, action) in pairs {
             self.reasons.push(reason);
             self.actions.push(action);
@@ -201,14 +203,15 @@ impl Assessment<'_> {
     }
 
     /// Returns the reasons of all faults, so that one does not hide another.
-    pub fn reasons(&self) -> Vec<&str> {
-        let lines = self.faults().enumerate().flat_map(|(n, finding)| {
-            finding
-                .reasons
-                .iter()
-                .chain((n > 0 && finding.reasons.is_empty()).then_some(&finding.text))
-        });
-        unique(lines.map(String::as_str))
+    pub fn reasons(&self) -> Vec<Explanation> {
+        let mut all: Vec<Explanation> = Vec::new();
+        for (n, fault) in self.faults().enumerate() {
+            all.extend_from_slice(&fault.reasons);
+            if n > 0 && fault.reasons.is_empty() {
+                all.push(fault.text.clone().into());
+            }
+        }
+        unique(all)
     }
 
     /// Returns the actions for the worst fault.
@@ -218,11 +221,16 @@ impl Assessment<'_> {
 
     /// Returns the assessment as plain text.
     pub fn text(&self) -> String {
+        self.text_with(self.actions())
+    }
+
+    /// Like [`Self::text`], with a selection of the actions.
+    pub fn text_with(&self, actions: &[String]) -> String {
         let mut text = format!("{} {}", self.word(), self.headline());
         for reason in self.reasons() {
             text += &format!("\nreason: {reason}");
         }
-        for action in self.actions() {
+        for action in actions {
             text += &format!("\naction: {action}");
         }
         text
@@ -280,9 +288,20 @@ impl Verdict<'_> {
 
     /// Returns the general findings and the warnings of all groups.
     pub fn notes(&self) -> Vec<String> {
+        self.notes_where(|_| true)
+    }
+
+    /// Returns the notes for the findings that `is_chosen` accepts.
+    pub fn notes_where(&self, is_chosen: impl Fn(&Finding) -> bool) -> Vec<String> {
         let of_groups = self.groups.iter().flat_map(|group| &group.findings);
         let warnings = of_groups.filter(|finding| finding.grade == Grade::Protected);
-        unique(self.general.iter().chain(warnings).map(Finding::note))
+        unique(
+            self.general
+                .iter()
+                .chain(warnings)
+                .filter(|it| is_chosen(it))
+                .map(Finding::note),
+        )
     }
 }
 

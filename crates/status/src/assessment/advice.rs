@@ -1,6 +1,6 @@
 //! The actions that several findings share. Commands are in backticks and can be run as printed.
 
-use super::are;
+use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::legacy::{self, suggested_command};
 use crate::select;
@@ -40,7 +40,7 @@ pub fn missing_voters(
     config: &Config,
     state: &GroupState,
     voters: &[String],
-) -> Vec<(String, String)> {
+) -> Vec<(Explanation, String)> {
     // A candidate that does not report either gets one explanation for both.
     let absence = |name: &String| match state.candidate(name).filter(|it| it.condition.is_none()) {
         Some(candidate) => candidate.absence.as_ref(),
@@ -51,7 +51,7 @@ pub fn missing_voters(
     let mut pairs = Vec::new();
     if !silent.is_empty() {
         pairs.push((
-            format!("{} unreachable", are(&silent)),
+            Explanation::Unreachable(silent.clone()),
             check_voters(config, &silent),
         ));
     }
@@ -59,7 +59,7 @@ pub fn missing_voters(
         voters
             .iter()
             .filter_map(absence)
-            .map(|it| (it.reason.clone(), it.action.clone())),
+            .map(|it| (Explanation::Text(it.reason.clone()), it.action.clone())),
     );
     pairs
 }
@@ -173,7 +173,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
                 .into(),
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
             Cause::StartBlocked if suggested_command(&reason.text).is_none() => {
-                format!("on {name}, run `hotspare doctor`, and check `systemctl list-jobs`")
+                run_doctor(name) + ", and check `systemctl list-jobs`"
             }
             Cause::ClonedMachine => "power off the cloned machine".into(),
             _ => format!("on {name}, run `{}`", suggested_command(&reason.text)?),

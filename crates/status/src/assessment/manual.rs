@@ -68,10 +68,13 @@ pub fn advise_takeover(snapshot: &Snapshot, state: &GroupState, mut finding: Fin
             }
         }
     }
-    finding.reasons.push(format!(
-        "{mode}: {name} needs no quorum, so it may still be running {}",
-        here.name
-    ));
+    finding.reasons.push(
+        format!(
+            "{mode}: {name} needs no quorum, so it may still be running {}",
+            here.name
+        )
+        .into(),
+    );
 
     let voter = snapshot.voter().and_then(|voter| voter.group(&here.name));
     let has_rebooted = voter.is_some_and(|it| {

@@ -28,7 +28,7 @@ pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Fi
     if loss.rejected {
         let action = "copy the configuration from a working node, then run `hotspare apply`";
         return finding
-            .because([hotspare_local::OTHER_VOTERS.into()])
+            .because([hotspare_local::OTHER_VOTERS.to_owned()])
             .advise([action.into()]);
     }
 
@@ -277,7 +277,8 @@ fn explain_outage(snapshot: &Snapshot, state: &GroupState) -> Finding {
             false => "no reachable node has a usable replica with the latest writes".into(),
         };
         return Finding::new(Problem::NoCurrentData, text)
-            .because(problems.chain([reason]))
+            .because(problems)
+            .because([reason])
             .advise(data_recovery);
     }
 

@@ -1,6 +1,7 @@
 //! Assesses the nodes and replicas of a group that has a primary.
 
 use super::{advice, outage};
+use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::legacy;
 use crate::snapshot::Snapshot;
@@ -77,9 +78,9 @@ pub fn assess(snapshot: &Snapshot, state: &GroupState, primary: &CandidateState)
             finding.reported = Some(reason.cause);
 
             let detail = if name == on {
-                reason.text
+                Explanation::Text(reason.text)
             } else {
-                format!("{name}: {}", reason.text)
+                Explanation::reported(name, &reason.text)
             };
             findings.push(finding.on(name).because([detail]).advise(advice::repair(
                 config,

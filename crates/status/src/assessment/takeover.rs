@@ -1,6 +1,7 @@
 //! Turns the forecast for the death of a group's primary into findings.
 
 use super::advice;
+use crate::explanation::Explanation;
 use crate::group::{CandidateState, GroupState};
 use crate::select;
 use crate::verdict::{Finding, Problem};
@@ -197,7 +198,7 @@ fn vote_problem(
     standby: &CandidateState,
     voter: &String,
     writers: u32,
-) -> (String, String) {
+) -> (Explanation, String) {
     let name = &standby.name;
     let timetable = &state.group.timetable;
     let is_disk = config.quorum_disk(voter).is_some();
@@ -209,13 +210,13 @@ fn vote_problem(
         ),
     };
 
-    match standby.evidence().vote(voter) {
+    let (reason, action): (String, String) = match standby.evidence().vote(voter) {
         VoteEvidence::Unreachable if is_disk => (
             format!("{name} cannot reach the quorum disk {voter}"),
             check_disk,
         ),
         VoteEvidence::Unreachable if state.answering().is_some_and(|all| !all.contains(voter)) => {
-            advice::missing_voters(config, state, std::slice::from_ref(voter)).remove(0)
+            return advice::missing_voters(config, state, std::slice::from_ref(voter)).remove(0);
         }
         VoteEvidence::Unreachable => (
             format!("{name} cannot reach the voter {voter}"),
@@ -277,7 +278,8 @@ fn vote_problem(
             format!("{voter} has not confirmed a synced write"),
             check_disk,
         ),
-    }
+    };
+    (reason.into(), action)
 }
 
 /// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
@@ -290,7 +292,7 @@ fn spare_votes(config: &Config, state: &GroupState, writers: u32) -> Vec<Finding
             "a node runs an older release, so disks, fence devices and paths to the voters are not all verified".into(),
         ),
         vote if vote.counts(write_limit(state.group.outage_budget, writers)) => None,
-        _ => Some(vote_problem(config, state, standby, voter, writers).0),
+        _ => Some(vote_problem(config, state, standby, voter, writers).0.to_string()),
     });
     crate::verdict::unique(warnings)
         .into_iter()

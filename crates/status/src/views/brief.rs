@@ -1,6 +1,6 @@
 //! Reduces the reasons of a group to its independent causes, each stated once.
 
-use crate::assessment::are;
+use crate::explanation::Explanation;
 use crate::verdict::{Assessment, Finding, Problem, is_intended, unique};
 use hotspare_core::eligibility::Cause;
 
@@ -23,21 +23,35 @@ pub fn causes(assessment: &Assessment) -> Vec<String> {
             .trim_end_matches(&format!(": {command}"))
             .replace(&format!(" ({command})"), "")
     };
-    merge_nodes(
-        reasons.into_iter().map(shorten),
-        &assessment.state.group.candidates,
+    let candidates = &assessment.state.group.candidates;
+    let shortened: Vec<Explanation> = reasons
+        .into_iter()
+        .map(|reason| match &reason {
+            Explanation::Reported { node, text }
+                if candidates.contains(node) && !text.is_empty() =>
+            {
+                Explanation::reported(node, &shorten(text))
+            }
+            Explanation::Unreachable(_) => reason,
+            _ => Explanation::Text(shorten(&reason.to_string())),
+        })
+        .collect();
+    unique(
+        shortened
+            .iter()
+            .map(|it| merge_nodes(it, &shortened).to_string()),
     )
 }
 
 /// Returns whether `fault` has `reason` only as a consequence of another one, or of an operator's choice.
-fn is_secondary(assessment: &Assessment, fault: &Finding, reason: &str) -> bool {
-    let is_among = |lines: &[String]| lines.iter().any(|line| line == reason);
+fn is_secondary(assessment: &Assessment, fault: &Finding, reason: &Explanation) -> bool {
+    let is_among = |lines: &[Explanation]| lines.contains(reason);
     let is_paused = assessment.faults().any(|it| it.cause == Problem::Paused);
     match fault.cause {
-        Problem::Paused => fault.text == reason,
+        Problem::Paused => matches!(reason, Explanation::Text(text) if *text == fault.text),
         _ if is_paused && fault.reported.is_some_and(is_intended) => is_among(&fault.reasons),
         _ if fault.reported == Some(Cause::UnitStopped) => {
-            is_among(&fault.reasons) && has_crashed(assessment, reason)
+            is_among(&fault.reasons) && has_crashed(assessment, &reason.to_string())
         }
         _ => is_among(&fault.details),
     }
@@ -50,48 +64,27 @@ fn has_crashed(assessment: &Assessment, stopped: &str) -> bool {
         .filter(|it| it.reported == Some(Cause::ServiceFault))
         .flat_map(|it| &it.reasons);
     crate::legacy::stopped_unit(stopped)
-        .is_some_and(|unit| crashes.any(|crash| crash.starts_with(unit)))
+        .is_some_and(|unit| crashes.any(|crash| crash.to_string().starts_with(unit)))
 }
 
-/// Splits a reason into the nodes that it is about, and what it says of them. That is `None` for unreachable nodes.
-fn split<'a>(reason: &'a str, candidates: &[String]) -> (Vec<&'a str>, Option<&'a str>) {
-    let subject = reason
-        .strip_suffix(" is unreachable")
-        .or_else(|| reason.strip_suffix(" are unreachable"));
-    let nodes: Vec<&str> = subject
-        .into_iter()
-        .flat_map(|names| names.split(" and "))
-        .collect();
-    match reason.split_once(": ") {
-        Some((node, text)) if candidates.iter().any(|name| name == node) => {
-            (vec![node], Some(text))
+/// Extends `reason` to every node of which one of `all` says the same.
+fn merge_nodes(reason: &Explanation, all: &[Explanation]) -> Explanation {
+    use Explanation::{Reported, Text, Unreachable};
+    let mut nodes: Vec<String> = Vec::new();
+    for other in all {
+        match (reason, other) {
+            (Unreachable(_), Unreachable(names)) => nodes.extend_from_slice(names),
+            (Reported { text: own, .. }, Reported { node, text }) if own == text => {
+                nodes.push(node.clone())
+            }
+            _ => {}
         }
-        _ if subject.is_some() && nodes.iter().all(|name| !name.contains(' ')) => (nodes, None),
-        _ => (Vec::new(), Some(reason)),
     }
-}
 
-/// Joins the reasons that say the same of several nodes.
-fn merge_nodes(reasons: impl Iterator<Item = String>, candidates: &[String]) -> Vec<String> {
-    let reasons: Vec<String> = reasons.collect();
-    let parts: Vec<_> = reasons
-        .iter()
-        .map(|reason| split(reason, candidates))
-        .collect();
-    let mut lines = Vec::new();
-    for (own, text) in &parts {
-        let nodes = unique(
-            parts
-                .iter()
-                .filter(|it| it.1 == *text)
-                .flat_map(|it| &it.0)
-                .map(ToString::to_string),
-        );
-        lines.push(match text {
-            None => format!("{} unreachable", are(&nodes)),
-            Some(text) if own.is_empty() => (*text).to_owned(),
-            Some(text) => format!("{}: {text}", nodes.join(" and ")),
-        });
+    let nodes = unique(nodes);
+    match reason {
+        Unreachable(_) => Unreachable(nodes),
+        Reported { text, .. } => Explanation::reported(&nodes.join(" and "), text),
+        Text(_) => reason.clone(),
     }
-    unique(lines)
 }

@@ -5,7 +5,7 @@ use super::json::votes;
 use crate::group::{CandidateState, GroupState};
 use crate::legacy::failed_subject;
 use crate::snapshot::{LinkSummary, Snapshot};
-use crate::verdict::{Assessment, Grade, Verdict};
+use crate::verdict::{Assessment, Grade, Problem, Verdict};
 use hotspare_config::Config;
 use hotspare_ui::color::Paint;
 use hotspare_ui::format::span;
@@ -51,20 +51,11 @@ pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
             .map(|(group, peer)| format!("replica  {group} on {peer}\n")),
     );
 
-    let is_shown = |note: &String| {
-        let mut reasons = answers.iter().flat_map(|group| group.reasons());
-        reasons.any(|reason| reason == note.trim_start_matches("DEGRADED "))
-            || verdict
-                .unknown()
-                .is_some_and(|unknown| unknown.note() == *note)
-    };
-    text.extend(
-        verdict
-            .notes()
-            .into_iter()
-            .filter(|note| !is_shown(note))
-            .map(|note| note + "\n"),
-    );
+    // The unknown state is shown above, and each group lists the general faults among its reasons.
+    let notes = verdict.notes_where(|it| {
+        it.cause != Problem::StateUnknown && (it.grade == Grade::Protected || answers.is_empty())
+    });
+    text.extend(notes.into_iter().map(|note| note + "\n"));
     if answers
         .iter()
         .any(|assessment| assessment.actions().len() > 1)
