@@ -1,0 +1,2 @@
+complete -c hotspare-footprint -l every -d 'Time between two comparisons' -r
+complete -c hotspare-footprint -s h -l help -d 'Print help (see more with \'--help\')'
