@@ -34,7 +34,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
             format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
         report(problems, name.span, "invalid cluster name", help);
     }
-    if !raw.has_cluster_line {
+    if cluster.is_none() && !raw.has_bare_cluster_line {
         report(
             problems,
             top,

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 /// The configuration as written, before validation and defaults.
 pub struct RawConfig {
-    /// Also set if the line is invalid, which has been reported.
-    pub has_cluster_line: bool,
+    /// The `cluster` line has no argument, which has been reported.
+    pub has_bare_cluster_line: bool,
     pub cluster: Option<Spanned<String>>,
     pub port: Option<Spanned<i128>>,
     pub nodes: Vec<RawNode>,
@@ -237,7 +237,9 @@ pub fn is_top_level(name: &str) -> bool {
 /// Extracts the raw configuration from a parsed document.
 pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     let mut raw = RawConfig {
-        has_cluster_line: document.get("cluster").is_some(),
+        has_bare_cluster_line: document
+            .get("cluster")
+            .is_some_and(|line| line.get(0).is_none()),
         cluster: None,
         port: None,
         nodes: Vec::new(),
