@@ -35,7 +35,7 @@ test-ci: ## Run what CI runs after `make test`: lintian, all quick scenarios and
 	@vm-tests/tools.sh lab lintian
 	@$(STEPS) 'compile, lintian COMPILED=1 & machines QUICK=$(QUICK)' 'lab QUICK=$(QUICK)' matrix-slice
 test-all: $(if $(filter 0,$(LIMIT)),,labtools) ## Run or resume all scenarios, the matrix, proof and faults: LIMIT=60 (minutes) RECORD=FILE NAME=proof
-	@env -u MAKEFLAGS -u NAME -u FAULTS -u MINUTES -u SERVERS -u HOTSPARE_LAB -u NIXOS python3 -B vm-tests/driver/full_run.py \
+	@python3 -B vm-tests/driver/full_run.py \
 		$(addprefix --minutes=,$(LIMIT)) $(if $(RECORD),--record='$(RECORD)') $(NAME)
 smoke: labtools ## Run the scenarios of `make test`
 	vm-tests/run --labs 2 $(SMOKE)

@@ -16,6 +16,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 REPO = Path(__file__).resolve().parents[2]
@@ -23,6 +24,9 @@ TESTS = REPO / "vm-tests"
 # Sources instead of binaries, so that a record is valid on another machine.
 PROGRAMS = ("Cargo.toml", "Cargo.lock", "bins", "crates", "units", "packaging", "integrations")
 LABS = 2
+# These would select only a part of a test, or other programs.
+OVERRIDES = "CAPTURE CUTS FAULT FAULTS HOTSPARE_LAB KERNEL LABS MAKEFLAGS MINUTES NAME NIXOS PART PROFILE QUICK RUNS SEED SEEDS SERVERS SPEC STALL WITHOUT"
+BY_PRODUCT = re.compile(r"(^|/)(__pycache__/|[.#])|(~|\.orig|\.rej)$")
 
 
 @dataclass(frozen=True)
@@ -31,25 +35,36 @@ class Test:
     command: list[str]
     digest: str
     runs_alone: bool = True
+    verdict: str = r"^\d+ passed, \d+ failed"  # in the log only if the test itself has run
     obstacle: str = ""  # why this machine cannot run it
 
 
 def digest_of(paths: list[Path], start: str = "") -> str:
     digest = hashlib.sha256(start.encode())
     for path in sorted({file for top in paths for file in (top, *top.rglob("*"))}):
-        if path.is_file() and "__pycache__" not in path.parts:
+        if path.is_file() and not BY_PRODUCT.search(str(path.relative_to(REPO))):
             digest.update(bytes(path.relative_to(REPO)) + b"\0" + hashlib.sha256(path.read_bytes()).digest())
     return digest.hexdigest()[:16]
 
 
-def with_imports(paths: list[Path]) -> list[Path]:
-    """Adds the driver modules that these Python files import, directly or not."""
+@cache
+def inputs_of(path: Path) -> list[Path]:
+    """Returns the modules that a Python file imports, and the other files of the repository that it names."""
+    text = path.read_text()
+    found = [path.with_name(name) for name in re.findall(r'with_name\("([^"]+)"', text)]
+    found += [REPO / name for name in re.findall(r'REPO / "(?!target/|docs/matrix)([^"]+)"', text)]
+    for dots, module, rest in re.findall(r"^\s*(?:from|import) (\.*)([\w.]*)(.*)", text, re.MULTILINE):
+        base = (path.parents[len(dots) - 1] if dots else TESTS / "driver") / module.replace(".", "/")
+        found += [base.with_suffix(".py"), *(base / f"{item}.py" for item in re.findall(r"\w+", rest))]
+    return [file for file in found if file.is_file()]
+
+
+def with_inputs(paths: list[Path]) -> list[Path]:
+    """Adds everything that these Python files use, directly or not."""
     found = list(paths)
     for path in found:
-        imports = re.findall(r"^\s*(?:from|import) ([\w.]+)(.*)", path.read_text(), re.MULTILINE)
-        names = {name for name, _ in imports} | {f"{name}.{item}" for name, rest in imports for item in re.findall(r"\w+", rest)}
-        modules = [TESTS / f"driver/{name.replace('.', '/')}.py" for name in names]
-        found += [module for module in modules if module.exists() and module not in found]
+        if path.suffix in ("", ".py"):
+            found += set(inputs_of(path)) - set(found)
     return found
 
 
@@ -58,8 +73,8 @@ def scenarios(harness: str) -> list[Test]:
     tests = []
     for name, path in runner["SCENARIOS"].items():
         text = path.read_text()
-        inputs = [*with_imports([path]), path.with_suffix(".nix")]
-        inputs += [REPO / "nixos-module", REPO / "tests/nixos"] if path.parent.name == "nixos" else []
+        inputs = [*with_inputs([path]), path.with_suffix(".nix")]
+        inputs += [REPO / "nixos-module", REPO / "tests/nixos", REPO / "flake.nix", TESTS / "nixos"] if path.parent.name == "nixos" else []
         obstacle = "needs packages that were built on Debian 12" if runner["needs_older_libc"](text) else ""
         if runner["header"](text, "lab-nixpkgs") and not os.environ.get("NIXPKGS"):
             obstacle = "needs NIXPKGS"
@@ -68,7 +83,7 @@ def scenarios(harness: str) -> list[Test]:
         # Building a release and a load test each take all processors.
         runs_alone = is_virtual or runner["by_name_alone"](text) or "MINUTES" in text
         command = ["make", "-s", "vm" if is_virtual else "lab", f"NAME={name}"]
-        tests.append(Test(name, command, digest_of(inputs, harness), runs_alone, obstacle))
+        tests.append(Test(name, command, digest_of(inputs, harness), runs_alone, obstacle=obstacle))
     return [test for test in tests if not test.name.startswith("bench-")]
 
 
@@ -82,7 +97,7 @@ def workloads(harness: str) -> list[Test]:
     for job in [*workload.names(), runner.CONTROLS_JOB]:
         name = runner.workload_of(job)
         guide = Guide(name)
-        inputs = with_imports([*shared, TESTS / f"matrix/workloads/{name.replace('-', '_')}.py"])
+        inputs = with_inputs([*shared, TESTS / f"matrix/workloads/{name.replace('-', '_')}.py"])
         digest = digest_of([*inputs, guide.example, REPO / f"docs/guides/{name}.md"], harness)
         obstacle = "needs micromamba" if guide.conda_packages and not shutil.which("micromamba") else ""
         tests.append(Test(f"matrix-{job}", ["make", "-s", "matrix", "TABLE=", f"NAME={job}"], digest, obstacle=obstacle))
@@ -91,9 +106,9 @@ def workloads(harness: str) -> list[Test]:
 
 def all_tests() -> list[Test]:
     programs = digest_of([REPO / name for name in PROGRAMS])
-    harness = digest_of([*with_imports([TESTS / "run"]), TESTS / "tools"], programs)
+    harness = digest_of([*with_inputs([TESTS / "run"]), TESTS / "tools"], programs)
     models = digest_of([REPO / "tests" / name for name in ("sim", "volume", "proof")], programs)
-    return [*scenarios(harness), *workloads(harness), *(Test(name, ["make", "-s", name], models) for name in ("proof", "faults"))]
+    return [*scenarios(harness), *workloads(harness), *(Test(name, ["make", "-s", name], models, verdict="") for name in ("proof", "faults"))]
 
 
 class Record:
@@ -103,7 +118,9 @@ class Record:
         self.path = path
         self.lock = threading.Lock()
         self.results: set[tuple[str, str, str]] = set()
-        for number, line in enumerate(path.read_text().splitlines() if path.exists() else [], 1):
+        text = path.read_text() if path.exists() else ""
+        self.separator = "\n" if text and not text.endswith("\n") else ""
+        for number, line in enumerate(text.splitlines(), 1):
             try:
                 entry = json.loads(line)
                 self.results.add((entry["test"], entry["digest"], entry["result"]))
@@ -115,7 +132,8 @@ class Record:
 
     def add(self, test: Test, result: str) -> None:
         with self.lock, self.path.open("a") as file:
-            file.write(json.dumps({"test": test.name, "digest": test.digest, "result": result}) + "\n")
+            file.write(self.separator + json.dumps({"test": test.name, "digest": test.digest, "result": result}) + "\n")
+            self.separator = ""
             self.results.add((test.name, test.digest, result))
 
 
@@ -123,11 +141,13 @@ def run_missing(tests: list[Test], record: Record, logs: Path, deadline: float) 
     def run(test: Test) -> None:
         if time.monotonic() >= deadline:
             return
-        with (logs / f"{test.name}.log").open("w") as log:
+        path = logs / f"{test.name}.log"
+        with path.open("w") as log:
             status = subprocess.call(["setpriv", "--pdeathsig", "TERM", *test.command], cwd=REPO, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        if status >= 0:  # a test that a signal has ended has no result
+        # A signal, or a failure to build or to install packages, says nothing about the test.
+        if status == 0 or status > 0 and re.search(test.verdict, path.read_text(errors="replace"), re.MULTILINE):
             record.add(test, "failed" if status else "passed")
-        print(f"{record.result(test):8}{test.name}", flush=True)
+        print(f"{record.result(test):8}{test.name}" + (f": see {path}" if status else ""), flush=True)
 
     missing = [test for test in tests if record.result(test) == "not run" and not test.obstacle]
     for runs_alone, workers in ((False, LABS), (True, 1)):
@@ -156,6 +176,8 @@ def main() -> int:
     parser.add_argument("--record", type=Path, default=logs / "record.jsonl")
     args = parser.parse_args()
 
+    for variable in OVERRIDES.split():
+        os.environ.pop(variable, None)
     tests = all_tests()
     if unknown := set(args.names) - {test.name for test in tests}:
         parser.error(f"unknown test {', '.join(sorted(unknown))}; `make test-all LIMIT=0` lists them")

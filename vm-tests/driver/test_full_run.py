@@ -21,11 +21,26 @@ class Resuming(unittest.TestCase):
             return full_run.report(tests, record)
 
     def test_a_result_stays_until_the_digest_changes(self):
-        self.assertEqual([self.status("false"), self.status("true")], [1, 1])
+        self.assertEqual([self.status("echo 0 passed, 1 failed; false"), self.status("true")], [1, 1])
         self.assertEqual([self.status("true", "two"), self.status("false", "two")], [0, 0])
 
     def test_an_interrupted_or_postponed_test_runs_later(self):
         self.assertEqual([self.status("kill $$"), self.status("false", deadline=0), self.status("true")], [75, 75, 0])
+
+    def test_a_failed_preparation_is_no_result(self):
+        self.assertEqual([self.status("echo No space left on device; false"), self.status("true")], [75, 0])
+
+    def test_a_record_may_lack_its_last_newline(self):
+        (self.directory / "record").write_text('{"test": "example", "digest": "old", "result": "failed"}')
+        self.assertEqual([self.status("true"), self.status("true", "old")], [0, 1])
+
+    def test_the_inputs_include_files_that_a_test_copies_or_executes(self):
+        for test, expected in {
+            "scenarios/databases/mariadb-log.py": {"commit_writer.py", "mariadb_samples.sql", "mariadb-replication.md"},
+            "scenarios/volumes/vm-stack-ublk.py": {"vm-stack.py"},
+            "matrix/workloads/quorum_disk_shared.py": {"lvm_on_luks.py"},
+        }.items():
+            self.assertLessEqual(expected, {path.name for path in full_run.with_inputs([full_run.TESTS / test])})
 
     def test_a_damaged_record_is_refused(self):
         (self.directory / "record").write_text("{\n")
