@@ -212,7 +212,11 @@ fn with_systemd<T>(calls: impl FnOnce(&mut Connection) -> zbus::Result<T>) -> Re
 
 /// Escapes a name for an object path. As with `systemctl`, a name without a suffix is a service.
 fn object_path(name: &str) -> String {
-    let suffix = if name.contains('.') { "" } else { ".service" };
+    const TYPES: &str = "automount device mount path scope service slice socket swap target timer";
+    let has_type = name
+        .rsplit_once('.')
+        .is_some_and(|(_, last)| TYPES.split(' ').any(|kind| kind == last));
+    let suffix = if has_type { "" } else { ".service" };
     let mut path = String::from("/unit/");
     for byte in name.bytes().chain(suffix.bytes()) {
         if byte.is_ascii_alphanumeric() {
@@ -264,6 +268,7 @@ mod tests {
         assert_eq!(ExecCommand::SIGNATURE.to_string(), "(sasbttttuii)");
         assert_eq!(UnitStatus::SIGNATURE.to_string(), "(ssssssouso)");
         assert_eq!(object_path("a_b@1.timer"), "/unit/a_5fb_401_2etimer");
+        assert_eq!(object_path("php8.4"), "/unit/php8_2e4_2eservice");
         assert_eq!(object_path("a-b"), "/unit/a_2db_2eservice");
     }
 }
