@@ -39,7 +39,10 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
 
     let is_pulled_in = systemctl::is_enabled("hotspare.target");
     for unit in wanted {
-        let properties = Unit::read(unit).unwrap_or_default();
+        let properties = match Unit::read(unit) {
+            Ok(properties) => properties,
+            Err(failure) => return report.bad("daemon", failure.to_string()),
+        };
         if properties.state() != "active" {
             report.bad(
                 "daemon",
