@@ -65,7 +65,10 @@ pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&st
             .iter()
             .map(|(path, _)| path)
             .chain(arguments)
-            .flat_map(|text| text.split([' ', '=', '\n']));
+            .flat_map(|text| {
+                text.split([' ', '=', '\n'])
+                    .chain(text.contains(' ').then_some(text.as_str()))
+            });
         paths.extend(
             words
                 .filter(|path| path.starts_with("/etc/"))
