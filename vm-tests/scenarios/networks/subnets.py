@@ -37,7 +37,7 @@ logins(*nodes, client)
 
 with subtest("setup explains what is missing"):
     two = alpha.fail(SETUP.replace(" witness --witness witness", ""))
-    t.assertRegex(two, r"(?s)Add a third machine.*fence device")
+    t.assertRegex(two, r"(?s)Add a third machine.*Power fencing")
     t.assertIn("beta has no interface for 192.0.2.100/24", alpha.fail(f"{SETUP} --address 192.0.2.100/24"))
     t.assertIn("add --attach", alpha.succeed(f"{SETUP} --dry-run"))
     t.assertIn("/usr/local/sbin/attach is missing", alpha.fail(f"{SETUP} --attach /usr/local/sbin/attach"))
