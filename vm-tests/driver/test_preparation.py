@@ -58,9 +58,10 @@ class Demo(unittest.TestCase):
         self.assertEqual(profiles["demo"]["opt-level"], 0)
         self.assertEqual([name for name, settings in overrides.items() if settings.get("opt-level")], ["curve25519-dalek"])
 
-    def test_number_of_crates(self):
+    def test_number_of_third_party_crates(self):
         lines = output("cargo", "tree", "-q", "-p", "hotspare", "-p", "hotspare-lab", "--edges=no-dev", "--prefix=none").splitlines()
-        self.assertLessEqual(len({tuple(line.split()[:2]) for line in lines if line}), 205)
+        third_party = {tuple(line.split()[:2]) for line in lines if line and not line.startswith("hotspare")}
+        self.assertLessEqual(len(third_party), 183)
 
 
 class OtherTargets(unittest.TestCase):
