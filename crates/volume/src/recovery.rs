@@ -52,6 +52,8 @@ struct IntactPeers {
 struct Inherited {
     peers: IntactPeers,
     was_flushing: bool,
+    /// The standbys whose resync shows whether that flush has failed.
+    references: u64,
     writes: Vec<Range>,
 }
 
@@ -81,6 +83,12 @@ impl Recovery {
     pub fn forget_standby(&mut self, slot: usize) {
         self.peers.standbys &= !(1 << slot);
         self.inherited.peers.standbys &= !(1 << slot);
+        self.inherited.references &= !(1 << slot);
+    }
+
+    /// Whether the previous engine left a write to `range` incomplete.
+    pub fn was_writing(&self, range: Range) -> bool {
+        self.inherited.writes.iter().any(|it| it.overlaps(&range))
     }
 
     pub fn on_task_started(&mut self, id: u64, task: &DiskTask) {
@@ -162,6 +170,7 @@ impl Volume {
         self.recovery.inherited = Inherited {
             peers: IntactPeers { standbys, primary },
             was_flushing: flushing != 0,
+            references: 0,
             writes,
         };
     }
@@ -290,6 +299,12 @@ impl Volume {
         }
     }
 
+    /// Whether the resync of `node` must compare every block, to find writes that an interrupted flush has lost.
+    pub(crate) fn checks_flush_against(&self, node: NodeId) -> bool {
+        self.slot(node)
+            .is_some_and(|slot| self.recovery.inherited.references & 1 << slot != 0)
+    }
+
     /// Returns the blocks that can differ if the pair with the standby in `slot` is intact, and ends that pair. `theirs`
     /// is the standby's bitmap, which must not be merged yet.
     pub(crate) fn take_suspects(
@@ -304,6 +319,10 @@ impl Volume {
             .min(reported);
         let is_inherited = self.recovery.inherited.peers.standbys & 1 << slot != 0;
         self.recovery.forget_standby(slot);
+        if is_inherited && self.recovery.inherited.was_flushing && retained == Retained::Flushed {
+            self.recovery.inherited.references |= 1 << slot;
+        }
+
         let Role::Primary(primary) = &self.role else {
             return None;
         };

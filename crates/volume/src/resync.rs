@@ -78,13 +78,14 @@ impl Volume {
 
     fn resync_next_block(&mut self, node: NodeId) -> bool {
         let (now, common) = (self.now, self.common().size);
+        let checks_flush = self.checks_flush_against(node);
         let Role::Primary(primary) = &mut self.role else {
             return false;
         };
 
         let copy = primary.next + 1;
         let busy = now.saturating_sub(primary.last_request_at) < BUSY_FOR;
-        let most = if busy {
+        let most = if busy && !primary.is_throttled() {
             RESYNC_DEPTH_BUSY
         } else {
             RESYNC_DEPTH
@@ -115,7 +116,7 @@ impl Volume {
                 return false;
             };
             // After a match, the next block probably matches too. Otherwise, compare only occasionally.
-            let compare = peer.last_matched || copy.is_multiple_of(COMPARE_EVERY);
+            let compare = checks_flush || peer.last_matched || copy.is_multiple_of(COMPARE_EVERY);
             (
                 both.block_range(extent, block),
                 if compare {
@@ -206,6 +207,7 @@ impl Volume {
     /// Handles the comparison result for a resync block. Returns false if the ID is not part of the resync.
     pub(crate) fn on_resync_compared(&mut self, node: NodeId, copy: u64, same: bool) -> bool {
         let now = self.now;
+        let checks_flush = self.checks_flush_against(node);
         let Role::Primary(primary) = &mut self.role else {
             return false;
         };
@@ -225,6 +227,13 @@ impl Volume {
         peer.last_matched = same;
         if same || is_disabled(VolumeFault::ComparedIsSame) {
             peer.copies.remove(&copy);
+            return true;
+        }
+        if checks_flush && !self.recovery.was_writing(range) {
+            // A completed write is missing, so the repeated flush must not succeed (R13).
+            let session = peer.session;
+            self.disk_failed();
+            self.close(node, session);
             return true;
         }
         *copying = ResyncBlock {

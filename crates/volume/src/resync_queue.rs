@@ -1,13 +1,16 @@
 //! The blocks that remain to be resynced (R5).
 //!
 //! Blocks are taken in order. Whole extents are first taken in runs, which are skipped if they are holes on both disks.
-//! The run length grows while that succeeds, so an empty volume takes few steps.
+//! The run length grows while that succeeds, so an empty volume takes few steps. While it fails, the attempts become
+//! rarer, because each search for a hole stalls all writers of a file on ZFS.
 
 use crate::geometry::EXTENT_BLOCKS;
 use std::ops::Range;
 
 /// The maximum length of a run in extents.
 const RUN_MAX: usize = 4096;
+/// The maximum number of extents between two searches for a hole.
+const BACKOFF_MAX: usize = 256;
 
 /// The blocks that remain to be resynced.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +22,10 @@ pub(crate) struct ResyncQueue {
     left: u64,
     /// The length of the next run.
     run_length: usize,
-    /// Earlier extents are known not to be holes.
+    /// Earlier extents are treated as data.
     data_until: usize,
+    /// The number of such extents since the last hole.
+    data_length: usize,
     /// The run that is being checked. Nothing else is taken meanwhile.
     run: Option<Range<usize>>,
 }
@@ -74,12 +79,15 @@ impl ResyncQueue {
         let Some(run) = self.run.take() else { return };
         if is_hole {
             self.run_length = RUN_MAX.min(2 * self.run_length);
+            self.data_length = 0;
             return;
         }
         self.left += run.len() as u64 * EXTENT_BLOCKS;
         self.run_length = run.len().div_ceil(4);
         if run.len() == 1 {
-            self.data_until = run.end;
+            let length = (self.data_length / 4).clamp(1, BACKOFF_MAX);
+            self.data_until = run.start + length;
+            self.data_length += length;
         }
         self.words[run].fill(u64::MAX);
     }
@@ -138,6 +146,25 @@ mod tests {
             (queue.left(), queue.take(), queue.take()),
             (1, Some((0, 2)), None)
         );
+    }
+
+    #[test]
+    fn searches_back_off_in_data_and_still_find_the_hole_after_it() {
+        let data = 25_600;
+        let mut queue = ResyncQueue::new(vec![u64::MAX; 2 * data]);
+        let mut searches = 0;
+        let mut blocks = 0;
+        while queue.left() > 0 {
+            if let Some(run) = queue.take_run() {
+                queue.end_run(run.start >= data);
+                searches += 1;
+            } else {
+                assert_eq!(queue.take().unwrap().0, blocks / 64);
+                blocks += 1;
+            }
+        }
+        assert!(searches < 200, "{searches} searches");
+        assert!((data..data + BACKOFF_MAX).contains(&(blocks / 64)));
     }
 
     #[test]

@@ -123,6 +123,37 @@ fn a_flush_with_an_unknown_outcome_adds_the_unflushed_writes() {
     }
 }
 
+/// Crashes the primary during a flush and a write to block 0, and repeats the flush after the resync.
+fn repeat_flush(differing_blocks: &[u64]) -> Harness {
+    let mut harness = busy();
+    harness.stalled.insert(A);
+    harness.submit(flush(7));
+    harness.submit(write_block(0));
+    crash(&mut harness, A);
+    harness
+        .differing
+        .extend(differing_blocks.iter().map(|block| (A, block * BLOCK)));
+    resync(&mut harness, 1);
+    harness.submit(flush(7));
+    harness
+}
+
+#[test]
+fn a_repeated_flush_fails_if_completed_writes_were_lost() {
+    let harness = repeat_flush(&[0, 2, 3]);
+    assert_eq!(harness.completed.last(), Some(&(7, false)));
+    assert!(harness.happened(|event| *event == Event::DiskFailed));
+    assert!(harness.copies[&B].status().consistent);
+    let overwrites =
+        |message: &ToReplica| matches!(message, ToReplica::Copy { range, .. } if range.at > 0);
+    assert!(!harness.sent.iter().any(overwrites));
+}
+
+#[test]
+fn a_repeated_flush_succeeds_if_only_incomplete_writes_differ() {
+    assert_eq!(repeat_flush(&[0]).completed.last(), Some(&(7, true)));
+}
+
 #[test]
 fn a_missing_or_stale_record_causes_a_full_comparison() {
     for node in [A, B] {
