@@ -45,6 +45,8 @@ use std::time::Instant;
 /// The settings that name certificates or keys.
 pub const TLS_FILES: &str = "ssl_*_file ssl_ca* ssl_crl* ssl_cert ssl_key";
 const INCOMPLETE: &str = "it was written to or has replicated with a filter, and needs a clone";
+/// What the peer's account needs on `localhost` to take a backup, and to acknowledge commits on a full server.
+const LOCAL_PRIVILEGES: &str = "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR, REPLICATION SLAVE, CONNECTION ADMIN";
 const ER_GTID_STRICT_OUT_OF_ORDER: u64 = 1950;
 
 /// The state that exists only while this process manages the primary.
@@ -66,6 +68,8 @@ pub struct Mariadb {
     serving: Option<Serving>,
     /// The session in which the peer's account was last set up.
     admitted: Option<u64>,
+    /// The last session in which the binary log had no filter. Only a restart can add one.
+    unfiltered: Option<u64>,
     /// When the replication threads were last started, or could not be.
     connected_at: Option<Instant>,
 }
@@ -90,6 +94,7 @@ impl Mariadb {
             donated: (0, 0),
             serving: None,
             admitted: None,
+            unfiltered: None,
             connected_at: None,
         })
     }
@@ -173,7 +178,12 @@ impl Mariadb {
         {
             return Ok(Some("a local session has written to it".into()));
         }
-        let filter = options::dropping_filter(&self.query(&options::select_filters())?);
+
+        let mut filter = options::dropping_filter(&self.query(&options::select_filters())?);
+        if filter.is_none() && self.unfiltered != Some(self.sessions) && !state.is_on("waits") {
+            filter = options::log_filter(&self.query("SHOW MASTER STATUS;")?);
+            self.unfiltered = filter.is_none().then_some(self.sessions);
+        }
         Ok(filter.map(|filter| format!("{filter} leaves writes out of the replication")))
     }
 
@@ -224,8 +234,8 @@ impl Mariadb {
     fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result {
         let found = self.query(&format!(
             "SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1('{}'))))); SELECT @hash AS hash; \
-             SELECT authentication_string AS current, event_priv AS events, process_priv AS processes FROM mysql.user \
-             WHERE user = '{}' AND host = '{host}';",
+             SELECT authentication_string AS current, event_priv AS events, process_priv AS processes, \
+             repl_slave_priv AS replicates FROM mysql.user WHERE user = '{}' AND host = '{host}';",
             password(peer),
             peer.account
         ))?;
@@ -233,6 +243,7 @@ impl Mariadb {
         if found.text("current") == hash
             && found.text("events") == "N"
             && found.text("processes") == "Y"
+            && found.text("replicates") == "Y"
         {
             return Ok(());
         }
@@ -602,7 +613,7 @@ impl Adapter for Mariadb {
         self.query(stamps::TEST_WRITE).map(drop)
     }
 
-    fn replication(&mut self, _: &Cluster) -> Result<Replication> {
+    fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
         let state = self.query(&format!(
             "SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@server_id AS id, \
              @@read_only AS read_only, @@rpl_semi_sync_master_timeout > 1e11 AND @@rpl_semi_sync_master_wait_no_slave \
@@ -651,8 +662,11 @@ impl Adapter for Mariadb {
             {
                 replication.position = replication.position.min(connection.stored);
             }
-            if needs_check && connection.is_some() {
-                self.complete_replicated_commit(&answer)?;
+            if needs_check
+                && connection.is_some()
+                && let Err(failure) = self.complete_replicated_commits(&cluster.peers[0], &answer)
+            {
+                eprintln!("cannot complete the commits that {node} has applied: {failure}");
             }
             replication.connections.extend(connection);
         } else {
@@ -695,11 +709,7 @@ impl Adapter for Mariadb {
             return Ok(());
         }
 
-        self.grant(
-            &standby,
-            "localhost",
-            "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR",
-        )?;
+        self.grant(&standby, "localhost", LOCAL_PRIVILEGES)?;
         let instance = Instance::locate(&self.instance.unit.0)?;
         let cluster = cluster.clone();
         eprintln!("sending a backup to {}", standby.name);
@@ -719,6 +729,7 @@ impl Adapter for Mariadb {
 
         let mut accounts = Vec::new();
         for peer in &cluster.peers {
+            self.grant(peer, "localhost", LOCAL_PRIVILEGES)?;
             accounts.push(format!("\"'{}'@'localhost'\"", peer.account));
             for link in &peer.links {
                 let privileges =
@@ -743,6 +754,11 @@ impl Adapter for Mariadb {
     }
 
     fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result {
+        // A clone would start with the same filter.
+        if self.origin()? == Origin::Incomplete {
+            let check = self.instance.check_options()?;
+            ensure!(!check.has_filter, No, "{}", check.problems.join(". "));
+        }
         self.find_link(cluster, primary).map(drop)
     }
 

@@ -3,7 +3,6 @@
 
 mod consumers;
 mod data_check;
-mod failed_clones;
 
 use crate::adapter::{Adapter, Observation};
 use crate::cluster::{Cluster, LeaseClient, Peer, runtime_file};
@@ -65,7 +64,6 @@ struct Standby<'a> {
     rewound: bool,
     /// The reason for the last clone, until the replica is in sync.
     cloned_for: Option<Symptom>,
-    failed_clones: failed_clones::FailedClones,
     /// Why replication does not work.
     obstacle: Option<String>,
     restarted_at: Option<Instant>,
@@ -89,7 +87,6 @@ pub fn run(cluster: Cluster) -> Result {
         stuck_since: None,
         rewound: false,
         cloned_for: None,
-        failed_clones: Default::default(),
         obstacle: None,
         restarted_at: None,
         stopping_since: None,
@@ -349,10 +346,6 @@ impl Standby<'_> {
             ));
             return Ok(());
         }
-        if let Some(cause) = self.failed_clones.persistent_cause(record.epoch) {
-            self.note(format!("every clone fails ({CLONE_AGAIN}): {cause}"));
-            return Ok(());
-        }
         self.repair(primary, rewind, symptom)
     }
 
@@ -373,7 +366,7 @@ impl Standby<'_> {
         let repaired = cluster
             .unit
             .stop_or_kill(STOP_TIMEOUT)
-            .and_then(|()| self.rewind_or_clone(primary, rewind, symptom, record.epoch));
+            .and_then(|()| self.rewind_or_clone(primary, rewind, symptom));
         let _ = std::fs::remove_file(&marker);
 
         self.clear_obstacle();
@@ -383,13 +376,7 @@ impl Standby<'_> {
         repaired
     }
 
-    fn rewind_or_clone(
-        &mut self,
-        primary: &Peer,
-        rewind: bool,
-        symptom: Symptom,
-        epoch: u64,
-    ) -> Result {
+    fn rewind_or_clone(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result {
         let cluster = self.cluster;
         let name = &primary.name;
         let mut report = |text: String| drop(self.leased.report_fitness(Some(text)));
@@ -405,24 +392,17 @@ impl Standby<'_> {
         }
 
         eprintln!("cloning from {name}");
-        let mut has_copied = false;
-        let mut progress = |percent| {
-            has_copied |= percent > 0;
-            report(format!("it is cloning from {name}, {percent} %"));
-        };
+        let mut progress = |percent| report(format!("it is cloning from {name}, {percent} %"));
         progress(0);
         let cloned = self.adapter.clone_from(cluster, primary, &mut progress);
 
-        match &cloned {
-            Ok(()) => {
-                self.cloned_for = Some(symptom);
-                self.failed_clones = Default::default();
-            }
-            // An attempt that has copied nothing is cheap, and one that has lost the primary says nothing about the next.
-            Err(failure) if has_copied && self.adapter.probe(cluster, primary).is_ok() => {
-                self.failed_clones.add(epoch, &failure.to_string());
-            }
-            Err(_) => {}
+        if cloned.is_ok() {
+            self.cloned_for = Some(symptom);
+        } else {
+            eprintln!(
+                "delaying the next clone by {} s",
+                self.repair_delay.as_secs()
+            );
         }
 
         self.next_repair = Instant::now() + self.repair_delay;

@@ -84,13 +84,25 @@ fn back_up(instance: &Instance, credentials: &Path, sender: &mut Sender) -> Resu
     // In strict mode, commits wait for this clone, and the lock on commits would wait for them. None can complete, so
     // it is enough to block schema changes.
     admin
-        .query("SET lock_wait_timeout = 10; BACKUP STAGE START; BACKUP STAGE BLOCK_DDL;")
-        .map_err(|failure| {
-            failure!(
-                No,
-                "a schema change or a backup is waiting ({failure}); restart MariaDB on the primary"
-            )
-        })?;
+        .query("SET lock_wait_timeout = 10; BACKUP STAGE START;")
+        .prefix("another backup must end first")?;
+    if let Err(failure) = admin.query("BACKUP STAGE BLOCK_DDL;") {
+        // Only a restart ends the wait of a schema change without acknowledging it.
+        let status = instance
+            .connect()?
+            .query("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_%';")?;
+        if status.number("Rpl_semi_sync_master_wait_sessions") > 0
+            && status.text("Rpl_semi_sync_master_clients") == "0"
+        {
+            eprintln!(
+                "restarting {}, in which a schema change blocks the clone",
+                instance.unit
+            );
+            instance.unit.restart()?;
+        }
+        return Err(failure.prefix("a schema change is in progress"));
+    }
+
     let position = committed_position(&mut admin)?;
     backup.args(["--no-lock", "--binlog-info=OFF"]);
     stream(backup, &mut send)?;

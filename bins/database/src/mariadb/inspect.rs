@@ -183,13 +183,7 @@ fn running_filter(server: &mut Mariadb) -> Result<Option<&'static str>> {
         "SHOW MASTER STATUS; {}",
         options::select_filters()
     ))?;
-    let log_filter = [
-        ("Binlog_Do_DB", "binlog_do_db"),
-        ("Binlog_Ignore_DB", "binlog_ignore_db"),
-    ]
-    .into_iter()
-    .find_map(|(column, name)| (!running.text(column).is_empty()).then_some(name));
-    Ok(options::active_filter(&running).or(log_filter))
+    Ok(options::active_filter(&running).or(options::log_filter(&running)))
 }
 
 /// Announces that the first start moves the user's binary log, and checks that there is room for it.

@@ -1,43 +1,125 @@
-//! Completes a commit whose acknowledgement was lost with the standby's connection.
+//! Completes the commits whose acknowledgements were lost with the standby's connection.
 //!
-//! A standby that reconnects by GTID neither receives nor acknowledges what it already has. The acknowledgement of a
-//! later commit covers the earlier ones, but MariaDB logs only one commit group behind the one that waits. If the
-//! standby has both, nothing more is sent, and all commits wait for ever.
+//! A standby that reconnects by GTID does not acknowledge what it already has, so all commits can wait for ever. MariaDB
+//! does take a semi-synchronous request for a file position as an acknowledgement of everything before it. None of its
+//! client programs can send one, so this module speaks the protocol.
 
-use super::Mariadb;
-use super::client::Values;
+use super::client::{REMOTE_TIMEOUT, Values};
 use super::gtid::Position;
+use super::instance::password;
+use super::{Mariadb, applied, stamps};
+use crate::cluster::Peer;
+use crate::error;
 use hotspare_host::prelude::*;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
 
-/// Selects the statement that waits for its commit group, and then a position that includes this group.
-/// A killed statement would not wait for a second commit either, so only those that commit once are selected.
-const SELECT_WAITER: &str = "SELECT query_id AS waiter FROM information_schema.processlist \
-    WHERE state = 'Waiting for semi-sync ACK from slave' \
-    AND info RLIKE '^[[:space:]]*(INSERT|UPDATE|DELETE|REPLACE|COMMIT)' LIMIT 1; \
-    SELECT @@gtid_binlog_pos AS logged;";
+/// `CLIENT_MYSQL | CLIENT_PROTOCOL_41 | CLIENT_SECURE_CONNECTION`
+const CAPABILITIES: u32 = 0x8201;
+const COM_QUERY: u8 = 0x03;
+const COM_BINLOG_DUMP: u8 = 0x12;
+/// The flag `BINLOG_DUMP_NON_BLOCK`, and the server ID 0, which displaces no replica.
+const DUMP_OPTIONS: [u8; 6] = [1, 0, 0, 0, 0, 0];
+const ERR_PACKET: u8 = 0xff;
+const REGISTER: &[u8] =
+    b"SET @rpl_semi_sync_slave = 1, @master_binlog_checksum = @@binlog_checksum";
 
-/// Returns the ID of the waiting statement, if the standby has applied the primary's whole log.
-fn find_replicated_waiter(primary: &Values, standby: &Values) -> Option<u64> {
+/// Returns whether a commit waits although the standby has applied the primary's whole log.
+fn is_ack_lost(primary: &Values, standby: &Values) -> bool {
     let logged = Position::parse(primary.text("logged"));
-    let is_replicated =
-        logged.count() > 0 && Position::parse(standby.text("applied")).covers(&logged);
-    primary
-        .text("waiter")
-        .parse()
-        .ok()
-        .filter(|_| is_replicated)
+    primary.number("Rpl_semi_sync_master_wait_sessions") > 0
+        && logged.count() > 0
+        && applied(standby).covers(&logged)
+}
+
+fn receive(mut socket: &UnixStream) -> Result<Vec<u8>> {
+    let mut header = [0; 4];
+    socket.read_exact(&mut header).map_err(error)?;
+    let mut body = vec![0; u32::from_le_bytes(header) as usize & 0xff_ffff];
+    socket.read_exact(&mut body).map_err(error)?;
+    match body.as_slice() {
+        [ERR_PACKET, _, _, message @ ..] => Err(error(String::from_utf8_lossy(message))),
+        _ => Ok(body),
+    }
+}
+
+fn request(mut socket: &UnixStream, sequence: u32, fields: &[&[u8]]) -> Result {
+    let body = fields.concat();
+    let header = sequence << 24 | body.len() as u32;
+    socket.write_all(&header.to_le_bytes()).map_err(error)?;
+    socket.write_all(&body).map_err(error)?;
+    receive(socket).map(drop)
 }
 
 impl Mariadb {
-    /// Ends the wait of one commit group that the connected `standby` has applied. Later groups wait as usual, which
-    /// they would not if semi-synchronous replication were turned off for a moment.
-    pub(super) fn complete_replicated_commit(&mut self, standby: &Values) -> Result {
-        let Some(waiter) = find_replicated_waiter(&self.query(SELECT_WAITER)?, standby) else {
+    /// Acknowledges the log on behalf of a connected standby that has applied it. Later commits wait as usual.
+    pub(super) fn complete_replicated_commits(&mut self, peer: &Peer, standby: &Values) -> Result {
+        // The end is read first, so that `logged` covers it.
+        let end = stamps::log_end(&self.instance)?;
+        let primary = self.query(&format!(
+            "{} SELECT @@gtid_binlog_pos AS logged;",
+            stamps::SELECT_WAITS
+        ))?;
+        let Some((log, size)) = end.filter(|_| is_ack_lost(&primary, standby)) else {
             return Ok(());
         };
+
         eprintln!("completing a commit that the standby has applied but not acknowledged");
-        // The session's ID could refer to a later commit by now.
-        self.query(&format!("KILL QUERY ID {waiter};")).map(drop)
+        let offset = u32::try_from(size).map_err(error)?.to_le_bytes();
+        let name = log.file_name().unwrap_or_default().as_encoded_bytes();
+        let mut socket = self.connect_as(peer)?;
+        request(&socket, 0, &[&[COM_QUERY], REGISTER])?;
+        request(
+            &socket,
+            0,
+            &[&[COM_BINLOG_DUMP], &offset, &DUMP_OPTIONS, name],
+        )?;
+        // The server counts a second standby until it closes the connection.
+        io::copy(&mut socket, &mut io::sink())
+            .map(drop)
+            .map_err(error)
+    }
+
+    /// Logs in to the local server with `mysql_native_password`.
+    fn connect_as(&mut self, peer: &Peer) -> Result<UnixStream> {
+        let socket = UnixStream::connect(self.instance.option("socket")).map_err(error)?;
+        socket
+            .set_read_timeout(Some(REMOTE_TIMEOUT))
+            .map_err(error)?;
+
+        // The two parts of the seed are at fixed offsets after the server's version.
+        let handshake = receive(&socket)?;
+        let fields = handshake.iter().skip_while(|byte| **byte != 0);
+        let seed = fields
+            .clone()
+            .skip(5)
+            .take(8)
+            .chain(fields.skip(32).take(12));
+        let seed: String = seed.map(|byte| format!("{byte:02x}")).collect();
+        let hashes = self.query(&format!(
+            "SELECT hash, SHA1(UNHEX(CONCAT('{seed}', SHA1(UNHEX(hash))))) AS mask FROM (SELECT SHA1('{}') AS hash) AS own;",
+            password(peer)
+        ))?;
+        let byte = |name, at: usize| {
+            u8::from_str_radix(hashes.text(name).get(2 * at..2 * at + 2)?, 16).ok()
+        };
+        let token: Vec<u8> = (0..20)
+            .filter_map(|at| Some(byte("hash", at)? ^ byte("mask", at)?))
+            .collect();
+
+        let user = peer.account.as_bytes();
+        request(
+            &socket,
+            1,
+            &[
+                &CAPABILITIES.to_le_bytes(),
+                &[0; 28],
+                user,
+                &[0, 20],
+                &token,
+            ],
+        )?;
+        Ok(socket)
     }
 }
 
@@ -47,22 +129,19 @@ mod tests {
 
     #[test]
     fn a_wait_is_ended_only_if_the_standby_has_applied_the_whole_log() {
-        let find = |primary: &str, applied: &str| {
-            find_replicated_waiter(
-                &Values::parse(primary),
+        let is_lost = |waiters: u8, logged: &str, applied: &str| {
+            let primary =
+                format!("Rpl_semi_sync_master_wait_sessions: {waiters}\nlogged: {logged}");
+            is_ack_lost(
+                &Values::parse(&primary),
                 &Values::parse(&format!("applied: {applied}")),
             )
         };
-        let waiting = "waiter: 412\nlogged: 0-7-36,1-7-4";
-        assert_eq!(find(waiting, "0-7-36,1-7-4"), Some(412));
+        assert!(is_lost(1, "0-7-36,1-7-4", "0-7-36,1-7-4"));
         for applied in ["0-7-35,1-7-4", "0-7-40", ""] {
-            assert_eq!(find(waiting, applied), None, "{applied}");
+            assert!(!is_lost(1, "0-7-36,1-7-4", applied), "{applied}");
         }
-        assert_eq!(find("logged: 0-7-36", "0-7-36"), None, "no statement waits");
-        assert_eq!(
-            find("waiter: 412", "0-7-36"),
-            None,
-            "the position is unknown"
-        );
+        assert!(!is_lost(0, "0-7-36", "0-7-36"), "no statement waits");
+        assert!(!is_lost(1, "", "0-7-36"), "the position is unknown");
     }
 }

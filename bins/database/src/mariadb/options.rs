@@ -95,27 +95,28 @@ pub fn select_filters() -> String {
 
 /// Returns a variable with which the running server skips replicated writes.
 pub fn active_filter(variables: &Values) -> Option<&'static str> {
-    active_filters(variables).next()
+    FILTERS
+        .into_iter()
+        .chain(CONNECTION_FILTERS.map(|name| (name, "")))
+        .find(|(name, harmless)| is_set(variables.text(name), harmless))
+        .map(|(name, _)| name)
 }
 
-/// Like [`active_filter`], but ignores the variables that skip a write only after a conflict.
+/// Like [`active_filter`], for a managed standby.
 ///
 /// A running connection without GTIDs counts too. It starts at any position, and `Gtid_IO_Pos` hides its backlog. A
 /// stopped one belongs to a replica that is being adopted.
 pub fn dropping_filter(variables: &Values) -> Option<&'static str> {
     let lacks_gtids = variables.is_on("Slave_IO_Running") && variables.text("Using_Gtid") == "No";
-    active_filters(variables)
-        .find(|name| !name.starts_with("slave_"))
-        .or(lacks_gtids.then_some("master_use_gtid = no"))
+    active_filter(variables).or(lacks_gtids.then_some("master_use_gtid = no"))
 }
 
-fn active_filters(variables: &Values) -> impl Iterator<Item = &'static str> {
-    let known = FILTERS
+/// Returns the filter in the result of `SHOW MASTER STATUS`.
+pub fn log_filter(status: &Values) -> Option<&'static str> {
+    ["Binlog_Do_DB", "Binlog_Ignore_DB"]
         .into_iter()
-        .chain(CONNECTION_FILTERS.map(|name| (name, "")));
-    known
-        .filter(|(name, harmless)| is_set(variables.text(name), harmless))
-        .map(|(name, _)| name)
+        .zip(LOG_FILTERS)
+        .find_map(|(column, name)| is_set(status.text(column), "").then_some(name))
 }
 
 fn is_set(value: &str, harmless: &str) -> bool {
@@ -247,7 +248,11 @@ mod tests {
         let dropping = |text| dropping_filter(&Values::parse(text));
         assert_eq!(
             dropping("slave_skip_errors: 1062\nslave_exec_mode: IDEMPOTENT"),
-            None
+            Some("slave_skip_errors")
+        );
+        assert_eq!(
+            log_filter(&Values::parse("Binlog_Do_DB: \nBinlog_Ignore_DB: shop")),
+            Some("binlog_ignore_db")
         );
         assert_eq!(
             dropping("slave_skip_errors: 1062\nreplicate_do_db: shop"),

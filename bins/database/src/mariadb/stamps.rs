@@ -19,6 +19,12 @@ pub const SELECT_WAITS: &str = "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_wa
     SELECT COUNT(*) > 0 AS locked FROM information_schema.processlist \
     WHERE info LIKE 'REPLACE mysql.hotspare_stamp%' AND state LIKE 'Waiting for%lock';";
 
+/// Returns the last file of the binary log and its size. `SHOW MASTER STATUS` would wait for blocked commits.
+pub fn log_end(instance: &Instance) -> Result<Option<(PathBuf, u64)>> {
+    let size = |log: PathBuf| std::fs::metadata(&log).ok().map(|found| (log, found.len()));
+    Ok(instance.logs(BINARY_LOG)?.pop().and_then(size))
+}
+
 pub struct Stamps {
     client: Client,
     /// The number of statements that have not completed.
@@ -68,8 +74,7 @@ impl Stamps {
 
     /// Fails if the stamp waits neither for the standby, nor for a backup's lock, nor for other writes to the log.
     pub fn check_progress(&mut self, instance: &Instance, waits: &Values) -> Result {
-        let size = |log: PathBuf| std::fs::metadata(&log).ok().map(|found| (log, found.len()));
-        let log_end = instance.logs(BINARY_LOG)?.pop().and_then(size);
+        let log_end = log_end(instance)?;
         self.checked_at = Instant::now();
         if waits.number("Rpl_semi_sync_master_wait_sessions") > 0
             || waits.is_on("locked")
