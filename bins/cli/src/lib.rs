@@ -138,6 +138,9 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         }
         Command::Reconcile { remove } => hotspare_helpers::reconcile::run(remove),
         Command::ControlBus => hotspare_helpers::control_bus::serve(),
+        Command::ReadDisk { path, bytes } => {
+            hotspare_checks::start::print_head(&path, bytes as usize)
+        }
         Command::Keep => keep::keep(),
         Command::Hostname(command) => hotspare_helpers::hostname::run(command),
         Command::Explain {

@@ -322,6 +322,9 @@ pub enum Command {
     /// Save the last known good configuration (hotspare-keep.service).
     #[command(hide = true)]
     Keep,
+    /// Print the beginning of a disk for the start check.
+    #[command(hide = true)]
+    ReadDisk { path: PathBuf, bytes: u32 },
     /// Give a group's services its host name (hotspare-hostname@.service).
     #[command(hide = true, subcommand)]
     Hostname(HostnameCommand),
@@ -433,8 +436,11 @@ pub struct Force {
     /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
     #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
     pub takeover_from: Option<String>,
-    /// Do not ask for confirmation of a takeover.
-    #[arg(long, requires = "takeover_from")]
+    /// Show what would be lost without changing anything.
+    #[arg(long, conflicts_with_all = ["back", "vote"])]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
     pub yes: bool,
     /// Promote this node's outdated replica when no in-sync replica is left. Writes that it missed are lost.
     /// Applies to all volumes of the group.
@@ -451,7 +457,7 @@ pub struct Force {
     #[arg(long, conflicts_with = "lost")]
     pub vote: bool,
     /// Reason to record in the configuration and the journal.
-    #[arg(long, value_name = "TEXT", required_unless_present_any = ["back", "vote", "takeover_from"])]
+    #[arg(long, value_name = "TEXT", required_unless_present_any = ["back", "vote", "takeover_from", "dry_run"])]
     pub reason: Option<String>,
 }
 

@@ -8,8 +8,8 @@ use hotspare_config::{Group, Volume};
 use hotspare_host::prelude::*;
 use hotspare_host::process::{self, output};
 use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileTypeExt;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -109,29 +109,41 @@ fn check(volume: &Volume, me: &str) -> Result<(), Finding> {
     })
 }
 
-/// Reads the beginning of a disk, bypassing the cache. A read from a disk without paths cannot be interrupted, so it
-/// has a process of its own.
-fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Finding> {
-    let mut dd = cmd!(
-        "dd",
-        format!("if={}", path.display()),
-        format!("bs={bytes}"),
-        "count=1",
-        "status=none"
-    );
-    dd.args(
-        path.metadata()
-            .is_ok_and(|file| file.file_type().is_block_device())
-            .then_some("iflag=direct"),
-    );
+/// `hotspare read-disk`: prints the beginning of a disk.
+pub fn print_head(path: &Path, bytes: usize) -> Result<Exit> {
+    let mut output = io::stdout();
+    read_uncached(path, bytes)
+        .and_then(|head| output.write_all(&head))
+        .and_then(|()| output.flush())
+        .cannot(Exit::IoErr, "read", path)?;
+    Ok(Exit::Done)
+}
 
+/// Bypasses the cache of a device. That needs an aligned buffer, which the `dd` of uutils lacks.
+fn read_uncached(path: &Path, bytes: usize) -> io::Result<Vec<u8>> {
+    let mut options = File::options();
+    if path.metadata()?.file_type().is_block_device() {
+        options.custom_flags(nix::libc::O_DIRECT);
+    }
+
+    let mut buffer = vec![0_u8; bytes + BLOCK_BYTES];
+    let start = buffer.as_ptr().align_offset(BLOCK_BYTES);
+    let aligned = &mut buffer[start..start + bytes];
+    match options.read(true).open(path)?.read(aligned)? {
+        0 => Err(io::Error::other("it is empty")),
+        length => Ok(aligned[..length].to_vec()),
+    }
+}
+
+/// Reads the beginning of a disk. A read from a disk without paths cannot be interrupted, so it has a process of its
+/// own.
+fn read_head(path: &Path, bytes: usize) -> Result<Vec<u8>, Finding> {
+    let mut reader = cmd!("/proc/self/exe", "read-disk", path, bytes.to_string());
     let (done, result) = std::sync::mpsc::channel();
-    std::thread::spawn(move || done.send(dd.capture()));
+    std::thread::spawn(move || done.send(reader.capture()));
+
     let cause = match result.recv_timeout(READ_TIMEOUT) {
-        Ok(Ok(output)) if output.status.success() && !output.stdout.is_empty() => {
-            return Ok(output.stdout);
-        }
-        Ok(Ok(output)) if output.status.success() => "it is empty".into(),
+        Ok(Ok(output)) if output.status.success() => return Ok(output.stdout),
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stderr)
             .trim()
             .rsplit(": ")
@@ -186,8 +198,8 @@ mod tests {
     fn a_disk_must_return_data() {
         let directory = tempfile::tempdir().unwrap();
         let disk = directory.path().join("disk");
-        let read = || read_head(&disk, 4).map_err(|problem| problem.text);
-        assert!(read().unwrap_err().starts_with("cannot read"));
+        let read = || read_uncached(&disk, 4).map_err(|error| error.to_string());
+        assert!(read().unwrap_err().starts_with("No such file"));
         std::fs::write(&disk, "").unwrap();
         assert!(read().unwrap_err().ends_with("it is empty"));
         std::fs::write(&disk, "header").unwrap();
