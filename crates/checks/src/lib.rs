@@ -21,7 +21,7 @@ mod strays;
 #[cfg(test)]
 mod tests;
 mod units;
-mod volumes;
+pub mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::identity;

@@ -6,8 +6,11 @@ use hotspare_daemon::block;
 use hotspare_host::process::{self};
 use hotspare_host::{paths, prelude::*};
 use hotspare_local::status::volume::VolumeStatus;
+use nix::sys::statfs::{FsType, statfs};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
+
+const ZFS: FsType = FsType(0x2fc1_2fc1);
 
 pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Report) {
     for (n, disk) in group.shared.iter().enumerate() {
@@ -67,6 +70,11 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
             format!("{name}: the backing storage {missing} does not exist"),
         );
     }
+    let backing = volume.backings.get(&me.name);
+    let space = backing.and_then(|place| unreserved_space(&place.path));
+    for warning in space.into_iter().chain(wrong_scheduler(name)) {
+        report.warn("volume", format!("{name}: {warning}"));
+    }
     if let Some(cause) = missing_driver(volume) {
         report.bad(
             "volume",
@@ -90,6 +98,31 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
         ),
         Ok(status) => check_replicas(config, volume, &status, report),
     }
+}
+
+/// Warns if a backing file at `path` is or would be on ZFS, where `fallocate` only sets the length.
+pub fn unreserved_space(path: &Path) -> Option<String> {
+    let found = path.ancestors().find_map(|it| statfs(it).ok())?;
+    (found.filesystem_type() == ZFS).then(|| {
+        format!(
+            "ZFS does not reserve the space of {}, so a full pool fails its writes; use a zvol (zfs create -V)",
+            path.display()
+        )
+    })
+}
+
+/// Warns if the NBD device of volume `name` has an I/O scheduler.
+fn wrong_scheduler(name: &str) -> Option<String> {
+    let device = std::fs::canonicalize(format!("/dev/hotspare/{name}")).ok()?;
+    let number = device.to_str()?.strip_prefix("/dev/nbd")?;
+    let setting = format!("/sys/block/nbd{number}/queue/scheduler");
+    let choices = std::fs::read_to_string(&setting).ok()?;
+    (choices.contains('[') && !choices.contains("[none]")).then(|| {
+        format!(
+            "an I/O scheduler slows NBD, and can mismatch its requests before Linux 6.14; remove the udev rule that \
+             sets it, and run: echo none > {setting}"
+        )
+    })
 }
 
 /// Describes why the kernel cannot provide the device of `volume`.

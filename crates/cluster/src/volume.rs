@@ -189,9 +189,11 @@ impl ClusterVolume {
             (None, Some(_)) => "It is blank".into(),
             (None, None) => "It is a new file".into(),
         };
+        let warning = disk.warning.map(|it| format!("warning: {node}: {it}.\n"));
         Ok(format!(
-            "{node}: the replica will be written to {backing} ({}). {content}.\n",
-            bytes(capacity)
+            "{node}: the replica will be written to {backing} ({}). {content}.\n{}",
+            bytes(capacity),
+            warning.unwrap_or_default()
         ))
     }
 

@@ -138,6 +138,9 @@ pub struct DiskFacts {
     pub replica: Option<ReplicaFacts>,
     /// It holds the copy that an unfinished migration made, and no service has used that copy.
     pub is_staged: bool,
+    /// Why this is a poor place for a replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The metadata of a replica.

@@ -67,8 +67,12 @@ pub fn device_id(path: &str) -> Result<String> {
 /// Describes this node's backing, which may be a file that does not exist yet.
 pub fn survey(local: &LocalVolume) -> Result<DiskFacts> {
     let path = local.backing()?;
+    let warning = hotspare_checks::volumes::unreserved_space(&local.place()?.path);
     if !Path::new(path).exists() && !path.starts_with("/dev/") {
-        return Ok(DiskFacts::default());
+        return Ok(DiskFacts {
+            warning,
+            ..DiskFacts::default()
+        });
     }
 
     let capacity = Some(capacity(path)?);
@@ -121,6 +125,7 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts> {
         uuids,
     };
     Ok(DiskFacts {
+        warning,
         identity,
         capacity,
         content,

@@ -435,6 +435,7 @@ impl World {
                     replica, is_staged, ..
                 } = disk;
                 return Ok(json!(DiskFacts {
+                    warning: None,
                     identity,
                     capacity: Some(1 << 30),
                     content,
