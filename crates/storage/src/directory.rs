@@ -53,6 +53,21 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts> {
         .map(|()| facts)
 }
 
+/// Names the likely data directory of `unit`, which differs between distributions. A database server works in it.
+fn suggest_directory(unit: &str) -> Option<String> {
+    let loaded = hotspare_checks::properties::LoadedUnits::default();
+    let pid: u32 = loaded.get(unit).value("MainPID");
+    let named = format!("/var/lib/{}", unit.split(['.', '@']).next()?);
+    let found = [format!("/proc/{pid}/cwd"), named]
+        .into_iter()
+        .filter_map(|path| fs::canonicalize(path).ok())
+        .find(|path| path.parent().is_some())?;
+    Some(format!(
+        "{unit} uses {0}. To replicate its data, use --data {0}\n",
+        found.display()
+    ))
+}
+
 fn inspect_directory(
     local: &LocalVolume,
     dir: &str,
@@ -63,8 +78,14 @@ fn inspect_directory(
     match fs::canonicalize(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && !source => return Ok(()),
         Err(error) => {
+            let advice: String = local
+                .group
+                .units
+                .iter()
+                .filter_map(|unit| suggest_directory(unit))
+                .collect();
             return reject(format!(
-                "{error}\nFor an empty volume, create the directory first."
+                "{error}\n{advice}For an empty volume, create the directory first."
             ));
         }
         Ok(real) if real != Path::new(dir) => {

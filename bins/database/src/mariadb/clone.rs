@@ -24,6 +24,8 @@ pub const REQUEST: &str = "hotspare_clone";
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The prefixes of the files in which `mariadb-backup` describes a backup, since and before MariaDB 11.1.
 const METADATA: [&str; 2] = ["mariadb_backup_", "xtrabackup_"];
+/// Marks a clone that has replaced the data directory, and whose recovery has not finished.
+const UNRECOVERED: &str = "hotspare.unrecovered";
 
 pub fn clone(
     instance: &Instance,
@@ -196,19 +198,17 @@ fn restore(
         return Ok(recorded);
     }
 
-    // The commits that were waiting for a standby are in doubt. They arrive again through the replication.
-    // The first run reports an error even if it has worked. The second one fails if a commit is still in doubt.
-    recover(instance, fresh, &["--tc-heuristic-recover=ROLLBACK"])
-        .or_else(|_| recover(instance, fresh, &[]))
-        .map(|()| unlocked)
+    instance.owner.write(&fresh.join(UNRECOVERED), "")?;
+    Ok(unlocked)
 }
 
-/// Runs the server's crash recovery on a restored backup.
-fn recover(instance: &Instance, fresh: &Path, options: &[&str]) -> Result {
+/// Runs the server's crash recovery on a restored backup. `AppArmor` allows that only in the data directory.
+fn recover(instance: &Instance, options: &[&str]) -> Result {
     let mut server = instance.server();
     server
         .args(
-            ["--datadir", "--aria-log-dir-path"].map(|name| format!("{name}={}", fresh.display())),
+            ["--datadir", "--aria-log-dir-path"]
+                .map(|name| format!("{name}={}", instance.data.display())),
         )
         .args(["--bootstrap", "--skip-log-bin", "--skip-log-error"])
         .args(options);
@@ -237,5 +237,22 @@ fn adopt(instance: &Instance, fresh: &Path) -> Result {
     owner.write(&fresh.join(ORIGIN), Origin::Standby.as_str())?;
     process::output(owner.command("sync").arg("--file-system").arg(fresh))?;
     let directory = instance.directory();
-    directory.change(|| directory.swap_in_clone().map(drop))
+    let unrecovered = instance.data.join(UNRECOVERED);
+    directory.change(|| {
+        if unrecovered.exists() {
+            // A failed clone must not displace the data that was kept before it.
+            owner.remove(&instance.data.join(directory.required_entry))?;
+        }
+        directory.swap_in_clone()?;
+        if !unrecovered.exists() {
+            return Ok(());
+        }
+
+        // The commits that were waiting for a standby are in doubt. They arrive again through the replication.
+        // The first run reports an error even if it has worked. The second one fails if a commit is still in doubt.
+        recover(instance, &["--tc-heuristic-recover=ROLLBACK"])
+            .or_else(|_| recover(instance, &[]))?;
+        owner.remove(&unrecovered)?;
+        owner.sync(&instance.data)
+    })
 }
