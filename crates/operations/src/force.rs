@@ -2,6 +2,7 @@
 //! applied on this node; the other surviving nodes need the same file (docs/internals/protocol.md).
 
 mod checks;
+mod loss;
 mod takeover;
 
 use hotspare_cluster::apply;
@@ -16,10 +17,11 @@ use hotspare_host::paths;
 use hotspare_host::prelude::*;
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_local::status::voter::ClusterStatus;
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_local::{ControlReply, ControlRequest, GroupStatus};
 use hotspare_node::control::{arbiter_status, call, volume_status};
 use hotspare_node::edit::{self, change, load};
-use hotspare_ui::args::Force;
+use hotspare_ui::args::{Confirmation, Force};
+use hotspare_ui::prompt::is_interactive;
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 use std::path::Path;
 
@@ -27,19 +29,25 @@ use std::path::Path;
 const REASON_MIN: usize = 8;
 
 pub fn run(args: &Force) -> Result<Exit> {
-    let reason = &edit::plain(args.reason.as_deref().unwrap_or_default());
+    let placeholder = if args.dry_run { "a dry run" } else { "" };
+    let reason = &edit::plain(args.reason.as_deref().unwrap_or(placeholder));
+    let confirmation = Confirmation {
+        dry_run: args.dry_run,
+        yes: args.yes,
+    };
+
     if let Some(node) = &args.takeover_from {
-        takeover::take_over(node, reason, args.yes)
+        takeover::take_over(node, reason, confirmation)
     } else if let Some(node) = &args.back {
         rejoin(node)
     } else if args.vote {
         restore_vote(&arbiter_status()?)
     } else if let Some(volume) = &args.volume {
-        promote_replica(volume, reason)
+        promote_replica(volume, reason, confirmation)
     } else if let Some(group) = &args.replica {
-        promote_replica_unit(group, reason)
+        promote_replica_unit(group, reason, confirmation)
     } else {
-        declare_lost(&args.lost, reason)
+        declare_lost(&args.lost, reason, confirmation)
     }
 }
 
@@ -54,8 +62,21 @@ fn validate_reason(reason: &str, question: &str) -> Result {
     }
 }
 
+/// Shows `plan` and returns whether to carry it out. Repeats `check` after a question, because a node may have returned.
+fn approve<T>(
+    confirmation: Confirmation,
+    plan: &str,
+    check: impl Fn() -> Result<T>,
+) -> Result<bool> {
+    let is_approved = confirmation.approve(plan)?;
+    if is_approved && !confirmation.yes && is_interactive() {
+        check()?;
+    }
+    Ok(is_approved)
+}
+
 /// `--lost`: continues without the voters in `names`.
-fn declare_lost(names: &[String], reason: &str) -> Result<Exit> {
+fn declare_lost(names: &[String], reason: &str, confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?;
     validate_reason(
@@ -76,14 +97,17 @@ fn declare_lost(names: &[String], reason: &str) -> Result<Exit> {
             fail!(Usage, "\"{name}\" is not a voter (voters: {known})");
         }
     }
-    checks::check_lost(
-        &config,
-        &me.name,
-        names,
-        &Observation::listen(&config, &me.name)?,
-    )?;
 
-    let forced = write_override(&config, names, reason, |_| {})?;
+    let check = || {
+        let seen = Observation::listen(&config, &me.name)?;
+        checks::check_lost(&config, &me.name, names, &seen).map(|()| seen)
+    };
+    let plan = loss::of_nodes(&config, &me.name, names, &check()?);
+    if !approve(confirmation, &plan, check)? {
+        return Ok(Exit::Done);
+    }
+
+    let forced = write_override(&config, names, reason)?;
     // A link to the lost nodes may have no carrier, and therefore no address (M4).
     for directory in [
         Path::new(paths::STATE),
@@ -95,7 +119,7 @@ fn declare_lost(names: &[String], reason: &str) -> Result<Exit> {
     let undecided = checks::groups_with_choice(&config, names);
     let names = names.join(", ");
     log_decision(&forced, &format!("declared {names} lost: {reason}"));
-    say!("{names}: declared permanently lost. Data that existed only there is lost.");
+    say!("{names}: declared permanently lost.");
     say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
     say!("Copy {PATH} to every surviving node and run `hotspare apply` there.");
     for group in &undecided {
@@ -205,8 +229,24 @@ fn ensure_caught_up(config: &Config, votes: &[ClusterStatus]) -> Result {
     }
 }
 
+/// Returns the status of `group` if the local replica `name` may be forced.
+fn observe_promotion(
+    config: &Config,
+    me: &str,
+    group: &str,
+    name: &str,
+    is_restored: impl Fn(&GroupStatus) -> bool,
+) -> Result<GroupStatus> {
+    let seen = Observation::listen(config, me)?;
+    let Some(status) = seen.groups().iter().find(|it| it.name == group) else {
+        fail!(No, "{me} is not a candidate of {group} and has no replica");
+    };
+    checks::check_promotion(me, status, name, is_restored(status), &seen)?;
+    Ok(status.clone())
+}
+
 /// `--volume`: promotes this node's replica of `name` when no in-sync replica is left.
-fn promote_replica(name: &str, reason: &str) -> Result<Exit> {
+fn promote_replica(name: &str, reason: &str, confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
@@ -214,20 +254,9 @@ fn promote_replica(name: &str, reason: &str) -> Result<Exit> {
         fail!(Usage, "the configuration has no volume \"{name}\"");
     };
 
-    let observation = Observation::listen(&config, &me)?;
-    let seen = observation
-        .groups()
-        .iter()
-        .find(|seen| seen.name == group.name);
-    let seen = seen.ok_or_else(|| {
-        failure!(
-            No,
-            "{me} is not a candidate of {} and has no replica",
-            group.name
-        )
-    })?;
-    let restored = volume_status(name).is_ok_and(|status| status.restored);
-    checks::check_promotion(&config, &me, seen, name, restored, &observation)?;
+    let is_restored = |_: &GroupStatus| volume_status(name).is_ok_and(|status| status.restored);
+    let check = || observe_promotion(&config, &me, &group.name, name, is_restored);
+    let seen = check()?;
 
     // A primary needs all of the group's volumes (D0), so they are forced together.
     let names: Vec<&str> = group
@@ -252,18 +281,15 @@ fn promote_replica(name: &str, reason: &str) -> Result<Exit> {
         );
     }
 
-    let forced = write_override(&config, &[], reason, |document| {
-        names
-            .iter()
-            .for_each(|name| abandon(document, "volume", name, generation, &me, reason.trim()));
-    })?;
     let all = names.join(", ");
-    log_decision(
-        &forced,
-        &format!("promoted the replica of {all} on {me}: {reason}"),
-    );
-    say!("{all}: the replica on {me} is now authoritative. Writes that it missed are lost.");
-    explain_distribution();
+    let status = volume_status(name)?;
+    let heard_seconds = status.heard_seconds.filter(|_| !status.restored);
+    let plan = loss::of_promotion(&seen, &me, &all, heard_seconds);
+    if !approve(confirmation, &plan, check)? {
+        return Ok(Exit::Done);
+    }
+
+    record_promotion(&config, "volume", &names, generation, &me, reason)?;
     say!(
         "Then recreate the replicas on every other candidate:\n  {}",
         recreate_commands(&names).join("\n  ")
@@ -289,7 +315,7 @@ fn recreate_commands(volumes: &[&str]) -> Vec<String> {
 }
 
 /// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
-fn promote_replica_unit(name: &str, reason: &str) -> Result<Exit> {
+fn promote_replica_unit(name: &str, reason: &str, confirmation: Confirmation) -> Result<Exit> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     validate_reason(reason, "state what happened to the in-sync replicas")?;
@@ -301,19 +327,13 @@ fn promote_replica_unit(name: &str, reason: &str) -> Result<Exit> {
         );
     };
 
-    let observation = Observation::listen(&config, &me)?;
-    let seen = observation.groups().iter().find(|seen| seen.name == name);
-    let seen =
-        seen.ok_or_else(|| failure!(No, "{me} is not a candidate of {name} and has no replica"))?;
-    let reasons = seen
-        .candidates
-        .iter()
-        .filter(|candidate| candidate.name == me)
-        .flat_map(|own| &own.reasons);
-    let restored = reasons
-        .flatten()
-        .any(|reason| reason.cause == Cause::Replica);
-    checks::check_promotion(&config, &me, seen, unit, restored, &observation)?;
+    let is_restored = |status: &GroupStatus| {
+        let own = status.candidates.iter().filter(|node| node.name == me);
+        let mut reasons = own.flat_map(|node| &node.reasons).flatten();
+        reasons.any(|reason| reason.cause == Cause::Replica)
+    };
+    let check = || observe_promotion(&config, &me, name, unit, is_restored);
+    let seen = check()?;
 
     let read = ControlRequest::Replica {
         group: name.into(),
@@ -342,21 +362,42 @@ fn promote_replica_unit(name: &str, reason: &str) -> Result<Exit> {
         help = "Run: systemctl restart {unit}"
     );
 
-    let forced = write_override(&config, &[], reason, |document| {
-        abandon(document, "replica", unit, &generation, &me, reason.trim());
-    })?;
-    log_decision(
-        &forced,
-        &format!("promoted the replica {unit} on {me}: {reason}"),
-    );
-    say!("{unit}: the replica on {me} is now authoritative. Writes that it missed are lost.");
-    explain_distribution();
+    let plan = loss::of_promotion(&seen, &me, unit, None);
+    if !approve(confirmation, &plan, check)? {
+        return Ok(Exit::Done);
+    }
+
+    record_promotion(&config, "replica", &[unit], &generation, &me, reason)?;
     apply::apply(call)
 }
 
-fn explain_distribution() {
-    say!("Copy {PATH} to every other node and run `hotspare apply` there to inform the voters.");
-    say!("Until then, this node is disconnected from them in all groups.");
+/// Abandons `generation` in the configuration. The group has quorum, so an ordinary bid records the next generation.
+/// A quorum override would disconnect this node in all groups.
+fn record_promotion(
+    config: &Config,
+    keyword: &str,
+    names: &[&str],
+    generation: &str,
+    me: &str,
+    reason: &str,
+) -> Result {
+    let reason = reason.trim();
+    change(|document| {
+        for name in names {
+            abandon(document, keyword, name, generation, me, reason);
+        }
+    })?;
+
+    let all = names.join(", ");
+    let lost = config.forced.clone().unwrap_or_default().lost.join(" ");
+    log(
+        &format!("promoted the replica of {all} on {me}: {reason}"),
+        reason,
+        &lost,
+    );
+    say!("{all}: the replica on {me} is now authoritative.");
+    say!("Run `hotspare push`, or copy {PATH} to every other node and run `hotspare apply` there.");
+    Ok(())
 }
 
 /// Returns the data generation of this node's replica, which must be consistent.
@@ -408,13 +449,8 @@ pub(crate) fn abandon(
     }
 }
 
-/// Writes the next override, which declares the nodes in `lost` lost, to the configuration file together with `edit`.
-fn write_override(
-    config: &Config,
-    lost: &[String],
-    reason: &str,
-    edit: impl FnOnce(&mut KdlDocument),
-) -> Result<QuorumOverride> {
+/// Writes the next override, which declares the nodes in `lost` lost, to the configuration file.
+fn write_override(config: &Config, lost: &[String], reason: &str) -> Result<QuorumOverride> {
     let mut forced = QuorumOverride::next(config.forced.as_ref(), lost, reason);
     // Earlier releases let an operator delete a finished override. The upper half of an epoch still counts it.
     let groups = hotspare_node::active::voter_status()
@@ -428,7 +464,6 @@ fn write_override(
         let mut written = forced.clone();
         voters = end_joint_stage(document, config, &mut written);
         set_forced(document, &written);
-        edit(document);
     })?;
     if let Some(voters) = voters {
         say!(

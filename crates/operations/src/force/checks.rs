@@ -26,7 +26,7 @@ pub fn check_lost(config: &Config, me: &str, names: &[String], seen: &Observatio
     let own = seen
         .groups()
         .iter()
-        .filter(|group| group.quorum)
+        .filter(|group| group.quorum && !runs_alone(config, group))
         .map(|group| group.name.as_str());
     // While the voters of replicated data wait for a node (V12), the other groups can have quorum without it.
     let is_stuck = names
@@ -88,6 +88,13 @@ pub fn check_lost(config: &Config, me: &str, names: &[String], seen: &Observatio
 
     check_records(config, me, names, seen)?;
     check_paused(config, names, seen)
+}
+
+/// Returns whether a manual or pinned primary lacks a majority, which it would need after a restart (P1).
+fn runs_alone(config: &Config, group: &GroupStatus) -> bool {
+    let answering = group.voters.iter().filter(|it| it.answering).count();
+    let is_pinned = group.pin.as_ref().is_some_and(|pin| pin.effective);
+    (config.is_manual_pair() || is_pinned) && answering < majority(group.voters.len())
 }
 
 /// Returns the groups that keep more than one replica without the nodes in `names`.
@@ -240,7 +247,6 @@ fn check_records(config: &Config, me: &str, names: &[String], seen: &Observation
 /// Refuses to promote this node's replica `name` if `group` can recover by itself. It cannot if its in-sync replica was
 /// `restored` from a backup.
 pub fn check_promotion(
-    config: &Config,
     me: &str,
     group: &GroupStatus,
     name: &str,
@@ -298,41 +304,7 @@ pub fn check_promotion(
             }
         }
     }
-
-    check_fence_pair(config, me, seen)
-}
-
-/// An override disconnects the nodes until both have it. In a fence pair, an eligible node or a holder would fence the
-/// other.
-fn check_fence_pair(config: &Config, me: &str, seen: &Observation) -> Result {
-    let peer = config
-        .voters
-        .iter()
-        .find(|name| config.fence_votes() && *name != me && seen.hears(name));
-    let Some(peer) = peer else { return Ok(()) };
-    let running = seen
-        .groups()
-        .iter()
-        .find_map(|group| Some((&group.name, group.holder.as_ref()?)));
-    let help = match running {
-        _ if !seen.lease.as_ref().is_some_and(|status| status.paused) => {
-            "Run `hotspare pause` first, and `hotspare resume` when both nodes have the new \
-             configuration."
-                .into()
-        }
-        Some((group, holder)) => {
-            format!(
-                "Stop {group} on {holder} first, by starting its standby target or \
-                 ending its job."
-            )
-        }
-        None => return Ok(()),
-    };
-    Err(failure!(
-        No,
-        "the override would disconnect {me} from {peer}, and one would fence the other",
-        help = "{help}"
-    ))
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes this node the primary of all its groups that wait for the node `from`.
-pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit> {
+pub fn take_over(from: &str, reason: &str, confirmation: Confirmation) -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
     let Snapshot { config, me, .. } = &snapshot;
     if from == me || config.node(from).is_none() {
@@ -71,6 +71,10 @@ pub fn take_over(from: &str, reason: &str, yes: bool) -> Result<Exit> {
             .filter_map(|(group, here)| missing_writes(&snapshot, from, group, here)),
     );
     plan += &format!("{from} must be powered off. If it still runs, both nodes will be active.\n");
+    let Confirmation { dry_run, yes } = confirmation;
+    if dry_run {
+        return confirmation.approve(&plan).map(|_| Exit::Done);
+    }
     let confirmation = Confirmation {
         dry_run: !yes && !is_interactive(),
         yes,

@@ -183,7 +183,7 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
     let volumes = group
         .volumes
         .iter()
-        .filter(|_| node.has(Cause::Replica) && config.forced.is_some());
+        .filter(|it| node.has(Cause::Replica) && (config.forced.is_some() || it.abandon.is_some()));
     let rebuild = volumes.map(|volume| {
         format!(
             "if the replica on {name} is missing or refused, erase and rebuild \

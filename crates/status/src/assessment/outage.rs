@@ -424,19 +424,13 @@ fn force_commands(snapshot: &Snapshot, group: &Group) -> String {
         format!("--volume {}", volume.name)
     });
     let force = format!("`hotspare force {target} --reason 'no usable in-sync replica'`");
-    let steps = match snapshot.can_push {
+    match snapshot.can_push {
         true => {
             format!("run `hotspare config sync --yes`, then {force}, then `hotspare push --yes`")
         }
         false => format!(
-            "run {force}, then copy the added `forced` and `abandon` settings into the source of the configuration, and deploy it on every node"
+            "run {force}, then copy the added `abandon` setting into the source of the configuration, and deploy it on every node"
         ),
-    };
-    match snapshot.config.fence_votes() {
-        true => format!(
-            "{steps} (if both nodes run, pause the cluster and stop its groups first, and resume it last)"
-        ),
-        false => steps,
     }
 }
 

@@ -225,22 +225,11 @@ fn a_witness_judges_by_its_reports_and_grants() {
 }
 
 /// Promotes alpha's replica while beta, which has these `reasons`, is alone in the in-sync set.
-fn promote(
-    config: &Config,
-    seen: &mut Observation,
-    reasons: Option<Vec<Reason>>,
-) -> Result<(), Failure> {
+fn promote(seen: &mut Observation, reasons: Option<Vec<Reason>>) -> Result<(), Failure> {
     group(seen).quorum = true;
     group(seen).copies = words("beta");
     group(seen).candidates[1].reasons = reasons;
-    check_promotion(
-        config,
-        "alpha",
-        &seen.groups()[0],
-        "db.service",
-        false,
-        seen,
-    )
+    check_promotion("alpha", &seen.groups()[0], "db.service", false, seen)
 }
 
 #[test]
@@ -274,10 +263,9 @@ fn a_usable_in_sync_replica_is_not_discarded() {
         ),
         ("alpha witness", None, "accepted"),
     ] {
-        let (config, mut seen) = observe(THREE, answering);
+        let (_, mut seen) = observe(THREE, answering);
         expect(
             promote(
-                &config,
                 &mut seen,
                 reason.map(|(cause, text)| vec![Reason::new(cause, text)]),
             ),
@@ -287,19 +275,32 @@ fn a_usable_in_sync_replica_is_not_discarded() {
 }
 
 #[test]
-fn a_fence_pair_is_paused_and_idle_before_it_is_disconnected() {
-    let unusable = || Some(vec![Reason::new(Cause::Replica, "its replica is unusable")]);
-    let (config, mut seen) = observe(PAIR, "alpha");
-    expect(promote(&config, &mut seen, None), "accepted");
-    let (config, mut seen) = observe(PAIR, "alpha beta");
-    expect(promote(&config, &mut seen, unusable()), "hotspare pause");
-    seen.lease.as_mut().unwrap().paused = true;
-    expect(promote(&config, &mut seen, unusable()), "accepted");
-    let other = GroupStatus {
-        name: "web".into(),
-        holder: Some("beta".into()),
-        ..GroupStatus::default()
-    };
-    seen.lease.as_mut().unwrap().groups.push(other);
-    expect(promote(&config, &mut seen, unusable()), "Stop web on beta");
+fn a_manual_primary_can_drop_its_dead_standby_while_it_serves() {
+    let manual = include_str!("../../../../../kdl-examples/manual-pair.kdl");
+    for (text, answering, outcome) in [
+        (manual, "alpha", "accepted"),
+        (manual, "alpha beta", "nothing to force"),
+        (PAIR, "alpha", "nothing to force"),
+    ] {
+        let (config, mut seen) = observe(text, answering);
+        group(&mut seen).quorum = true;
+        expect(check_lost(&config, "alpha", &words("beta"), &seen), outcome);
+    }
+}
+
+#[test]
+fn the_plan_says_what_becomes_of_the_data() {
+    for (in_sync, outcome) in [
+        ("alpha beta", "in sync on alpha. If"),
+        ("beta", "its last in-sync replica is lost"),
+        ("", "it is unknown"),
+    ] {
+        let (config, mut seen) = observe(VOLUME, "alpha");
+        votes(&mut seen).state = VotingState::Voting(VoterRecord {
+            copies: words(in_sync),
+            ..Default::default()
+        });
+        let plan = crate::force::loss::of_nodes(&config, "alpha", &words("beta witness"), &seen);
+        assert!(plan.contains(outcome), "{plan}");
+    }
 }
