@@ -57,9 +57,22 @@ pub enum Action {
     /// Remove stale mounts and mappings on a standby, which is not eligible until they are gone (used by
     /// hotspare-volume-cleanup@VOLUME.service).
     Cleanup { volume: String },
-    /// Compare all replicas online and resync blocks that differ. Run on the primary. Exits with status 1 if blocks
+    /// Compare all replicas online and resync blocks that differ, after saving them. Run on the primary. Exits with status 1 if blocks
     /// differed and 75 if a replica was unavailable. hotspare-verify@VOLUME.timer runs this weekly.
     Verify { volume: String },
+    /// List, export or discard the versions that this node saved because its replica differed from the primary.
+    Saved {
+        volume: String,
+        /// Write a saved version to a new image file.
+        #[arg(long, value_name = "IMAGE")]
+        to: Option<PathBuf>,
+        /// The version to write.
+        #[arg(long, default_value_t = 1, requires = "to")]
+        number: usize,
+        /// Accept the primary's data and delete all saved versions.
+        #[arg(long, conflicts_with = "to")]
+        discard: bool,
+    },
     /// Grow the volume to the size of its smallest replica. Run on the primary after enlarging every backing and
     /// restarting every hotspare-replicate@VOLUME.service, then grow the file system.
     Resize { volume: String },

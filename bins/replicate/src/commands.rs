@@ -5,9 +5,14 @@ use crate::control::{
     Status, WriteStall, connect, receive,
 };
 use crate::engine::log;
-use crate::storage::create;
+use crate::storage::{create, saved::SavedVersions};
+use hotspare_backing::length;
 use hotspare_config::Volume;
 use hotspare_host::prelude::*;
+use hotspare_volume::geometry::BLOCK;
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for a reply from the local daemon.
@@ -35,8 +40,7 @@ fn call(
     receive(volume, &mut client)
 }
 
-/// Prints the replication status.
-pub fn status(volume: &str, json: bool) -> Result<Exit> {
+fn query(volume: &str) -> Result<Box<Status>> {
     let reply = call(
         volume,
         &EngineRequest::Status,
@@ -46,6 +50,12 @@ pub fn status(volume: &str, json: bool) -> Result<Exit> {
     let EngineReply::Status(status) = reply else {
         fail!(Protocol, "{INVALID_REPLY}");
     };
+    Ok(status)
+}
+
+/// Prints the replication status.
+pub fn status(volume: &str, json: bool) -> Result<Exit> {
+    let status = query(volume)?;
     if json {
         say!(
             "{}",
@@ -75,13 +85,89 @@ pub fn verify(volume: &str) -> Result<Exit> {
                 differ == 0,
                 No,
                 "{message}",
-                help = "For the affected blocks, run: journalctl -u hotspare-replicate@{volume}"
+                help = "Either version may be the damaged one. On the standby, run: hotspare volume saved {volume}"
             );
             ensure!(missed.is_empty(), TempFail, "{message}");
             say!("{message}");
             Ok(Exit::Done)
         }
         EngineReply::Refused { reason } => fail!(TempFail, "volume {volume}: {reason}"),
+        _ => fail!(Protocol, "{INVALID_REPLY}"),
+    }
+}
+
+fn load_saved(volume: &str) -> Result<SavedVersions> {
+    SavedVersions::load(&length::directory(), volume).reading(length::directory())
+}
+
+/// Lists the saved versions.
+pub fn list_saved(volume: &str) -> Result<Exit> {
+    let saved = load_saved(volume)?;
+    for (n, entries) in saved.versions().enumerate() {
+        say!("version {}: {} blocks saved", n + 1, entries.len());
+    }
+    if saved.newest().is_none() {
+        say!("volume {volume}: nothing is saved on this node");
+    } else {
+        say!("To recover files, run: hotspare volume saved {volume} --to IMAGE");
+    }
+    if saved.path.exists() {
+        say!("To accept the primary's data, run: hotspare volume saved {volume} --discard");
+    }
+    Ok(Exit::Done)
+}
+
+/// Writes a saved version to a sparse file.
+pub fn export_saved(volume: &str, number: usize, path: &Path) -> Result<Exit> {
+    let status = query(volume)?;
+    ensure!(
+        (1..=load_saved(volume)?.versions().count()).contains(&number),
+        No,
+        "volume {volume} has no saved version {number} on this node",
+        help = "`hotspare status` names the nodes that have one."
+    );
+    let image = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+        .writing(path)?;
+
+    let copy = || {
+        let source = File::open(&status.backing)?;
+        for at in (0..status.bytes).step_by(BLOCK as usize) {
+            let zeros = vec![0; BLOCK.min(status.bytes - at) as usize];
+            let mut block = zeros.clone();
+            source.read_exact_at(&mut block, at)?;
+            if block != zeros {
+                image.write_all_at(&block, at)?;
+            }
+        }
+        // The index now includes the blocks that changed during the copy.
+        let is_exact = load_saved(volume)?.overlay(number, &image)?;
+        image.set_len(status.bytes)?;
+        image.sync_all().map(|()| is_exact)
+    };
+    if !copy()
+        .inspect_err(|_| drop(fs::remove_file(path)))
+        .writing(path)?
+    {
+        eprintln!("warning: the image includes some later writes; check it with fsck");
+    }
+    say!(
+        "To read its files, run: mount -o loop {} /mnt",
+        path.display()
+    );
+    Ok(Exit::Done)
+}
+
+/// Deletes the saved versions.
+pub fn discard_saved(volume: &str) -> Result<Exit> {
+    // Freeing a large file is slow. While it is open here, that does not block the engine.
+    let _data = File::open(load_saved(volume)?.path);
+    match receive(volume, &mut connect(volume, &EngineRequest::Discard)?)? {
+        EngineReply::Discarded => list_saved(volume),
+        EngineReply::Refused { reason } => fail!(No, "volume {volume}: cannot discard: {reason}"),
         _ => fail!(Protocol, "{INVALID_REPLY}"),
     }
 }

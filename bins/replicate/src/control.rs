@@ -26,6 +26,8 @@ pub enum EngineRequest {
     Serve,
     /// Compares all replicas. Answered on completion.
     Verify,
+    /// Deletes the saved versions, and lets a resync continue without saving.
+    Discard,
     /// Grows the volume to the capacity of the smallest replica. Answered on completion or failure.
     Resize,
     /// Suspends I/O to the local backing, for a drill.
@@ -54,6 +56,7 @@ pub enum EngineReply {
         bytes: u64,
     },
     Stalled,
+    Discarded,
     /// The request was refused, or the promotion has ended.
     Refused {
         reason: String,

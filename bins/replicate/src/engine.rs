@@ -490,7 +490,13 @@ impl Engine {
                         ToPrimary::Welcome { .. } if !self.disk.trims() => {
                             connection.send_to_primary(&NO_DISCARD)
                         }
-                        ToPrimary::Joined { .. } => self.reset_backoff(peer, session),
+                        ToPrimary::Joined { .. } => {
+                            self.reset_backoff(peer, session);
+                            self.set_last_event(format!(
+                                "replicating from {}",
+                                self.config.node_name(peer)
+                            ));
+                        }
                         _ => {}
                     }
                 }
@@ -578,13 +584,20 @@ impl Engine {
             DiskTask::Flush => Job::Flush,
             DiskTask::Digest { range } => Job::Digest(range),
             DiskTask::FindHole { range } => Job::FindHole(range),
+            DiskTask::Save { range, version } => Job::Save { range, version },
         };
         self.disk.enqueue(id.0, job);
     }
 
+    fn set_last_event(&mut self, text: String) {
+        if self.last_event != text {
+            notify::status_soon(text.clone());
+            self.last_event = text;
+        }
+    }
+
     fn journal(&mut self, event: Event) {
-        self.last_event = log::log_event(&self.config, &self.group, &self.name, event);
-        notify::status_soon(self.last_event.clone());
+        self.set_last_event(log::log_event(&self.config, &self.group, &self.name, event));
 
         match event {
             Event::Grown { size } => {

@@ -64,6 +64,7 @@ fn execute(args: &Args) -> Result<Exit> {
     | Activate { volume }
     | Cleanup { volume }
     | Verify { volume }
+    | Saved { volume, .. }
     | Resize { volume }
     | Stall { volume, .. }
     | Status { volume, .. }) = &args.action;
@@ -81,6 +82,13 @@ fn execute(args: &Args) -> Result<Exit> {
         Activate { .. } => stack::activate(spec, &group.name),
         Cleanup { .. } => device::cleanup::run(spec, &group.name),
         Verify { .. } => commands::verify(&spec.name),
+        Saved { discard: true, .. } => commands::discard_saved(volume),
+        Saved {
+            to: Some(image),
+            number,
+            ..
+        } => commands::export_saved(volume, *number, image),
+        Saved { .. } => commands::list_saved(volume),
         Resize { .. } => commands::resize(spec),
         Stall { seconds, .. } => commands::stall(&spec.name, *seconds),
         Status { json, .. } => commands::status(&spec.name, *json),

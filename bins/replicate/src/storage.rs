@@ -6,6 +6,7 @@ pub mod create;
 pub mod disk;
 pub mod latency;
 pub mod open;
+pub mod saved;
 pub mod udev;
 
 use hotspare_config::{BackingConfig, Group, Node, Volume};

@@ -10,6 +10,11 @@ pub enum Job {
     Digest(Range),
     /// Checks whether a range is unallocated.
     FindHole(Range),
+    /// Adds a range to a saved version.
+    Save {
+        range: Range,
+        version: u64,
+    },
     Write {
         what: WriteKind,
         range: Range,

@@ -158,6 +158,8 @@ causes! {
     Pinned = 51 => Warning,
     /// The service would lack data or files after a failover. This degrades the group, but not the node.
     Footprint = 60 => Warning,
+    /// A replica had data that the primary lacks, and no operator has acknowledged that.
+    Diverged = 75 => Warning,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,

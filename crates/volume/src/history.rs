@@ -52,6 +52,8 @@ pub struct History {
     pub checkpoint: Checkpoint,
     /// The replica is inconsistent because it was rolled back, and its resync has not started.
     pub restored: bool,
+    /// R14: the epoch since which this replica has acknowledged writes that no other in-sync replica has.
+    pub alone_since: Option<Epoch>,
 }
 
 impl History {
@@ -108,6 +110,21 @@ impl Incarnations {
 }
 
 impl Volume {
+    /// Records that no acknowledged write depends on this replica alone, so a resync may overwrite it (R14).
+    pub fn clear_alone(&mut self) {
+        if self.superblock.history.alone_since.take().is_some() {
+            self.alone_sequence = self.save();
+        }
+    }
+
+    /// Records that writes are about to be acknowledged without a peer (R14).
+    pub(crate) fn set_alone(&mut self) {
+        if self.superblock.history.alone_since.is_none() {
+            self.superblock.history.alone_since = Some(self.superblock.min_epoch);
+            self.alone_sequence = self.save();
+        }
+    }
+
     /// Returns this replica's history up to its current sequence number. The running incarnation needs that bound too,
     /// because a snapshot that includes memory rolls it back.
     pub(crate) fn incarnations(&self) -> Incarnations {

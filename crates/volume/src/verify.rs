@@ -3,7 +3,7 @@
 //! The primary locks each block while hashing it, and sends the digest before any later write to it. The peer processes
 //! the comparison in order with the writes, so both hash the same version and there are no false mismatches. The
 //! primary is authoritative, because applications read from it. Differing blocks are marked dirty, and the session is
-//! restarted to resync them.
+//! restarted to resync them. The peer saves its version first, and disconnects if it cannot.
 
 use crate::event::Event;
 use crate::fault::{VolumeFault, is_disabled};
@@ -37,6 +37,8 @@ pub(crate) struct Verification {
     differ: Vec<(NodeId, Range)>,
     /// Configured peers that were skipped for at least one block.
     missed: BTreeSet<NodeId>,
+    /// Peers that disconnected during a comparison, and are not asked again.
+    lost: BTreeSet<NodeId>,
 }
 
 impl Volume {
@@ -126,6 +128,7 @@ impl Volume {
         let joined = primary
             .peers
             .iter()
+            .filter(|(node, _)| !verify.lost.contains(node))
             .filter(|(_, peer)| peer.step == PeerState::Joined && digest.is_some());
         let joined: Vec<(NodeId, u64)> = joined.map(|(node, peer)| (*node, peer.session)).collect();
         let asks = |other: &&NodeId| joined.iter().any(|(node, _)| node == *other);
@@ -201,6 +204,7 @@ impl Volume {
             }
         });
         verify.missed.extend(missed.then_some(node));
+        verify.lost.extend(missed.then_some(node));
     }
 
     /// Finishes the verification and resyncs the differing blocks.

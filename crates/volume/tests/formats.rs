@@ -69,6 +69,7 @@ fn superblock_format() {
         known,
         checkpoint: Checkpoint::at(Epoch(17), 18),
         restored: true,
+        alone_since: None,
     };
     let (_, sheet) = superblock(
         6,

@@ -1,4 +1,4 @@
-//! Compares the replicas' disks, and reports slow disks and changes of link to the lease client.
+//! Compares the replicas' disks, and reports slow disks, saved versions and changes of link to the lease client.
 
 use super::Engine;
 use super::ids::{SessionId, TaskId};
@@ -28,6 +28,7 @@ pub struct Quality {
     slow_disks: BTreeMap<NodeId, Reason>,
     /// When and why the connection to each peer last left a link.
     link_changes: BTreeMap<NodeId, (Duration, Reason)>,
+    divergence: Option<Reason>,
     has_reported: bool,
 }
 
@@ -112,16 +113,19 @@ impl Engine {
             .disks
             .retain(|node, _| *node == self.me || self.serving.is_some());
         self.quality.slow_disks = self.find_slow_disks();
+        self.check_divergence();
 
         let Quality {
             slow_disks,
             link_changes,
+            divergence,
             has_reported,
             ..
         } = &mut self.quality;
         link_changes.retain(|_, (at, _)| now < *at + MEMORY);
-        let reasons: Vec<Reason> = slow_disks
-            .values()
+        let reasons: Vec<Reason> = divergence
+            .iter()
+            .chain(slow_disks.values())
             .chain(link_changes.values().map(|(_, reason)| reason))
             .cloned()
             .collect();
@@ -132,6 +136,30 @@ impl Engine {
                 reasons,
             });
         }
+    }
+
+    fn check_divergence(&mut self) {
+        let Ok(saved) = self.disk.saved.try_lock() else {
+            return;
+        };
+        let text = match &saved.error {
+            Some(error) => Some(format!(
+                "differs from the primary and is not resynced: cannot write {}: {error}",
+                saved.path.display()
+            )),
+            None => saved
+                .newest()
+                .map(|_| "differed from the primary; this node's version is saved".into()),
+        };
+        let reason =
+            text.map(|text| Reason::new(Cause::Diverged, format!("volume {} {text}", self.name)));
+        if let Some(new) = reason
+            .as_ref()
+            .filter(|_| reason != self.quality.divergence)
+        {
+            tracing::error!("{}", new.text);
+        }
+        self.quality.divergence = reason;
     }
 
     /// Compares the disks that writes wait for.

@@ -35,6 +35,17 @@ impl Engine {
                 self.disk.stall(Duration::from_secs(*seconds));
                 let _ = answer.try_send(EngineReply::Stalled);
             }
+            EngineRequest::Discard => {
+                let mut saved = crate::threads::lock(&self.disk.saved);
+                // Writes that no resync has reached yet have not been reported.
+                if !self.volume.status().consistent {
+                    self.volume.clear_alone();
+                }
+                match saved.discard() {
+                    Ok(()) => drop(answer.try_send(EngineReply::Discarded)),
+                    Err(error) => refuse(&error.to_string()),
+                }
+            }
             EngineRequest::Verify => refuse(
                 "this node is not the primary\n\
                  Run the command on the primary, which `hotspare status` shows.",

@@ -3,10 +3,10 @@
 use super::*;
 use crate::memlock;
 use crate::net::{self, dial, export};
-use crate::storage::{local_backing, open::open};
+use crate::storage::{local_backing, open::open, saved::SavedVersions};
 use crate::threads;
 use hotspare_backing::backing::Backing;
-use hotspare_backing::{DISK_TIMEOUT, fingerprint};
+use hotspare_backing::{DISK_TIMEOUT, fingerprint, length};
 use hotspare_config::{Group, Node, Volume as VolumeSpec};
 use hotspare_daemon::{clock, identity, journal};
 use hotspare_host::paths;
@@ -87,10 +87,16 @@ pub fn run(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Resu
     let record_path = control::crash_record_path(name);
     let crash_record = recover(&mut volume, &backing, &record_path);
 
+    let mut saved = SavedVersions::load(&length::directory(), name).reading(length::directory())?;
+    if content.generation == 0 {
+        saved.end(); // a new replica has none of the old blocks
+    }
+
     let (poll, sender, events) =
         Poll::new().context(Exit::OsErr, "cannot create the event loop")?;
     let trims = backing.disk().discards;
-    let disk = Disk::start(backing, &sender, &poll).context(Exit::OsErr, "cannot start threads")?;
+    let disk =
+        Disk::start(backing, saved, &sender, &poll).context(Exit::OsErr, "cannot start threads")?;
 
     let cannot_create = |what: &str| {
         Exit::CantCreate.context(format!("cannot create {what} in {}", paths::REPLICAS_DIR))

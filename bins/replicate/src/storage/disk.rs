@@ -3,6 +3,7 @@
 
 use crate::net::events::EngineEvent;
 use crate::net::sockets::{EventSender, Poll};
+use crate::storage::saved::SavedVersions;
 use crate::threads;
 use blake2::{Blake2s256, Digest};
 use hotspare_backing::backing::Backing;
@@ -25,6 +26,7 @@ pub const RING: u64 = 1;
 /// The I/O dispatcher of a backing.
 pub struct Disk {
     backing: Arc<Backing>,
+    pub saved: Arc<Mutex<SavedVersions>>,
     jobs: Sender<(u64, Job)>,
     ring: Option<Ring>,
     /// Jobs that do not block, and run when completions are collected.
@@ -39,10 +41,12 @@ impl Disk {
     /// Creates the ring and starts the threads.
     pub fn start(
         backing: Backing,
+        saved: SavedVersions,
         sender: &EventSender<EngineEvent>,
         poll: &Poll,
     ) -> io::Result<Disk> {
         let backing = Arc::new(backing);
+        let saved = Arc::new(Mutex::new(saved));
         let ring = Ring::new(backing.clone())
             .inspect_err(|error| {
                 tracing::info!("io_uring is unavailable ({error}); using a thread pool")
@@ -61,14 +65,16 @@ impl Disk {
         } {
             let jobs = jobs.clone();
             let backing = backing.clone();
+            let saved = saved.clone();
             let sender = sender.clone();
             threads::spawn(&format!("disk-{n}"), move || {
-                run_worker(&jobs, &backing, &sender)
+                run_worker(&jobs, &backing, &saved, &sender)
             })?;
         }
 
         Ok(Disk {
             backing,
+            saved,
             jobs: queue,
             ring,
             inline: Vec::new(),
@@ -96,8 +102,13 @@ impl Disk {
         if self.stalled.is_some() {
             return self.waiting.push((id, job));
         }
+        // Saving blocks, so it is left to the threads.
+        let is_plain = job
+            .written()
+            .is_none_or(|range| self.saved.try_lock().is_ok_and(|saved| !saved.needs(range)));
         // tmpfs does not block, so run the job inline.
-        if self.backing.disk().in_memory
+        if is_plain
+            && self.backing.disk().in_memory
             && matches!(
                 job,
                 Job::Read(_)
@@ -111,8 +122,8 @@ impl Disk {
             return self.inline.push((id, job));
         }
         let left = match &mut self.ring {
-            Some(ring) => ring.enqueue(id, job),
-            None => Some(job),
+            Some(ring) if is_plain => ring.enqueue(id, job),
+            _ => Some(job),
         };
         if let Some(job) = left {
             self.jobs
@@ -173,12 +184,22 @@ impl Disk {
 fn run_worker(
     jobs: &Mutex<Receiver<(u64, Job)>>,
     backing: &Backing,
+    saved: &Mutex<SavedVersions>,
     sender: &EventSender<EngineEvent>,
 ) {
     loop {
         let next = threads::lock(jobs).recv();
         let Ok((id, job)) = next else { return };
+        if let Some(range) = job.written() {
+            threads::lock(saved).save_later(backing, range);
+        }
+
         let end = match job {
+            Job::Save { range, version } => EngineEvent::Done {
+                id,
+                ok: threads::lock(saved).save(backing, range, version).is_ok(),
+                bytes: None,
+            },
             Job::FindHole(range) if backing.disk().is_hole(range) => {
                 EngineEvent::Digested { id, digest: HOLE }
             }
@@ -238,7 +259,7 @@ fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
         } => backing
             .disk()
             .zero(range, what == WriteKind::Discard, durable)?,
-        Job::FindHole(_) => {}
+        Job::FindHole(_) | Job::Save { .. } => {}
         Job::Flush => backing.disk().flush()?,
         Job::Meta { at, bytes } => backing.write_meta(at, &bytes)?,
     }

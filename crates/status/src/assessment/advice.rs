@@ -171,6 +171,16 @@ pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<Stri
             Cause::SlowDisk => "check the disk, or replace it (see `hotspare volume replace-disk \
                 --help`)"
                 .into(),
+            Cause::Diverged => {
+                let commands = group
+                    .volumes
+                    .iter()
+                    .map(|it| format!("`hotspare volume saved {}`", it.name));
+                format!(
+                    "on {name}, run {}",
+                    commands.collect::<Vec<_>>().join(" and ")
+                )
+            }
             Cause::OtherMachine => "follow \"A node may be a copy\" in troubleshooting.md".into(),
             Cause::StartBlocked if suggested_command(&reason.text).is_none() => {
                 run_doctor(name) + ", and check `systemctl list-jobs`"

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 pub const FORWARDED_VOLUME_COMMANDS: &str = "\
 Commands that run on one node (see hotspare-replicate(8)):
   status        Show the state of the replicas
-  verify        Compare the replicas and repair differences
+  verify        Compare the replicas and resync differences
+  saved         Export or discard the data that a resync replaced
   create        Create this node's replica
   resize        Grow the volume to the size of its backings
   force         Promote an outdated replica

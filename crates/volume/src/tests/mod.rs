@@ -8,6 +8,7 @@ mod quiesce;
 mod recovery;
 mod requests;
 mod samples;
+mod saved;
 mod sessions;
 mod single_replica;
 mod verify;
@@ -130,6 +131,8 @@ struct Harness {
     stalled_tasks: VecDeque<(NodeId, u64, DiskTask)>,
     /// Nodes whose disk tasks and metadata writes fail.
     failing: BTreeSet<NodeId>,
+    /// Blocks cannot be saved.
+    disk_is_full: bool,
     /// The offsets of blocks whose contents differ.
     differing: BTreeSet<(NodeId, u64)>,
     completed: Vec<(u64, bool)>,
@@ -158,6 +161,7 @@ impl Harness {
             metadata: None,
             stalled_tasks: VecDeque::new(),
             failing: BTreeSet::new(),
+            disk_is_full: false,
             differing: BTreeSet::new(),
             completed: Vec::new(),
             requested_sets: Vec::new(),
@@ -301,6 +305,7 @@ impl Harness {
                 id,
                 digest: [u8::from(self.differing.contains(&(node, range.at))); 32],
             },
+            DiskTask::Save { .. } if self.disk_is_full => Input::Done { id, ok: false },
             _ => Input::Done { id, ok },
         }
     }

@@ -637,7 +637,7 @@ impl World {
                     },
                 );
             }
-            DiskTask::FindHole { .. } => {}
+            DiskTask::FindHole { .. } | DiskTask::Save { .. } => {}
             DiskTask::Digest { range } => {
                 let digest = this.disk.digest(range);
                 return self.handle(node, Input::Digested { id, digest });
