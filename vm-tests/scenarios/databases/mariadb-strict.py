@@ -110,13 +110,13 @@ with subtest("a server does not start with an override on its command line"):
     beta.succeed("systemctl unset-environment MYSQLD_OPTS")
     db.expect_protected(alpha)
 
-with subtest("other options are reported, but the standby starts and stays in sync"):
+with subtest("a standby that skips errors starts, but is out of sync until it is cloned without the option"):
     clones = logged(beta, "cloning from")
     beta.succeed(f"systemctl set-environment MYSQLD_OPTS=--slave-skip-errors=1062; systemctl restart {db.UNIT}")
-    for text in ("slave_skip_errors leaves writes out", "default on beta: in sync"):
-        await_status(alpha, text)
+    await_status(alpha, "it cannot replicate from alpha: slave_skip_errors leaves writes out")
+    db.await_in_sync(alpha)
     beta.succeed(f"systemctl unset-environment MYSQLD_OPTS; systemctl restart {db.UNIT}")
     db.expect_protected(alpha)
-    t.assertEqual(logged(beta, "cloning from"), clones)
+    t.assertEqual(logged(beta, "cloning from"), clones + 1)
 
 situations.release(db, alpha)

@@ -157,6 +157,43 @@ fn a_removed_replica_rejoins_after_resync_and_flush() {
 }
 
 #[test]
+fn a_slow_resync_throttles_a_burst_of_writes_and_finishes() {
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2200);
+    harness.sets(1, &[A], &[A]);
+    harness.submit(Request {
+        range: range(0, SIZE),
+        ..write(0)
+    });
+    harness
+        .differing
+        .extend((0..64).map(|block| (B, block * 65536)));
+    harness.stalled.insert(B);
+    harness.connect();
+    for tag in 1..=100 {
+        harness.submit(Request {
+            range: range(0, 1 << 20),
+            ..write(tag)
+        });
+    }
+    assert!(harness.completed.len() < 10, "the writers are slowed");
+
+    while !harness.copies[&A].resync_remaining().is_empty() {
+        harness.run(300);
+        let (node, id, task) = harness.stalled_tasks.pop_front().expect("B has work");
+        let done = harness.done(node, id, task);
+        harness.input(node, done);
+    }
+    assert!(harness.connected);
+    let copied_during_burst = harness.completed.len() < 50;
+    assert!(copied_during_burst, "{} writes", harness.completed.len());
+    harness.release(B);
+    assert!(harness.copies[&A].is_joined(B));
+    assert_eq!(harness.completed.len(), 101);
+}
+
+#[test]
 fn an_unresponsive_replica_is_disconnected() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);
