@@ -177,6 +177,8 @@ def stale(db: Database) -> None:
         db.cut_replication(alpha)
         db.await_in_sync(beta)
         beta.succeed(db.WRITE, timeout=TIMEOUT)
+        beta.succeed("journalctl --sync")
+        clones = logged(beta, "cloning from alpha")
         beta.crash()
         db.restore_replication(alpha)
         db.expect_no_primary(alpha, "the latest writes are on beta")
@@ -192,8 +194,7 @@ def stale(db: Database) -> None:
 
     with db.step("the abandoned node returns: it is cloned, and its data is kept"):
         beta.start()
-        await_status(beta, "CUT OFF")
-        clones = logged(beta, "cloning from alpha")
+        db.await_in_sync(alpha, beta)
         beta.copy_text(CONFIG, alpha.succeed(f"cat {CONFIG}"))
         beta.succeed("hotspare apply")
         db.await_in_sync(alpha, beta)

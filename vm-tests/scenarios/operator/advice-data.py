@@ -39,7 +39,7 @@ with subtest("the only in-sync replica is on a dead node"):
     alpha.start()
     alpha.wait_for_unit("ssh.service")
     beta.succeed("ip neigh flush all")
-    follow(beta, "if alpha is running")
+    follow(beta, "on any node, run `hotspare config sync")
     follow(beta, "is missing or refused")
     beta.wait_until_succeeds("hotspare status", timeout=90)
 

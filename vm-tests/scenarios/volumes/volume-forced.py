@@ -6,6 +6,10 @@ from volumes import make_copies, wait_writes
 FILE = "/etc/hotspare/cluster.kdl"
 EQUAL = '[.copies[] | select(.joined and .counts)] | length == 1'
 
+for node in (alpha, beta, witness):
+    with (node.root / FILE.lstrip("/")).open("a") as file:
+        file.write('group "other" { candidates "beta" "alpha"; outage-budget "4s"; unit "other.service"; }\n')
+    (node.root / "etc/systemd/system/other.service").write_text("[Service]\nExecStart=sleep infinity\n")
 make_copies(alpha, beta)
 start_all()
 alpha.wait_for_unit("cluster-up.service")
@@ -29,11 +33,13 @@ with subtest("what is left does not lead by itself"):
 
 with subtest("an operator takes it for the data, with a reason"):
     old = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()
+    beta.wait_for_unit("other.service")
+    other = beta.get_unit_property("other.service", "InvocationID")
+    t.assertIn("(last in sync: alpha)", beta.succeed("hotspare force --volume data --dry-run"))
+    beta.fail(f"grep abandon {FILE}")
     beta.succeed("hotspare force --volume data --reason 'alpha has burned down with its disk'")
     written = beta.succeed(f"cat {FILE}").replace('"', "")  # KDL needs no quotes around a word, and a generation may look like one
     assert f"abandon {old} for=beta" in written, written
-    witness.copy_text(FILE, beta.succeed(f"cat {FILE}"))
-    witness.succeed("hotspare apply")
     beta.wait_for_unit("cluster-up.service", timeout=120)
     new = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()
     t.assertNotEqual(new, old)
@@ -41,19 +47,21 @@ with subtest("an operator takes it for the data, with a reason"):
     log.info(f"{found} records are left of more than {kept}")
     wait_writes(beta)
 
-with subtest("the old disk turns up again with the old file: it is not heard, and does not lead"):
+with subtest("the old disk turns up again with the old file: it does not lead, and the other group has kept running"):
     alpha.start()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'no quorum|NO QUORUM'", timeout=60)
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'its replica is not in sync'", timeout=60)
     wait_writes(beta)
     alpha.fail("systemctl is-active cluster-lease.service")
+    t.assertEqual(beta.get_unit_property("other.service", "InvocationID"), other)
 
 with subtest("with the new file it is refused as other data, made anew, and counts"):
-    alpha.copy_text(FILE, beta.succeed(f"cat {FILE}"))
-    alpha.succeed("hotspare apply")
+    for node in (alpha, witness):
+        node.copy_text(FILE, beta.succeed(f"cat {FILE}"))
+        node.succeed("hotspare apply")
     beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on alpha refused replication'", timeout=60)
     alpha.succeed("systemctl stop hotspare-replicate@data; hotspare-replicate create data --again; systemctl start hotspare-replicate@data")
     beta.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '{EQUAL}'", timeout=60)
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=60)
-    beta.succeed("hotspare switchover")
+    beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[] | select(.name == \"default\").candidates[] | select(.name == \"alpha\").ready'", timeout=60)
+    beta.succeed("hotspare switchover default")
     alpha.wait_for_unit("cluster-up.service")
     wait_writes(alpha)

@@ -267,8 +267,11 @@ impl World {
         }
         self.machines[1 - primary].resync();
         self.roll_out(|config| {
-            config.forced =
-                QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");
+            // Releases up to 0.4.0 also write a quorum override.
+            if config.forced.count > 0 {
+                config.forced =
+                    QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");
+            }
             config.abandoned = Some((recorded.copies.generation, 1 - primary));
         });
         self.machines[primary].unfit = false;
