@@ -117,6 +117,7 @@ with subtest("all copies are compared under load: what was changed past hotspare
     beta.succeed("dd if=/dev/urandom of=/var/lib/data.img bs=64K seek=700 count=1 conv=notrunc status=none")
     assert "1 of 1024 blocks" in alpha.fail("hotspare-replicate verify data 2>&1")
     alpha.succeed(f"journalctl -o cat -u hotspare-replicate@data | grep '65536 bytes at offset {700 * 65536} differ on beta'")
+    beta.succeed("hotspare volume saved data --discard")
     wait_equal(alpha, beta)
     alpha.succeed("hotspare-replicate verify data")
     wait_writes(alpha)

@@ -29,6 +29,9 @@ with subtest("the takeover says which writes may be missing"):
 
 with subtest("the old primary returns, resyncs, and has the new primary's writes"):
     alpha.start()
+    wait_equal(beta, alpha, ready=False)
+    wait_for_status(beta, "hotspare volume saved data")
+    alpha.succeed("hotspare volume saved data --discard")
     wait_equal(beta, alpha)
     t.assertEqual(epoch(beta), 2)
     written = wait_writes(beta)
