@@ -50,6 +50,8 @@ pub struct Args {
 pub enum Action {
     /// Open the gate and enforce the lease (ExecStart=).
     Guard,
+    /// Kill the groups whose gates have missed their deadline (hotspare-backstop.service).
+    Backstop,
     /// Kill remaining processes and record that the group has stopped (ExecStopPost=).
     Prove,
     /// Regenerate all units from the active configuration (hotspare-refresh.service).

@@ -8,6 +8,7 @@
 
 use crate::addresses::Addresses;
 use crate::slice::Slice;
+use hotspare_address::InterfaceAddress;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_core::{Incarnation, Timestamp, Timetable};
 use hotspare_daemon::alarm::Timer;
@@ -123,9 +124,13 @@ impl StopReason {
 pub struct GateFile(std::ffi::CString);
 
 impl GateFile {
-    /// Opens the gate by creating the file.
-    pub fn open(path: &std::path::Path) -> std::io::Result<GateFile> {
-        std::fs::write(path, "")?;
+    /// Opens the gate by creating the file, which lists the addresses for the backstop.
+    pub fn open(
+        path: &std::path::Path,
+        addresses: &[InterfaceAddress],
+    ) -> std::io::Result<GateFile> {
+        let lines: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        std::fs::write(path, lines.join("\n"))?;
         Ok(GateFile(std::ffi::CString::new(
             path.as_os_str().as_encoded_bytes(),
         )?))
@@ -270,6 +275,7 @@ impl Guard {
         let lost = self.last;
         let began = clock::now();
         self.gate_file.close(); // systemd must not restart the killed units
+        self.slice.kill(); // at once, because the backstop ignores a closed gate
         log(
             group,
             &lost,

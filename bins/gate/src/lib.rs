@@ -3,16 +3,13 @@
 //! The gate must work when everything else has failed. Once ready it needs no network, D-Bus, heap or other process;
 //! `hotspare-leased` only advances the deadline on the shared lease page. `guard` enforces the deadline, and `prove`
 //! verifies afterwards that the group has stopped.
-//!
-//! The main loop reads the lease page and sleeps until the next deadline or poll. If the lease is about to expire, it
-//! removes the addresses, and a renewal can still cancel the stop. At the kill deadline it kills the group, and it
-//! reboots the node if that takes too long.
 
 #[macro_use]
 extern crate hotspare_daemon;
 
 mod addresses;
 mod args;
+mod backstop;
 mod cleanup;
 mod enter;
 mod guard;
@@ -56,6 +53,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn main() -> ExitCode {
     run(|args: Args| match args.act {
         Action::Guard => guard(&args),
+        Action::Backstop => backstop::run(),
         Action::Prove => prove::after_exit(&args),
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
@@ -187,9 +185,7 @@ fn guard(args: &Args) -> Result<Exit> {
         fail!(Unavailable, "the lease expired before the gate was ready");
     }
 
-    if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
-        eprintln!("cannot lock memory: {error}, proceeding");
-    }
+    lock_memory();
     if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
         eprintln!(
             "cannot let services bind to the group's addresses in advance: {error}, proceeding"
@@ -206,7 +202,7 @@ fn guard(args: &Args) -> Result<Exit> {
         Priority::Info,
         &format!("open, epoch {epoch}"),
     );
-    let gate_file = GateFile::open(&gate_files::open_file(group))
+    let gate_file = GateFile::open(&gate_files::open_file(group), &args.address)
         .context(Exit::CantCreate, "cannot open the gate")?;
     notify::ready(&format!("guarding epoch {epoch}"));
 
@@ -230,6 +226,12 @@ fn guard(args: &Args) -> Result<Exit> {
             Unavailable,
             "the lease expired; all processes of the group were killed"
         ),
+    }
+}
+
+fn lock_memory() {
+    if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
+        eprintln!("cannot lock memory: {error}, proceeding");
     }
 }
 

@@ -246,6 +246,14 @@ pub fn render_support(group: &Group, members: &Members, unit_files: &UnitFiles) 
     let mut files = cleanup::render(group, members, unit_files);
     files.extend(hostname::render(group, members, unit_files));
 
+    let backstop = "hotspare-backstop.service";
+    files.insert(
+        format!("{}.d/50-backstop.conf", group.gate()),
+        drop_in("A second process enforces the deadline")
+            .set("Upholds", backstop)
+            .after(backstop),
+    );
+
     let ids: Vec<String> = group
         .resources()
         .iter()

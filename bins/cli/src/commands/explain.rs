@@ -119,7 +119,7 @@ fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
     );
     let _ = writeln!(
         text,
-        "      {gate} s  the gate hangs: systemd kills it within another second, with the same result"
+        "      {gate} s  the gate hangs: systemd kills it, or hotspare-backstop.service does before the lease expires"
     );
 
     let (armed, words) = watchdog::summary(watchdogs);
