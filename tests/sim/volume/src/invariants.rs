@@ -13,6 +13,7 @@
 //! | `nothing_goes_back` | A restored replica serves only when it has all flushed writes. | R3 |
 //! | `refusal_has_cause` | A replica is refused as restored only if it was, or the first release erased its checkpoint. | R12 |
 //! | `samples_are_true` | A disk matches the samples in its metadata unless one of them was restored. | R11 |
+//! | `no_false_alarm` | No replica saves its version unless a disk was restored. | R14 |
 //! | `nothing_shrinks` | The visible size never decreases. | docs/volumes.md |
 //! | `completed_once` | A request completes once. | |
 //! | `sealed_is_silent` | No request completes after I/O has been fenced. | R10 |

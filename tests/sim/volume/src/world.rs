@@ -478,6 +478,10 @@ impl World {
         let boot = self.nodes[node].boot;
         match command {
             Command::Disk { id, task } => {
+                assert!(
+                    self.stats.restores > 0 || !matches!(task, DiskTask::Save { .. }),
+                    "no_false_alarm: node {node} starts {task:?}"
+                );
                 let data = match task {
                     DiskTask::Write { range, source, .. } => self.bytes_of(node, range, source),
                     _ => Vec::new(),
