@@ -123,6 +123,7 @@ fn execute(args: &Args) -> Result<Exit> {
 fn run_daemon(args: &Args, mut config: Config, volume: &str) -> Result<Exit> {
     if std::env::var_os("NOTIFY_SOCKET").is_some() {
         config = wait_until_created(args, config, volume)?;
+        wait_while_held(volume);
     }
     let (group, spec) = find_volume(&config, volume)?;
     let me = identity::this_node(&config, args.node.as_deref())?;
@@ -145,6 +146,16 @@ fn run_daemon(args: &Args, mut config: Config, volume: &str) -> Result<Exit> {
     engine::start::run(&config, group, spec, me)?;
     backoff::reset(&starts);
     Ok(Exit::Done)
+}
+
+/// Waits while a command copies or replaces the backing. That must not fail or delay whatever has started this unit.
+fn wait_while_held(volume: &str) {
+    let path = hotspare_local::data_change::replica_hold(volume);
+    while std::fs::File::open(&path).is_ok_and(|file| file.try_lock_shared().is_err()) {
+        notify::ready("waiting for a backup or another volume command");
+        notify::ping_watchdog();
+        std::thread::sleep(Duration::from_millis(200));
+    }
 }
 
 fn config_modified(args: &Args) -> Option<std::time::SystemTime> {

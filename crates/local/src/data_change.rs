@@ -1,6 +1,6 @@
-//! The marker with which a volume command keeps a standby from taking over, even after a reboot.
+//! The files with which a volume command keeps a standby from taking over, and a replica from starting.
 
-use hotspare_host::paths::STATE;
+use hotspare_host::paths::{STATE, VOLUMES_RUNTIME};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,4 +11,10 @@ pub const STANDBY_DELAY: Duration = Duration::from_secs(180);
 #[must_use]
 pub fn marker(group: &str) -> PathBuf {
     format!("{STATE}/{group}.data-change").into()
+}
+
+/// Returns the file that a command locks while it needs a volume's backing for itself.
+#[must_use]
+pub fn replica_hold(volume: &str) -> PathBuf {
+    format!("{VOLUMES_RUNTIME}/{volume}.hold").into()
 }

@@ -19,6 +19,10 @@ use std::path::Path;
 
 pub fn run(mut command: VolumeCommand) -> Result<Exit> {
     let config = node::load(Path::new(PATH))?;
+    if let VolumeCommand::Backup { volume, to } = &command {
+        return hotspare_storage::backup::run(volume, to);
+    }
+
     let me = identity::this_node(&config, None)
         .map(|me| me.name.as_str())
         .unwrap_or_default();
@@ -98,6 +102,8 @@ pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand
             overwrite,
             ..
         } => replace_disk::plan(cluster, configs, volume, node, disk.as_deref(), *overwrite),
-        VolumeCommand::Repair { .. } => unreachable!("main runs it on this node alone"),
+        VolumeCommand::Backup { .. } | VolumeCommand::Repair { .. } => {
+            unreachable!("it runs on this node alone")
+        }
     }
 }

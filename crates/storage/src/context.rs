@@ -44,7 +44,7 @@ pub struct LocalVolume {
     /// The disk that the plan found. Release 0.3.0 does not send it.
     pub planned: Option<DiskIdentity>,
     config: Config,
-    node: String,
+    pub node: String,
     text: String,
 }
 
@@ -207,6 +207,14 @@ impl LocalVolume {
             )
         })?;
         Ok(file)
+    }
+
+    /// Makes a replica daemon that starts from now on wait until the returned file is closed.
+    pub fn hold_replica(&self) -> Result<File> {
+        let path = hotspare_local::data_change::replica_hold(&self.volume.name);
+        File::create(&path)
+            .and_then(|file| file.lock().map(|()| file))
+            .writing(&path)
     }
 
     /// Runs `hotspare-replicate create` with the request's configuration.

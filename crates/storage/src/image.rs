@@ -4,7 +4,7 @@ use super::context::LocalVolume;
 use super::{disk, probe, service};
 use hotspare_backing::offline;
 use hotspare_host::prelude::*;
-use hotspare_host::process;
+use hotspare_host::{atomic_file, process};
 use hotspare_protocol::volume::{ImageFacts, report_progress};
 use hotspare_ui::format::bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-const CHUNK: usize = 1 << 20;
+pub const CHUNK: usize = 1 << 20;
 /// The fact that [`write()`] has passed its checks.
 const OVERWRITING: &str = "overwriting";
 /// Takes the place of the image's id in the marker while the replica is being written.
@@ -169,6 +169,19 @@ pub fn save(local: &LocalVolume, image: &str) -> Result {
     let backing = local.backing()?;
     let size = probe::verify(local)?.capacity.unwrap_or_default();
     probe::ensure_unused(backing)?;
+    create(local, image, |_, path| {
+        copy(backing, path, size, report_progress)
+    })
+}
+
+/// Creates or replaces `image` atomically. `fill` gets a sparse file of the backing's size, and its path.
+pub fn create(
+    local: &LocalVolume,
+    image: &str,
+    fill: impl Fn(&File, &str) -> io::Result<()>,
+) -> Result {
+    let backing = local.backing()?;
+    let size = probe::capacity(backing)?;
     let metadata = &local.place()?.metadata;
     let partial = format!("{image}.part");
 
@@ -176,15 +189,20 @@ pub fn save(local: &LocalVolume, image: &str) -> Result {
         let directory = Path::new(image).with_file_name("");
         fs::create_dir_all(&directory)?;
         let _ = fs::remove_file(&partial);
-        File::options()
+        let file = File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(&partial)?
-            .set_len(size)?;
-        copy(backing, &partial, size, report_progress)?;
+            .open(&partial)?;
+        file.set_len(size)?;
+        fill(&file, &partial)?;
+        file.sync_all()?;
         if let Some(file) = metadata {
-            fs::copy(file, format!("{image}.metadata"))?;
+            atomic_file::write(
+                format!("{image}.metadata").as_ref(),
+                &fs::read(file)?,
+                0o600,
+            )?;
         }
         fs::rename(&partial, image)?;
         File::open(directory)?.sync_all()

@@ -4,6 +4,7 @@
 extern crate hotspare_daemon;
 
 mod accounts;
+pub mod backup;
 mod context;
 pub mod directories;
 mod directory;
@@ -43,6 +44,13 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value> {
     let _lock = (!matches!(action, State | Survey))
         .then(|| local.lock())
         .transpose()?;
+    // A boot, a push or an upgrade can start the daemon at any time.
+    let _hold = matches!(
+        action,
+        SetAside | SaveImage { .. } | WriteImage { .. } | RevertImage { .. }
+    )
+    .then(|| local.hold_replica())
+    .transpose()?;
 
     match action {
         State => return Ok(json!(state(local))),

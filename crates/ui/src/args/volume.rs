@@ -39,13 +39,22 @@ pub enum VolumeCommand {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Write a crash-consistent image of a running volume.
+    ///
+    /// Run it on an in-sync standby. That node cannot take over until it has caught up afterwards.
+    Backup {
+        volume: String,
+        /// New file, earlier backup to replace, or - for standard output.
+        #[arg(long, value_name = "IMAGE", value_parser = parse_output)]
+        to: String,
+    },
     /// Replace a volume's data with a backup image.
     ///
     /// Run it on the candidate that has the image, which becomes primary. The current data is first saved in
     /// an image of its own, which stays until you delete it.
     Restore {
         volume: String,
-        /// Copy or snapshot of a backing device.
+        /// Image from `volume backup`, or a snapshot of a backing device.
         #[arg(long, value_name = "IMAGE")]
         from: PathBuf,
         /// Directory for the image of the current data.
@@ -104,6 +113,7 @@ impl VolumeCommand {
             | Self::Remove { confirmation, .. }
             | Self::Repair { confirmation, .. }
             | Self::ReplaceDisk { confirmation, .. } => *confirmation,
+            Self::Backup { .. } => Confirmation::default(),
         }
     }
 }
@@ -136,7 +146,7 @@ pub struct DataOptions {
     pub align_ids: bool,
 }
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Confirmation {
     /// Show the plan without changing anything.
     #[arg(long)]
@@ -151,6 +161,13 @@ fn parse_size(text: &str) -> Result<u64, String> {
     bytes
         .and_then(|bytes| bytes.checked_next_multiple_of(1 << 20))
         .ok_or_else(|| "expected a size such as 500M or 20G".into())
+}
+
+fn parse_output(text: &str) -> Result<String, String> {
+    match text {
+        "-" => Ok(text.into()),
+        _ => parse_directory(text),
+    }
 }
 
 fn parse_directory(text: &str) -> Result<String, String> {
