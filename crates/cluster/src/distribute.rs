@@ -15,19 +15,6 @@ use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
 use std::collections::BTreeMap;
 
-/// Applies `text` on every reachable node that it names.
-pub fn distribute(text: &str, yes: bool) -> Result<Exit> {
-    let rollout = Rollout::begin(&parse(text)?)?;
-    rollout.ensure_current(text)?;
-    rollout.apply(
-        text,
-        RolloutOptions {
-            yes,
-            ..Default::default()
-        },
-    )
-}
-
 /// How a configuration is applied.
 #[derive(Clone, Copy, Default)]
 pub struct RolloutOptions {
@@ -46,6 +33,8 @@ pub struct Rollout {
     /// The state of each node, in configuration order.
     pub nodes: Vec<(String, ConfigState)>,
     pub unreachable: Vec<String>,
+    /// The subject and the text of a note that the nodes store before they change.
+    pub note: Option<(String, String)>,
     locks: Vec<PendingCall>,
 }
 
@@ -114,6 +103,7 @@ impl Rollout {
         Ok(Rollout {
             nodes,
             unreachable,
+            note: None,
             locks,
         })
     }
@@ -121,6 +111,14 @@ impl Rollout {
     /// Unlocks the nodes, and waits until they are free for the next change.
     pub fn release(&mut self) {
         self.locks.drain(..).for_each(|lock| drop(lock.finish()));
+    }
+
+    /// Stores or removes the note, if this change has one.
+    pub fn set_unfinished(&self, is_unfinished: bool) {
+        if let Some((subject, text)) = &self.note {
+            let nodes = self.nodes.iter().map(|(name, _)| name);
+            crate::unfinished::note(nodes, subject, is_unfinished.then_some(text));
+        }
     }
 
     /// Returns the state of this host, if it is one of the nodes.
@@ -221,6 +219,7 @@ impl Rollout {
             confirm("Apply this configuration?")?;
         }
 
+        self.set_unfinished(true);
         ports.open(&config, text)?;
         let targets = in_safe_order(&config, targets);
         for (done, (name, _)) in targets.iter().enumerate() {

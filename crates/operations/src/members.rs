@@ -5,10 +5,10 @@ mod dissolve;
 
 pub use dissolve::dissolve;
 
-use hotspare_cluster::distribute::{Rollout, RolloutOptions, distribute};
+use hotspare_cluster::distribute::{Rollout, RolloutOptions};
 use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, quoted_list};
 use hotspare_cluster::network::{find_links, ssh_address};
-use hotspare_cluster::readmission;
+use hotspare_cluster::{readmission, unfinished};
 use hotspare_config::{Config, Group, Link, PATH, quoted};
 use hotspare_daemon::identity;
 use hotspare_host::prelude::*;
@@ -30,10 +30,42 @@ fn load_document() -> Result<KdlDocument> {
     parse_document(&hotspare_config::read_as_standard_kdl(Path::new(PATH))?)
 }
 
-fn start_node(name: &str) -> Result<Exit> {
+fn subject(name: &str) -> String {
+    format!("{name}.node")
+}
+
+fn is_unfinished(name: &str) -> bool {
+    hotspare_local::unfinished::path(&subject(name)).exists()
+}
+
+/// Locks the nodes for a change of the member `name`.
+fn begin(name: &str, text: &str, way_back: &str) -> Result<Rollout> {
+    let mut rollout = Rollout::begin(&hotspare_node::edit::parse(text)?)?;
+    rollout.ensure_current(text)?;
+    rollout.note = Some((subject(name), unfinished::describe(way_back)));
+    Ok(rollout)
+}
+
+/// Applies `document` on all nodes. The change stays unfinished.
+fn distribute(name: &str, document: &KdlDocument, way_back: &str, yes: bool) -> Result<Rollout> {
+    let text = &document.to_string();
+    let mut rollout = begin(name, text, way_back)?;
+    rollout.apply(
+        text,
+        RolloutOptions {
+            yes,
+            ..Default::default()
+        },
+    )?;
+    rollout.release();
+    explain_undo(yes, way_back);
+    Ok(rollout)
+}
+
+fn start_node(name: &str) -> Result {
     call(name, &NodeRequest::Start)?;
     say!("{name} has joined the cluster; `hotspare status` shows when it is ready");
-    Ok(Exit::Done)
+    Ok(())
 }
 
 /// Lists the units that a candidate of every group needs.
@@ -69,6 +101,13 @@ fn inspect(config: &Config, destination: &str) -> Result<(String, Facts)> {
 pub fn add(destination: &str, yes: bool) -> Result<Exit> {
     let config = load()?;
     let name = destination;
+    let added = config
+        .nodes
+        .iter()
+        .find(|node| node.name == name || node.ssh.as_deref() == Some(name));
+    if let Some(node) = added.filter(|node| is_unfinished(&node.name)) {
+        return join(&node.name, &load_document()?, yes);
+    }
     if config.node(name).is_some() {
         fail!(
             Usage,
@@ -132,12 +171,15 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit> {
         set_node_property(&mut document, name, "ssh", destination);
     }
 
-    distribute(&document.to_string(), yes)?;
-    explain_undo(
-        yes,
-        &format!("To undo this, run: hotspare remove-node {name}"),
-    );
-    start_node(name)
+    join(name, &document, yes)
+}
+
+fn join(name: &str, document: &KdlDocument, yes: bool) -> Result<Exit> {
+    let way_back = format!("To undo this, run: hotspare remove-node {name}");
+    let rollout = distribute(name, document, &way_back, yes)?;
+    start_node(name)?;
+    rollout.set_unfinished(false);
+    Ok(Exit::Done)
 }
 
 /// Adds per-node `address` lines where the new node's interface has a different name.
@@ -196,7 +238,9 @@ fn candidate_lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlN
 pub fn remove(name: &str, yes: bool) -> Result<Exit> {
     let config = load()?;
     if config.node(name).is_none() {
-        fail!(Usage, "the cluster has no node {name}");
+        ensure!(is_unfinished(name), Usage, "the cluster has no node {name}");
+        distribute(name, &load_document()?, "", yes)?.set_unfinished(false);
+        return Ok(Exit::Done);
     }
     if config.runs_voter(name) {
         fail!(
@@ -216,7 +260,14 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
     let mut document = load_document()?;
     delete_node(&mut document, name)?;
     let text = document.to_string();
-    let remaining = hotspare_node::edit::parse(&text)?;
+    let destination = config
+        .node(name)
+        .and_then(|node| node.ssh.as_deref())
+        .unwrap_or(name);
+    let way_back = format!(
+        "To undo this, run: hotspare add-node {}",
+        hotspare_daemon::shell_quote(destination)
+    );
 
     if !yes {
         confirm(&format!(
@@ -231,10 +282,10 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         yes: true,
         ..Default::default()
     };
-    let rollout = Rollout::begin(&remaining)?;
-    rollout.ensure_current(&text)?;
+    let rollout = begin(name, &text, &way_back)?;
     rollout.check(&text, options)?;
 
+    rollout.set_unfinished(true);
     match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Err(error) if error.unreachable => {
             eprintln!(
@@ -244,20 +295,12 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit> {
         left => drop(left?),
     }
 
-    let destination = config
-        .node(name)
-        .and_then(|node| node.ssh.as_deref())
-        .unwrap_or(name);
-    explain_undo(
-        yes,
-        &format!(
-            "To undo this, run: hotspare add-node {}",
-            hotspare_daemon::shell_quote(destination)
-        ),
-    );
+    explain_undo(yes, &way_back);
 
     // This checks again, because the handover may have changed the in-sync sets.
-    rollout.apply(&text, options)
+    rollout
+        .apply(&text, options)
+        .inspect(|_| rollout.set_unfinished(false))
 }
 
 /// Explains why `group` cannot do without its candidate `node`, if that is so.
@@ -364,11 +407,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
     if config.is_lost(name) {
         readmission::add_to_list(&mut document, "back", name);
     }
-    distribute(&document.to_string(), yes)?;
-    explain_undo(
-        yes,
-        "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.",
-    );
+    let way_back =
+        "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.";
+    let rollout = distribute(name, &document, way_back, yes)?;
     for line in config
         .groups
         .iter()
@@ -382,8 +423,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit> {
     }
     start_node(name)?;
     if readmission::lacks_vote(&config, name) {
-        return readmission::restore_vote(&document.to_string(), name);
+        readmission::restore_vote(&document.to_string(), name)?;
     }
+    rollout.set_unfinished(false);
     Ok(Exit::Done)
 }
 
