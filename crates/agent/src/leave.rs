@@ -118,7 +118,7 @@ fn stop_daemons() -> Result {
 fn forget(config: Option<&Config>) -> Result {
     let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend(active::previous_path(Path::new(PATH)));
-    files.extend([PATH, paths::LOCAL_DATA, paths::MEMBERS].map(Into::into));
+    files.extend([PATH, paths::LOCAL_DATA, paths::MEMBERS, paths::RECOVERY].map(Into::into));
     for group in config.iter().flat_map(|config| &config.groups) {
         files.extend(hotspare_local::health::start_check_files(&group.name));
         files.extend(hotspare_footprint::state_files(group));

@@ -39,9 +39,25 @@ pub fn run(remove: bool) -> Result<Exit> {
         return prepare_removal(&config, me.map_or("", |me| &me.name), &groups);
     }
     let Some(me) = me else { return Ok(Exit::Done) };
+    groups
+        .iter()
+        .for_each(|group| clear_stale_repair(&group.name, &me.name));
     let result = reconcile(&config, me, &groups);
     hotspare_checks::start::check_pending(&config, me);
     result
+}
+
+/// Removes the flag of a `volume repair` whose group has moved away. It would keep the services from starting here.
+fn clear_stale_repair(group: &str, me: &str) {
+    let flag = hotspare_local::gate_files::file(group, "maintenance");
+    let holder = || hotspare_node::control::group_status(group)?.holder;
+    let handover = std::time::Duration::from_secs(2);
+    if flag.exists()
+        && hotspare_host::wait::poll(handover, 100, holder, Option::is_some)
+            .is_some_and(|it| it != me)
+    {
+        let _ = std::fs::remove_file(flag);
+    }
 }
 
 fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit> {
