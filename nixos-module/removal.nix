@@ -65,6 +65,9 @@ let
         if [ -e ${mysqlMarker} ]; then
           ${overrideMysql "'[Unit]\\nConditionPathExists=|!%s\\nConditionPathExists=|/etc/systemd/system-generators/hotspare-generator\\n' ${mysqlMarker}"}
         fi
+        for block in ${directory}/*.d/50-hotspare-removed.conf; do
+          [ ! -e "$block" ] || echo "<4>$block blocks a unit that may run on another node"
+        done
         hotspare-gate all --act unprotect
         for link in /var/lib/hotspare-gate/protected/*; do
           [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
@@ -91,6 +94,8 @@ let
         for unit in ${lib.escapeShellArgs replicas}; do
           # A later generation may enable the database again.
           [ "$(systemctl show -P LoadState "$unit")" = loaded ] || { pending=1; continue; }
+          # Another node may be primary.
+          [ ! -e "${directory}/$unit.d/50-hotspare-removed.conf" ] || { pending=1; continue; }
           if [ "$unit" = mysql.service ]; then
             # The adapter needs its options once more, to apply the logs that the server has received.
             ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n!includedir /etc/my.cnf.d\n"} /etc/my.cnf

@@ -117,6 +117,9 @@ fn release(unit: &Unit) -> Result {
              stop the group first."
     );
 
+    if hotspare_host::unit_block::release(&unit.0)? {
+        hotspare_host::systemctl::daemon_reload()?;
+    }
     if !adapter.is_managed()? {
         unit.start()?;
         say!("{unit} is running and is not managed by hotspare");

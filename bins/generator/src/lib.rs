@@ -99,7 +99,7 @@ fn generate(args: &Args) -> Result<Exit> {
     if let Some((config, me)) = node {
         files.extend(node::fence_drop_ins(config, me));
         files.extend(node::disk_heartbeat_drop_ins(config, me));
-        files.extend(former::render(config, me, &files, &unit_files));
+        files.extend(former::render(config, me));
     }
 
     write(&args.normal, &files)?;

@@ -27,28 +27,17 @@ pub fn leave(keep: &[String]) -> Result {
         .and_then(|config| identity::this_node(config, None).ok());
     retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
     if let Some((config, me)) = config.as_ref().zip(me) {
-        retire::block_former_units(config, &me.name)?
-            .iter()
-            .for_each(|line| eprintln!("{line}"));
+        retire::convert_old_blocks(config, &me.name)?;
     }
-    retire::unblock_units(&kept);
-    retire::disable_units(&retired)?
-        .iter()
-        .for_each(|line| eprintln!("{line}"));
+    retire::disable_units(&retired)?;
 
-    let own = [kept, retired].concat();
-    retire::release_mount_points(&own)?;
+    retire::release_mount_points(&[&kept[..], &retired].concat())?;
+    retire::release_units(&kept)?;
     forget(config.as_ref())?;
 
-    // The units are no longer gated, so each must be enabled on only one host.
-    for group in own {
-        let stays = keep.contains(&group.name);
-        for unit in &group.units {
-            let _ = run_if_present(if stays { "enable" } else { "disable" }, &[unit]);
-            if stays {
-                run_if_present("start", &[unit])?;
-            }
-        }
+    for unit in kept.iter().flat_map(|group| &group.units) {
+        let _ = run_if_present("enable", &[unit]);
+        run_if_present("start", &[unit])?;
     }
     Ok(())
 }
@@ -66,6 +55,7 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result {
             run_if_present("stop", &[&replica.unit])?;
         }
         retire::release_mount_points(&groups)?;
+        retire::release_units(&groups)?;
         forget(Some(&config))?;
     }
 

@@ -1,98 +1,121 @@
-//! Keeps a group's units from starting at boot on a node on which hotspare no longer gates them.
+//! Keeps a unit that has been gated from starting without a gate, until it is released.
 
 use hotspare_bus::Unit;
-use hotspare_checks::properties::LoadedUnits;
 use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::shell_quote;
-use hotspare_host::paths::{self, GATED_UNITS};
+use hotspare_host::paths::GATED_UNITS;
 use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, systemctl};
-use hotspare_local::{gate_files, mount_point};
+use hotspare_host::unit_block::{self, DIRECTORY};
+use hotspare_host::{files, systemctl};
+use hotspare_local::mount_point;
 use hotspare_node::units::is_running;
-use hotspare_units::{former, membership, mounts};
-use std::path::{Path, PathBuf};
+use hotspare_units::membership::{self, MemberKind, Members};
+use hotspare_units::{former, mounts};
+use std::path::Path;
 
-/// Disables all units of `groups`, and returns a line for the operator about each change.
-///
-/// `systemctl disable` has no effect on a unit that another unit or a generator pulls in, such as a quadlet or Debian's
-/// `postgresql@.service`. Such a unit gets a drop-in instead, which does no harm if the node rejoins the cluster. So does
-/// an implicit member, because its group would no longer start it once it is disabled.
-pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>> {
-    let before = LoadedUnits::prefetch(groups);
-    let members = membership::resolve(&before, groups);
-    let mut enabled = Vec::new();
+/// Where releases up to 0.4.0 wrote the drop-in.
+const OLD_DIRECTORY: &str = "/etc/systemd/system";
+const AUXILIARY: &str = "X-Auxiliary=yes\n";
+
+/// Returns the listed units, implicit members and replicas of `groups`.
+fn units_of(groups: &[&Group]) -> Members {
+    let mut units: Members = membership::gated(groups).into_values().flatten().collect();
     for group in groups {
-        let units = group.units.iter().chain(members[&group.name].keys());
-        enabled.extend(
-            units
-                .filter(|unit| membership::is_enabled(&before, unit))
-                .map(|unit| (&group.name, unit)),
-        );
+        let replica = group.replica.iter().map(|replica| &replica.unit);
+        for unit in group.units.iter().chain(replica) {
+            units.insert(unit.clone(), MemberKind::Essential);
+        }
+    }
+    units
+}
+
+/// Converts the files with which older releases blocked units. Returns whether systemd must reload.
+pub fn convert_old_blocks(config: &Config, me: &str) -> Result<bool> {
+    let mut units = former::restricted(Path::new(GATED_UNITS), config, me);
+    units.extend(unit_block::units(OLD_DIRECTORY));
+
+    let mut has_changed = false;
+    for unit in &units {
+        has_changed |= unit_block::write(unit, "")?;
+        if !unit_block::path(DIRECTORY, unit).exists() {
+            return Ok(has_changed);
+        }
+        let _ = files::remove(unit_block::path(OLD_DIRECTORY, unit));
+    }
+    let _ = std::fs::remove_dir_all(GATED_UNITS);
+    Ok(has_changed)
+}
+
+/// Gives each gated unit of `groups` its drop-in. Returns whether systemd must reload.
+pub fn record_units(config: &Config, me: &str, groups: &[&Group]) -> Result<bool> {
+    let units = units_of(groups);
+    let mut has_changed = false;
+    for (unit, kind) in units.iter().filter(|(unit, _)| has_gate(unit)) {
+        let is_auxiliary = *kind == MemberKind::Auxiliary;
+        has_changed |= unit_block::write(unit, if is_auxiliary { AUXILIARY } else { "" })?;
     }
 
-    // The outcome is checked below.
-    for (_, unit) in enabled
-        .iter()
-        .filter(|(_, unit)| groups.iter().any(|group| group.units.contains(unit)))
-    {
+    // A group must still start if a unit is now gated under an alias, or a private dependency has gained another user.
+    for (unit, is_alias) in without_gate() {
+        let is_shared = files::read_or_empty(unit_block::path(DIRECTORY, &unit))
+            .ends_with(AUXILIARY)
+            && former::foreign_groups(config, me).is_empty()
+            && !units.contains_key(&unit)
+            && users_of(&unit, &[]).iter().any(|it| units.contains_key(it));
+        if is_alias || is_shared {
+            has_changed |= unit_block::release(&unit)?;
+        }
+    }
+    Ok(has_changed)
+}
+
+/// Blocks the units of `groups` and disables the listed ones, before this node loses its gates.
+pub fn disable_units(groups: &[&Group]) -> Result {
+    for unit in groups.iter().flat_map(|group| &group.units) {
         let _ = systemctl::run("disable --no-reload", unit);
     }
-    let _ = systemctl::daemon_reload();
-
-    let after = LoadedUnits::prefetch(groups);
-    let mut changes = Vec::new();
-    for (group, unit) in enabled {
-        if membership::is_enabled(&after, unit) || members[group].contains_key(unit) {
-            changes.push(block(group, unit)?);
-        } else {
-            changes.push(format!(
-                "disabled {unit}, because it may be running on another node"
-            ));
-        }
+    for unit in units_of(groups).keys() {
+        unit_block::write(unit, "")?;
+        eprintln!("{}", describe_block(unit));
     }
-    Ok(changes)
+    Ok(())
 }
 
-/// Records the units of `groups`, so that the generator blocks them if they move to other nodes. Also removes the
-/// drop-ins of [`disable_units`] that name another group's gate, and returns whether there were any.
-pub fn record_units(groups: &[&Group], loaded: &LoadedUnits) -> Result<bool> {
-    let failed = || Exit::CantCreate.context(format!("cannot write to {}", GATED_UNITS));
-    let members = membership::resolve(loaded, groups);
-    let mut has_unblocked = false;
-    atomic_file::create_directory(Path::new(GATED_UNITS)).map_err(failed())?;
-
-    for group in groups {
-        let gate = gate_files::open_file(&group.name).display().to_string();
-        for unit in group.units.iter().chain(members[&group.name].keys()) {
-            if !record(unit).exists() {
-                std::fs::write(record(unit), "").map_err(failed())?;
-            }
-            if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
-                std::fs::remove_file(drop_in(unit))
-                    .context(Exit::IoErr, format!("cannot unblock {unit}"))?;
-                has_unblocked = true;
-            }
-        }
-    }
-    Ok(has_unblocked)
+/// Lets the units of `groups` start without a gate after the next daemon-reload.
+pub fn release_units(groups: &[&Group]) -> Result {
+    let units = units_of(groups);
+    units
+        .keys()
+        .try_for_each(|unit| unit_block::release(unit).map(drop))
 }
 
-fn record(unit: &str) -> PathBuf {
-    Path::new(GATED_UNITS).join(unit)
+fn has_gate(unit: &str) -> bool {
+    Path::new(&unit_block::gate(unit)).exists()
 }
 
-fn is_gated(unit: &str) -> bool {
-    // Only systemd knows all aliases.
-    has_generated(unit, "50-hotspare.conf")
-        || Unit::read(unit)
-            .unwrap_or_default()
-            .list(&["DropInPaths"])
-            .iter()
-            .any(|path| path.contains("/50-hotspare.conf"))
+/// Lists the installed units that their drop-in blocks, and whether each is gated under another name.
+fn without_gate() -> impl Iterator<Item = (String, bool)> {
+    let units = unit_block::units(DIRECTORY).into_iter();
+    units.filter(|unit| !has_gate(unit)).filter_map(|unit| {
+        // The generated files are also missing during a reload, so systemd has the last word.
+        let paths = Unit::read(&unit)
+            .ok()
+            .filter(Unit::is_loaded)?
+            .list(&["DropInPaths"]);
+        let is_alias = paths.iter().any(|path| path.ends_with("/50-hotspare.conf"));
+        (!paths.contains(&unit_block::gate(&unit))).then_some((unit, is_alias))
+    })
 }
 
-fn has_generated(unit: &str, drop_in: &str) -> bool {
-    Path::new(&format!("/run/systemd/generator/{unit}.d/{drop_in}")).exists()
+fn blocked_units() -> impl Iterator<Item = String> {
+    without_gate().filter_map(|(unit, is_alias)| (!is_alias).then_some(unit))
+}
+
+fn describe_block(unit: &str) -> String {
+    format!(
+        "{unit} is blocked here, because it may run on another node. If it does not: rm {}; systemctl daemon-reload",
+        shell_quote(unit_block::path(DIRECTORY, unit).display())
+    )
 }
 
 /// Returns the names of `unit` and of all units that start it, except through the targets of a boot or the units
@@ -106,7 +129,7 @@ fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
             let is_boot =
                 ["sysinit.target", "basic.target", "multi-user.target"].contains(&user.as_str());
             let is_foreign = foreign.iter().any(|group| group.units.contains(&user));
-            if !is_boot && (!is_foreign || is_gated(&user)) && !users.contains(&user) {
+            if !is_boot && (!is_foreign || has_gate(&user)) && !users.contains(&user) {
                 users.push(user);
             }
         }
@@ -118,84 +141,30 @@ fn users_of(unit: &str, foreign: &[&Group]) -> Vec<String> {
 /// Describes the blocked units that one of `units` would start. Those that another group lists are meant to run there.
 pub fn blocked_dependencies(config: &Config, me: &str, units: &[&String]) -> Vec<String> {
     let foreign = former::foreign_groups(config, me);
-    let mut blocked = former::restricted(Path::new(GATED_UNITS), config, me);
-    blocked.retain(|unit| has_generated(unit, "50-hotspare-former.conf"));
-
-    // A node that has left and returned still has its drop-ins.
-    let names = files::names("/etc/systemd/system")
-        .filter_map(|name| name.strip_suffix(".d").map(str::to_owned));
-    blocked.extend(names.filter(|unit| drop_in(unit).exists() && !is_gated(unit)));
-    blocked.retain(|unit| !foreign.iter().any(|it| it.units.contains(unit)));
-
-    let describe = |unit: &String| {
-        let user = users_of(unit, &foreign)
+    let describe = |unit: String| {
+        let user = users_of(&unit, &foreign)
             .into_iter()
             .find(|user| units.contains(&user))?;
-        let file = if drop_in(unit).exists() {
-            drop_in(unit)
-        } else {
-            record(unit)
-        };
-        let release = format!(
-            "rm {}; systemctl daemon-reload",
-            shell_quote(file.display())
-        );
         Some(format!(
-            "{user} needs {unit}, which is blocked because it may run on another node (list it in the group that \
-             includes it; only if there is none: {release})"
+            "{user} needs {unit}, but {}",
+            describe_block(&unit)
         ))
     };
-    blocked.iter().filter_map(describe).collect()
+    blocked_units()
+        .filter(|unit| !foreign.iter().any(|it| it.units.contains(unit)))
+        .filter_map(describe)
+        .collect()
 }
 
-/// Stops and names the units that the generator blocks.
+/// Names the blocked units, and stops them if a group of other nodes may have them.
 pub fn stop_former_units(config: &Config, me: &str) -> Result {
-    for unit in former::restricted(Path::new(GATED_UNITS), config, me)
-        .iter()
-        .filter(|unit| !is_gated(unit))
-    {
-        let path = shell_quote(record(unit).display());
-        say!(
-            "{unit} is blocked here, because it may be running on another node. To undo: rm {path}; systemctl \
-             daemon-reload"
-        );
-        if is_running(unit) {
-            systemctl::run("stop", unit).with_exit(Exit::Unavailable)?;
+    for unit in blocked_units() {
+        say!("{}", describe_block(&unit));
+        if !former::foreign_groups(config, me).is_empty() && is_running(&unit) {
+            systemctl::run("stop", &unit).with_exit(Exit::Unavailable)?;
         }
     }
     Ok(())
-}
-
-/// Blocks the units that have moved to other nodes with drop-ins that outlast the configuration. Also disables those
-/// of a group that only an unapplied edit has taken from this node or changed.
-pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>> {
-    let mut units = former::restricted(Path::new(GATED_UNITS), config, me);
-    units.retain(|unit| !is_gated(unit));
-    // No group has an empty name, so this gate never opens.
-    let mut lines: Vec<_> = units
-        .iter()
-        .map(|unit| block("", unit))
-        .collect::<Result<_, _>>()?;
-    let mut edited = generated_groups();
-    edited.retain(|loaded| {
-        config
-            .groups_of(me)
-            .all(|group| group.name != loaded.name || group.units != loaded.units)
-    });
-    if !edited.is_empty() {
-        lines.extend(disable_units(&Vec::from_iter(&edited))?);
-    }
-    let _ = std::fs::remove_dir_all(GATED_UNITS);
-    Ok(lines)
-}
-
-/// Returns the groups as the generator last rendered them.
-fn generated_groups() -> Vec<Group> {
-    let load = |path: PathBuf| {
-        let name = path.file_name()?.to_str()?.strip_suffix(".kdl")?;
-        hotspare_config::load(&path).ok()?.group(name).cloned()
-    };
-    files::list(paths::UNIT_SOURCES).filter_map(load).collect()
 }
 
 /// Makes the mount points of `groups` writable again. The groups must already be stopping.
@@ -210,35 +179,4 @@ pub fn release_mount_points(groups: &[&Group]) -> Result {
         let _ = systemctl::run("stop", &unit);
     }
     mount_point::release_except(&[])
-}
-
-/// Removes the drop-ins that [`disable_units`] may have left for `groups` earlier.
-pub fn unblock_units(groups: &[&Group]) {
-    let members = membership::gated(groups);
-    for unit in groups
-        .iter()
-        .flat_map(|group| group.units.iter().chain(members[&group.name].keys()))
-    {
-        let _ = std::fs::remove_file(drop_in(unit));
-    }
-}
-
-fn drop_in(unit: &str) -> PathBuf {
-    format!("/etc/systemd/system/{unit}.d/50-hotspare-removed.conf").into()
-}
-
-/// Returns a line for the operator.
-fn block(group: &str, unit: &str) -> Result<String> {
-    let path = drop_in(unit);
-    let text = format!(
-        "# This unit belonged to a hotspare group and may be running on another node.\n\
-         # Delete this file to let it start here.\n[Unit]\nConditionPathExists={}\n",
-        gate_files::open_file(group).display()
-    );
-    atomic_file::create_directory(&path.with_file_name("")).writing(&path)?;
-    files::write(&path, text, 0o644)?;
-    Ok(format!(
-        "blocked {unit}, because it may be running on another node. To undo: rm {}",
-        shell_quote(path.display())
-    ))
 }

@@ -61,26 +61,26 @@ fn clear_stale_repair(group: &str, me: &str) {
 }
 
 fn prepare_removal(config: &Config, me: &str, groups: &[&Group]) -> Result<Exit> {
-    for line in retire::block_former_units(config, me)? {
-        say!("hotspare: {line}");
-    }
-    for line in retire::disable_units(groups)? {
-        say!("hotspare: {line}");
-    }
+    retire::convert_old_blocks(config, me)?;
+    retire::disable_units(groups)?;
     retire::release_mount_points(groups)?;
     nftables::repair();
     Ok(Exit::Done)
 }
 
 fn reconcile(config: &Config, me: &Node, groups: &[&Group]) -> Result<Exit> {
-    if is_active(config) {
+    let is_active = is_active(config);
+    let mut has_changed = retire::convert_old_blocks(config, &me.name)?;
+    has_changed |= is_active && retire::record_units(config, &me.name, groups)?;
+    if has_changed {
+        systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
+    }
+
+    if is_active {
         let loaded = gate_members(config, &me.name, groups)?;
         protect_mount_points(&loaded, groups)?;
         check_new_disks(&loaded, groups)?;
         test_changed_fences(config)?;
-        if retire::record_units(groups, &loaded)? {
-            systemctl::daemon_reload().with_exit(Exit::Unavailable)?;
-        }
         retire::stop_former_units(config, &me.name)?;
     }
     nftables::repair();

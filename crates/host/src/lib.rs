@@ -15,6 +15,7 @@ pub mod mounts;
 pub mod paths;
 pub mod process;
 pub mod systemctl;
+pub mod unit_block;
 pub mod wait;
 
 pub use failure::{Annotate, Context, Exit, Failure, Result};

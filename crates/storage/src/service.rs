@@ -53,6 +53,7 @@ pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&st
                 .into_iter()
                 .chain(unit.list(&["DropInPaths"]))
                 .filter(|path| !path.is_empty() && !path.starts_with("/run/"))
+                .filter(|path| !path.ends_with(hotspare_host::unit_block::NAME))
                 .map(outside_store),
         );
 

@@ -1,16 +1,10 @@
-//! Blocks the units that this node used to gate and that may now run on other nodes.
-//!
-//! `hotspare reconcile` keeps an empty file for each unit that has been gated here. A node cannot know the implicit
-//! members of a group of other nodes, so such a group may have any of them.
+//! Honours the records of gated units that release 0.4.0 kept, until `hotspare reconcile` has converted them.
 
-use crate::builder::{Files, drop_in};
-use crate::membership;
-use crate::unit_files::UnitFiles;
+use crate::builder::{Files, UnitFile};
 use hotspare_config::{Config, Group};
+use hotspare_host::{paths, unit_block};
 use std::collections::BTreeSet;
 use std::path::Path;
-
-pub use hotspare_host::paths::GATED_UNITS as DIRECTORY;
 
 /// Returns the groups, other than locks, of which `me` is not a candidate.
 #[must_use]
@@ -31,40 +25,14 @@ pub fn restricted(directory: &Path, config: &Config, me: &str) -> BTreeSet<Strin
     hotspare_host::files::names(directory).collect()
 }
 
-/// Renders the drop-ins, except for the units that `generated` gates.
-pub fn render(config: &Config, me: &str, generated: &Files, unit_files: &UnitFiles) -> Files {
-    let mut units = restricted(Path::new(DIRECTORY), config, me);
-    let groups = foreign_groups(config, me);
-    // A separate /var is mounted after the generators have run, but before systemd tests the condition.
-    if !groups.is_empty()
-        && Path::new("/run/systemd/system").exists()
-        && !Path::new("/var/lib/systemd").exists()
-    {
-        units.extend(groups.iter().flat_map(|group| group.units.clone()));
-        units.extend(
-            membership::gated(&groups)
-                .into_values()
-                .flat_map(|members| members.into_keys()),
-        );
-    }
-
-    let gated: Vec<&str> = generated
-        .keys()
-        .filter_map(|file| file.strip_suffix(".d/50-hotspare.conf"))
-        .collect();
-    units.retain(|unit| {
-        gated
-            .iter()
-            .all(|gated| unit_files.resolve_alias(gated) != unit_files.resolve_alias(unit))
-    });
-
-    let summary =
-        "This unit may be running on another node. Delete the file below to let it start here";
-    let text = |unit| drop_in(summary).skip_if_exists(format!("{DIRECTORY}/{unit}"));
-    units
-        .iter()
-        .map(|unit| (format!("{unit}.d/50-hotspare-former.conf"), text(unit)))
-        .collect()
+/// Renders the drop-in of each restricted unit.
+pub fn render(config: &Config, me: &str) -> Files {
+    let file = |unit: String| {
+        let text = UnitFile(unit_block::text(&unit));
+        (format!("{unit}.d/{}", unit_block::NAME), text)
+    };
+    let units = restricted(Path::new(paths::GATED_UNITS), config, me);
+    units.into_iter().map(file).collect()
 }
 
 #[cfg(test)]
