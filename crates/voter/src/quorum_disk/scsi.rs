@@ -112,6 +112,12 @@ impl ScsiDisk {
             has_fua: true,
         };
 
+        let mut inquiry = [0; 36];
+        match disk.execute(&[0x12, 0, 0, 0, 36, 0], FROM_DEVICE, &mut inquiry)? {
+            Outcome::Good { .. } => check_product(&inquiry)?,
+            other => return Err(other.into_error("INQUIRY")),
+        }
+
         let mut capacity = [0; 32];
         match disk.execute(
             &[0x9e, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 32, 0, 0],
@@ -235,6 +241,16 @@ impl ScsiDisk {
     }
 }
 
+/// Refuses tgt by its vendor and product. It passes a sequential test, but compares and writes without a lock.
+fn check_product(inquiry: &[u8; 36]) -> io::Result<()> {
+    if inquiry[8..].starts_with(b"IET") && inquiry[16..].starts_with(b"VIRTUAL-DISK") {
+        return Err(Error::other(
+            "its target is tgt, whose COMPARE AND WRITE is not atomic; use LIO or SCST",
+        ));
+    }
+    Ok(())
+}
+
 /// Refuses a device whose block numbers differ from those of the disk that would receive its commands.
 fn check_whole_disk(file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
@@ -301,6 +317,12 @@ fn designator(page: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tgt_is_refused() {
+        assert!(check_product(b"........IET     VIRTUAL-DISK    0001").is_err());
+        assert!(check_product(b"........LIO-ORG VIRTUAL-DISK    4.0 ").is_ok());
+    }
 
     #[test]
     fn commands_have_the_layout_of_the_standard() {
