@@ -65,7 +65,7 @@ pub enum GroupAction {
 /// Connects one group's lease state machine to the gate, systemd and the control socket.
 pub struct GroupDriver {
     pub config: Group,
-    lease: Lease,
+    pub lease: Lease,
     page: PageWriter,
     pin_file: pin::PinFile,
     lease_term: Option<LeaseTerm>,

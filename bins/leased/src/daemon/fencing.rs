@@ -9,7 +9,7 @@ use super::{Daemon, Outgoing};
 use crate::control::{Caller, Client, invalid};
 use crate::time::uptime;
 use hotspare_config::{Config, FenceProofKind, Node};
-use hotspare_core::lease::Input;
+use hotspare_core::lease::{Input, Lease};
 use hotspare_core::message::FenceProof;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::clock;
@@ -54,6 +54,14 @@ impl FenceActions {
 }
 
 impl Daemon {
+    /// Decides which node of a fence pair may fence first.
+    pub(super) fn order_fencing(&mut self) {
+        if self.config.fence_votes() {
+            let leases = self.groups.values_mut().map(|run| &mut run.lease);
+            Lease::order_fencing(&mut Vec::from_iter(leases));
+        }
+    }
+
     /// Requests that `node` be fenced.
     pub(super) fn request_fence(&mut self, node: NodeId) {
         if let Err(error) = Trigger::new(self.config.node_name(node), "fence").set() {

@@ -136,6 +136,7 @@ pub async fn serve(
             }
         }
 
+        node.order_fencing();
         node.tick(&mut out);
         tracker.set_groups(
             node.groups

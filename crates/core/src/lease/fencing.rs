@@ -36,6 +36,44 @@ pub(super) struct Fencing {
 }
 
 impl Lease {
+    /// Sets the fence delay of all `groups` on one node of a fence pair (F6). Both nodes must list them in the same
+    /// order.
+    ///
+    /// The holder of the first running group starts within 5/12 of a lease, and a device may take 2/12. Its peer may have
+    /// last heard it 2/12 before the partition, so it waits for 9/12 of silence.
+    pub fn order_fencing(groups: &mut [&mut Lease]) {
+        groups.sort_by_key(|it| (!it.config.automatic, it.config.timetable.lease));
+        let shared = || groups.iter().filter(|it| it.config.fence.is_some());
+        let is_held = |it: &Lease| matches!(it.phase, Phase::Held(_));
+        let is_live = |it: &Lease| matches!(it.lease_view(), LeaseView::Live(_));
+        let running = shared().find(|it| is_held(it) || is_live(it));
+        let Some(first) = running.or_else(|| shared().next()) else {
+            return;
+        };
+
+        let me = first.config.me;
+        let halves = if is_held(first) {
+            0
+        } else if first.newest_accepted().is_some_and(|it| it.holder != me) {
+            1
+        } else if first.config.candidates[0] == me {
+            2
+        } else {
+            3
+        };
+        let lease = first.config.timetable.lease;
+        for config in groups.iter_mut().map(|it| &mut it.config) {
+            if let Some(fence) = &mut config.fence {
+                let lease = lease.max(config.timetable.lease);
+                let wait = lease / 4 + lease * halves / 2;
+                fence.delay = match halves {
+                    0 => Duration::ZERO,
+                    _ => wait.saturating_sub(fence.silence),
+                };
+            }
+        }
+    }
+
     pub(super) fn fence_votes(&self) -> bool {
         self.pinning.is_manual || self.config.fence.is_some_and(|config| config.votes)
     }

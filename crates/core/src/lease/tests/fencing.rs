@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::NodeId;
 use crate::copies::NodeSet;
-use crate::lease::{Command, FenceConfig, Input, LeaseConfig};
+use crate::lease::{Command, FenceConfig, Input, Lease, LeaseConfig};
 use crate::message::FenceProof;
 use std::time::Duration;
 
@@ -280,6 +280,53 @@ fn two() -> VirtualCluster {
     cluster.run(2000);
     assert_eq!(cluster.primary_node(), Some(A));
     cluster
+}
+
+/// Starts one group of a fence pair for each of `primaries`, `offset` ms apart, and then removes the peer of `survivor`.
+/// Returns after how many milliseconds the survivor starts to fence.
+fn time_to_fence(primaries: &[NodeId], offset: u64, survivor: NodeId) -> u64 {
+    let other = |node| if node == A { B } else { A };
+    let mut groups = Vec::new();
+    for (primary, n) in primaries.iter().zip(1..) {
+        let mut group = VirtualCluster::new(&[*primary, other(*primary)], &[A, B], |config| {
+            config.voters = vec![A, B];
+            config.fence = Some(FenceConfig {
+                silence: LEASE / 4,
+                delay: Duration::ZERO,
+                votes: true,
+                devices: all(),
+            });
+        });
+        group.run(2000 + n * offset);
+        assert_eq!(group.primary_node(), Some(*primary));
+        lose(&mut group, other(survivor));
+        groups.push(group);
+    }
+
+    let has_started = |_: &u64| {
+        let leases = groups
+            .iter_mut()
+            .map(|it| it.leases.get_mut(&survivor).unwrap());
+        Lease::order_fencing(&mut Vec::from_iter(leases));
+        for group in &mut groups {
+            group.run(1);
+        }
+        groups.iter().any(|it| !fence_actions(it).is_empty())
+    };
+    (1..10_000).find(has_started).unwrap()
+}
+
+#[test]
+fn f6_one_node_of_a_pair_has_finished_fencing_before_the_other_starts() {
+    let lease = u64::try_from(LEASE.as_millis()).unwrap();
+    for primaries in [&[A][..], &[A, B], &[A, B, B]] {
+        for offset in (0..lease / 3).step_by(17) {
+            let [first, second] = [A, B].map(|node| time_to_fence(primaries, offset, node));
+            let case = format!("{primaries:?} at {offset}: {first} and {second} ms");
+            assert!(first + lease / 6 < second, "{case}");
+            assert!(second + lease / 6 < lease * 11 / 10, "over budget: {case}");
+        }
+    }
 }
 
 #[test]
