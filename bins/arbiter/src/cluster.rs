@@ -2,6 +2,7 @@
 
 mod announce;
 mod frames;
+mod probation;
 mod relay;
 
 use crate::digests::ConfigDifferences;
@@ -35,8 +36,11 @@ pub struct ClusterVoter {
     pub config: Config,
     pub disk_test: DiskTest,
     me: Node,
-    /// A possible copy only announces itself, so that the other voters can name its address (M4).
+    /// A possible copy only announces itself and queries its peers (M4, M5).
     pub machine: MachineCheck,
+    next_query: u64,
+    /// The directories of the registers and of the volatile state.
+    pub directories: [PathBuf; 2],
     /// Sessions with lease clients. Peer voters use the same node keys, but a separate endpoint.
     clients: Endpoint,
     peers: Endpoint,
@@ -125,6 +129,8 @@ impl ClusterVoter {
             next_announcement: 0,
             was_joining: false,
             to_disks: Vec::new(),
+            next_query: 0,
+            directories: [directory, memory],
         })
     }
 
@@ -159,15 +165,16 @@ impl ClusterVoter {
             .map(|(node, bytes)| (bytes, route(node)))
             .collect();
 
-        let Some((from, bytes)) = received
-            .message
-            .filter(|_| self.machine.difference().is_none())
-        else {
+        let Some((from, bytes)) = received.message else {
             if out.is_empty() && self.peers.is_addressed(datagram) {
                 self.note_rejected_handshake(now, source.ip());
             }
             return Ok(out);
         };
+        if self.machine.difference().is_some() {
+            self.record_answers(from, &decode(&bytes).unwrap_or_default());
+            return Ok(out);
+        }
         if let Some(boot) = endpoint.boot_of(from) {
             for group_voter in self.groups.values_mut() {
                 group_voter.note_sender(&self.config, from, boot);
@@ -221,6 +228,7 @@ impl ClusterVoter {
         self.to_clients.refresh();
         self.to_peers.refresh();
         let mut outbox = Outbox::default();
+        self.tick_probation(now, &mut outbox)?;
         let may_vote = self.machine.difference().is_none();
         for group_voter in self.groups.values_mut().filter(|_| may_vote) {
             let boot = group_voter.boot();

@@ -6,6 +6,7 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
 use hotspare_core::membership::{Membership, Phase};
 use hotspare_core::message::VoterMessage;
+use hotspare_core::probation::Probation;
 use hotspare_core::startup::{Started, Startup, VoterSetup, VoterState};
 use hotspare_core::timetable::LEASE_MAX;
 use hotspare_core::voter::{Register, VolatileState, VoterCommand};
@@ -30,6 +31,7 @@ pub struct GroupVoter {
     /// The write that is due once the registers of all groups have been found usable.
     start_record: Option<StoredRegister>,
     pub reports: CandidateReports,
+    pub probation: Probation,
 }
 
 impl GroupVoter {
@@ -125,6 +127,7 @@ impl GroupVoter {
             startup,
             start_record: write,
             reports,
+            probation: Probation::default(),
         })
     }
 

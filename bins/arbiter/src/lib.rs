@@ -142,7 +142,9 @@ fn start_clusters(clusters: &mut [ClusterVoter]) -> Result<Vec<(u16, UdpSockets)
     for cluster in &*clusters {
         cluster.disk_test.start(&cluster.config);
         let port = Port::Arbiter.number(&cluster.config);
-        cluster.machine.start()?;
+        cluster
+            .machine
+            .start(Some(cluster.directories[0].clone()))?;
         if sockets.iter().all(|(bound, _)| *bound != port) {
             let socket = UdpSockets::bind(port, &cluster.config);
             sockets.push((

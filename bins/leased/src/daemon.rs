@@ -90,7 +90,8 @@ impl Daemon {
         groups
             .values_mut()
             .for_each(|run| run.eligibility.set_machine(machine.clone()));
-        machine.start()?;
+        let voter = std::path::Path::new(paths::ARBITER_STATE).join(&config.cluster);
+        machine.start(config.runs_voter(&me.name).then_some(voter))?;
 
         // The gate reads this to identify the active configuration.
         let digest = format!("{:016x}", config.digest);

@@ -323,7 +323,7 @@ impl VoterJoin {
 }
 
 /// The highest promise and the newest value of `known`, to vote with.
-fn newest(known: &[Register]) -> Register {
+pub(crate) fn newest(known: &[Register]) -> Register {
     let promised = known
         .iter()
         .map(|register| register.promised)

@@ -38,6 +38,7 @@ pub mod machines;
 pub mod membership;
 pub mod message;
 pub mod placement;
+pub mod probation;
 pub mod probe;
 pub mod quorum_disk;
 pub mod quorum_override;

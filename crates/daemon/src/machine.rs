@@ -5,13 +5,14 @@
 
 use crate::clock;
 use hotspare_config::{Link, Node};
-use hotspare_host::atomic_file;
+use hotspare_core::probation::PROBATION;
+use hotspare_host::{atomic_file, files};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The polling interval while the machine differs. After a boot, it does until its network is configured.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -229,18 +230,40 @@ impl MachineCheck {
             .clone()
     }
 
+    /// Returns whether only the MAC addresses differ.
+    #[must_use]
+    pub fn has_new_hardware(&self) -> bool {
+        let has_link =
+            |it: Fingerprint| it.links.is_empty() || !it.links.is_disjoint(&local_addresses());
+        self.difference().is_some() && self.file.read().is_ok_and(has_link)
+    }
+
+    /// Declares that this machine is the node.
+    pub fn accept(&self) -> std::io::Result<()> {
+        files::remove(&self.file.path)
+    }
+
     /// Starts a thread that waits until the machine matches or the record is deleted, and then records this boot.
-    pub fn start(&self) -> Result<(), crate::Failure> {
+    ///
+    /// It also accepts new hardware once the state directory of the node's `voter` has done so. A node without a voter
+    /// only waits, because M1 and V9 keep its copy from a lease.
+    pub fn start(&self, voter: Option<PathBuf>) -> Result<(), crate::Failure> {
         let check = self.clone();
         let thread = std::thread::Builder::new()
             .name("machine".into())
-            .spawn(move || check.follow());
+            .spawn(move || check.follow(voter.as_deref()));
         thread
             .map(drop)
             .map_err(crate::Exit::OsErr.context("cannot start a thread"))
     }
 
-    fn follow(&self) {
+    fn follow(&self, voter: Option<&Path>) {
+        let began = Instant::now();
+        let this_boot = format!("boot {}", self.file.observe().boot);
+        let is_accepted = || match voter {
+            Some(voter) => files::read_or_empty(voter.join("machine")).contains(&this_boot),
+            None => began.elapsed() > PROBATION,
+        };
         for polls in 0.. {
             let Some(text) = self.difference() else { break };
             if polls == FAST_POLLS {
@@ -251,6 +274,9 @@ impl MachineCheck {
             } else {
                 POLL_INTERVAL * 10
             });
+            if is_accepted() && self.has_new_hardware() {
+                let _ = self.accept();
+            }
             let difference = self.file.difference();
             *self
                 .difference

@@ -41,7 +41,11 @@ impl ClusterVoter {
         else {
             return Ok(Vec::new());
         };
-        if !is_known || self.machine.difference().is_some() {
+        if !is_known {
+            return Ok(Vec::new());
+        }
+        if self.machine.difference().is_some() {
+            self.record_answers(datagram.disk, &datagram.frames);
             return Ok(Vec::new());
         }
 
