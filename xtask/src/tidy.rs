@@ -42,7 +42,7 @@ const IO_APIS: [&str; 7] = [
     "std::env",
 ];
 /// The libraries, from the bottom up. Each may use only those before it.
-const LIBRARIES: &str = "core volume wire config address host daemon local reachability prober \
+const LIBRARIES: &str = "core volume wire config address host local daemon reachability prober \
     backing voter protocol units bus ui node checks remote storage status footprint cluster drill \
     helpers agent operations";
 /// Programs that must work without D-Bus.

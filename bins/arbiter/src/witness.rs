@@ -9,12 +9,13 @@
 //! The main loop, in `supervisor`, polls the configuration and the child process that runs the arbiter. It restarts the
 //! child when the configuration has changed or the child has exited.
 
+mod admitted;
 mod node;
 mod supervisor;
 
 use clap::Parser;
 use hotspare_config::PATH;
-use hotspare_daemon::{clusters, run, say};
+use hotspare_daemon::{active_config, clusters, run, say};
 use hotspare_host::paths::{ARBITER_RUNTIME, CONFIG_DIR, SPARE_KEY, WITNESS_STATE};
 use hotspare_host::prelude::*;
 use hotspare_host::{mounts, wait};
@@ -54,6 +55,13 @@ pub fn main() -> ExitCode {
             if files.is_empty() {
                 files.push(PATH.into());
             }
+            for refusal in files
+                .iter()
+                .filter(|file| file.exists())
+                .filter_map(|file| active_config::load_admitted(file).err())
+            {
+                hotspare_daemon::eprintln!("hotspare: warning: {refusal}");
+            }
             let all: Result<Vec<_>, _> = files.iter().map(|file| status(file)).collect();
             say!("{:#}", serde_json::json!(all?));
             Ok(Exit::Done)
@@ -62,7 +70,9 @@ pub fn main() -> ExitCode {
 }
 
 fn status(file: &Path) -> Result<ClusterStatus> {
-    let cluster = hotspare_config::load(file)?.cluster;
+    let cluster = active_config::find(file, hotspare_config::load)?
+        .config
+        .cluster;
     let status = voter::query(&cluster, Duration::from_secs(2)).map_err(|error| error.to_string());
     status
         .and_then(|status| status.ok_or_else(|| format!("it does not vote in {cluster}")))

@@ -82,8 +82,8 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Apply {
             dry_run: true,
             file,
-        } => impact::predict(&file, call),
-        Command::Apply { .. } => hotspare_cluster::local::check_and_apply(),
+        } => impact::predict(&file, hotspare_daemon::admission::Origin::Apply),
+        Command::Apply { .. } => hotspare_cluster::apply::check_and_apply(),
         Command::Force(args) => force::run(&args),
         Command::ReplacePeer {
             volume,

@@ -4,6 +4,7 @@ use crate::firewall::Firewall;
 use hotspare_checks::components;
 use hotspare_cluster::{apply, impact};
 use hotspare_config::{Config, PATH};
+use hotspare_daemon::admission::Origin;
 use hotspare_daemon::{identity, permissions};
 use hotspare_host::paths::{CHANGE_LOCK, CONFIG_REPLACED};
 use hotspare_host::prelude::*;
@@ -38,10 +39,7 @@ pub fn check(text: &str) -> Result<Vec<String>> {
 pub fn predict(text: &str) -> Result {
     file::ensure_config_writable()?;
     check_key(&parse(text)?)?;
-    with_draft(text, |draft| {
-        impact::predict_as(draft, "the configuration", call)
-    })
-    .map(drop)
+    with_draft(text, |draft| impact::predict(draft, Origin::Rollout)).map(drop)
 }
 
 /// Calls `action` with a temporary file that contains `text`.

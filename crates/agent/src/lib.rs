@@ -148,7 +148,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply> {
         }
         Install { text, open } => install(&text, open).map(done)?,
         Apply => apply::apply(call).map(|_| NodeReply::Done)?,
-        Start => start().map(done)?,
+        Start => apply::with_approval(&hotspare_node::edit::load()?, start).map(done)?,
         Leave { keep } => leave::leave(&keep).map(done)?,
 
         Listen { token, tcp_ports } => {

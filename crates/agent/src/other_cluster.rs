@@ -4,9 +4,9 @@ use super::configuration::{check_key, open_ports, store};
 use super::session::Handler;
 use crate::ARBITER;
 use crate::firewall::Firewall;
-use hotspare_cluster::apply::check_voter_list;
-use hotspare_cluster::impact::quorum_refusals;
+use hotspare_cluster::apply::{check_voter_list, with_approval};
 use hotspare_config::Config;
+use hotspare_daemon::admission::{self, Facts, Origin};
 use hotspare_daemon::{active_config, clusters, identity};
 use hotspare_host::paths;
 use hotspare_host::prelude::*;
@@ -67,7 +67,7 @@ pub fn handle(file: &Path, request: NodeRequest, of_machine: Handler) -> Result<
             return Ok(serde_json::json!(voter).to_string().into());
         }
         NodeRequest::ConfigState => return record_active(file, active).map(NodeReply::ConfigState),
-        NodeRequest::Predict { text } => predict(&active, &validate(file, &text)?)?,
+        NodeRequest::Predict { text } => predict(file, &active, &validate(file, &text)?)?,
         NodeRequest::Record { number, text } => {
             let _ = std::fs::remove_file(paths::SPARE_KEY);
             revisions::record(&revisions::path(file), Some(number), &text)?;
@@ -123,20 +123,18 @@ fn record_active(file: &Path, active: String) -> Result<ConfigState> {
     })
 }
 
-fn predict(active: &str, after: &Config) -> Result {
+fn predict(file: &Path, active: &str, after: &Config) -> Result {
     check_key(after)?;
     let Ok(before) = parse(active) else {
         return Ok(());
     };
 
-    let refused = quorum_refusals(
-        &before,
-        after,
-        &identity::this_node(after, None)?.name,
-        None,
-    );
-    ensure!(refused.is_empty(), No, "{}", refused.join("\n"));
-    Ok(())
+    let facts = Facts {
+        origin: Origin::Rollout,
+        voter: active::voter_status_of(&before.cluster),
+        ..Facts::stored(file, &before, after)
+    };
+    admission::check(&before, after, &facts)
 }
 
 fn install(file: &Path, text: &str, open: bool) -> Result {
@@ -151,7 +149,7 @@ fn install(file: &Path, text: &str, open: bool) -> Result {
 /// Restarts the arbiter, which keeps the leases of all its clusters.
 fn apply(file: &Path) -> Result {
     let config = hotspare_config::load(file)?;
-    run_if_present("restart", &[ARBITER])?;
+    with_approval(&config, || run_if_present("restart", &[ARBITER]))?;
 
     match active::voter_status_of(&config.cluster) {
         Some(voter) if voter.config == Some(format!("{:016x}", config.digest)) => {

@@ -106,7 +106,7 @@ pub fn reachable(report: &mut Report) {
     let Ok(ControlReply::Status(status)) = control::call(&ControlRequest::Status) else {
         return;
     };
-    let has_mismatch = active::has_voter_mismatch(&status);
+    let has_mismatch = hotspare_daemon::admission::voters::has_voter_mismatch(&status);
     if has_mismatch {
         report.bad("voter", hotspare_local::OTHER_VOTERS);
     }

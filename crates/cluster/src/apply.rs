@@ -3,16 +3,15 @@
 use super::secret;
 use hotspare_bus::unit;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{disk_socket, identity, permissions};
+use hotspare_daemon::admission::{Change, Facts, Origin, data, voters};
+use hotspare_daemon::{active_config, disk_socket, identity, permissions};
 use hotspare_host::paths::{self, REPLICAS_DIR};
 use hotspare_host::prelude::*;
 use hotspare_host::{files, systemctl, wait};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OTHER_VOTERS};
-use hotspare_node::active::{
-    deferred_changes, has_voter_mismatch, last_applied, running_config, voters_of,
-};
-use hotspare_node::control;
+use hotspare_node::active::{deferred_changes, last_applied};
+use hotspare_node::{control, revisions};
 use std::path::Path;
 use std::time::Duration;
 
@@ -21,64 +20,12 @@ const ARBITER: &str = "hotspare-arbiter.service";
 /// How long a daemon may take to reload the configuration.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only for the next stage
-/// of a planned change, or if an operator has declared voters lost or restores the vote of one of them
-/// (docs/internals/protocol.md). After any other change, an old and a new majority might not overlap.
-pub fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) -> bool {
-    let is_restored = |voter: &str| {
-        config
-            .forced
-            .as_ref()
-            .is_some_and(|forced| forced.votes.iter().any(|name| name == voter))
-    };
-    let added: Vec<&&str> = after
-        .iter()
-        .filter(|voter| !before.contains(voter))
-        .collect();
-    let mut removed = before.iter().filter(|voter| !after.contains(voter));
-    super::voters::follows(before, config)
-        || (removed.all(|voter| config.is_lost(voter))
-            && added.len() <= 1
-            && added.iter().all(|voter| is_restored(voter)))
-}
-
 /// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
 fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
     let sockets =
         files::list(dir).filter(|path| path.extension().is_some_and(|kind| kind == "sock"));
     let names = sockets.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
     names.filter(|name| config.volume(name).is_none()).collect()
-}
-
-/// Returns an error message if `config` removes a volume that is in use here. The state of its other replicas could no
-/// longer be recorded.
-pub fn removed_volume_in_use(config: &Config) -> Option<String> {
-    find_removed_volume_in_use(last_applied().as_ref(), config, Path::new(REPLICAS_DIR))
-}
-
-fn find_removed_volume_in_use(
-    before: Option<&Config>,
-    config: &Config,
-    dir: &Path,
-) -> Option<String> {
-    let served = removed_volumes(config, dir)
-        .into_iter()
-        .find(|name| dir.join(format!("{name}.open")).exists())?;
-    let group = before
-        .and_then(|before| before.volume(&served))
-        .map(|(group, _)| group);
-    let [primary, standby] = ["cluster-primary", "cluster-standby"].map(|stem| {
-        group.map_or_else(
-            || format!("{stem}@GROUP.target"),
-            |group| group.unit_name(stem, "target"),
-        )
-    });
-    Some(format!(
-        "cannot remove volume \"{served}\": it is in use on this node\nTo keep its data, undo the edit and run: \
-             hotspare volume remove {served}\nTo rename it or continue without it, apply the configuration on the other \
-             nodes, then run here:\n  systemctl stop {primary} hotspare-volume@{served} && hotspare \
-             apply && systemctl start {standby}"
-    ))
 }
 
 /// Makes a daemon re-execute itself, and returns whether it then has the new configuration.
@@ -141,19 +88,43 @@ pub fn check_voter_list(voter: &ClusterStatus) -> Result {
     Ok(())
 }
 
-/// Fails if the lease client with this `status` cannot safely change to the voters of `config`.
-fn check_voter_change(status: &NodeStatus, config: &Config) -> Result {
-    let before = voters_of(status);
-    let mut after = config.voters.iter().map(String::as_str).collect::<Vec<_>>();
-    after.sort_unstable();
+/// Checks the rules that also bind `force`, rollbacks and the steps of a plan, which the others must not interrupt.
+fn check_step(after: &Config, lease: Option<&NodeStatus>) -> Result {
+    let before = &last_applied().unwrap_or_else(|| after.clone());
+    let facts = &Facts {
+        lease: lease.cloned(),
+        ..Facts::stored(Path::new(PATH), before, after)
+    };
+    let change = &Change {
+        before,
+        after,
+        facts,
+    };
+    let refusal = lease
+        .and(voters::unsafe_list(change))
+        .or(data::volume_in_use(change));
+    refusal.map_or(Ok(()), |why| Err(Failure::new(Exit::No, why)))
+}
 
-    let is_safe = is_safe_voter_change(&before, &after, config)
-        || running_config()
-            .is_some_and(|running| super::voters::ends_joint_stage(&running, config));
-    if !before.is_empty() && !has_voter_mismatch(status) && !is_safe {
-        return Err(super::voters::unsafe_change(&before, &after));
+/// Runs `activate` while the loaders accept `config`, which the caller has checked, and saves it as the last good one.
+pub fn with_approval<T>(config: &Config, activate: impl FnOnce() -> Result<T>) -> Result<T> {
+    active_config::approve(config)?;
+    let result = activate()?;
+    if systemctl::run("start", "hotspare-keep.service").is_ok() {
+        let _ = files::remove(paths::APPROVED);
     }
-    Ok(())
+    Ok(result)
+}
+
+/// Checks and applies the configuration on this node alone.
+pub fn check_and_apply() -> Result<Exit> {
+    super::impact::check(Path::new(PATH), Origin::Apply)?;
+
+    // Record the revisions before and after. A failure to do so must not prevent the change.
+    let _ = revisions::record_active();
+    let exit = apply(control::call)?;
+    let _ = revisions::record_active();
+    Ok(exit)
 }
 
 /// Regenerates the units, and stops the replicas of removed volumes.
@@ -192,7 +163,7 @@ fn apply_to_replicas(config: &Config, me: &str) -> Result {
     Ok(())
 }
 
-/// Reloads systemd and then each daemon in turn.
+/// Applies the configuration file, which the caller has checked.
 pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<Exit> {
     let config = hotspare_config::load(Path::new(PATH))?;
     hotspare_node::edit::require_root()?;
@@ -204,17 +175,20 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
         .for_each(|why| eprintln!("hotspare: {why}"));
 
     let running = control::status(&call);
-    if let Some(status) = &running {
-        check_voter_change(status, &config)?;
-    }
-    if let Some(why) = removed_volume_in_use(&config) {
-        return Err(Failure::new(Exit::No, why));
-    }
+    check_step(&config, running.as_deref())?;
+    with_approval(&config, || activate(&config, running.as_deref(), call))
+}
 
-    reload_systemd(&config)?;
-    let me = identity::this_node(&config, None)?.name.clone();
-    super::retire::stop_former_units(&config, &me)?;
-    apply_to_replicas(&config, &me)?;
+/// Reloads systemd and then each daemon in turn.
+fn activate(
+    config: &Config,
+    running: Option<&NodeStatus>,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply>,
+) -> Result<Exit> {
+    reload_systemd(config)?;
+    let me = identity::this_node(config, None)?.name.clone();
+    super::retire::stop_former_units(config, &me)?;
+    apply_to_replicas(config, &me)?;
     if unit::is_loaded("hotspare-heartbeat") {
         control_unit("try-restart", "hotspare-heartbeat.service")?;
     }
@@ -226,9 +200,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
         secret::has_old_credential(LEASED)
             || (loaded == digest && secret::has_changed_since_load(LEASED))
     };
-    let reloadable = running
-        .as_ref()
-        .filter(|status| !has_old_secret(&status.config));
+    let reloadable = running.filter(|status| !has_old_secret(&status.config));
     let verb =
         if reloadable.is_some_and(|status| status.config == digest || reload(LEASED, has_loaded)) {
             "start" // It is already running; this starts the standby targets of new groups.
@@ -238,11 +210,8 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
     control_unit(verb, LEASED)?;
 
     // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
-    let is_new = |name: &str| {
-        running
-            .as_ref()
-            .is_some_and(|status| status.groups.iter().all(|it| it.name != name))
-    };
+    let is_new =
+        |name: &str| running.is_some_and(|status| status.groups.iter().all(|it| it.name != name));
     for group in config
         .groups_of(&me)
         .filter(|group| !group.is_lock() && is_new(&group.name))
@@ -251,8 +220,8 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
     }
 
     // Reload the arbiter last, so that renewals do not wait for the other daemons.
-    apply_to_quorum_disks(&config, &me, &digest)?;
-    apply_to_arbiter(&config, &me, &digest)?;
+    apply_to_quorum_disks(config, &me, &digest)?;
+    apply_to_arbiter(config, &me, &digest)?;
 
     let voter = hotspare_node::active::voter_status();
     voter.iter().try_for_each(check_voter_list)?;
@@ -268,103 +237,11 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply>) -> Result<E
 
     hotspare_node::nftables::repair();
     say!("{PATH} is applied on this node");
-    hotspare_checks::notes(&config)
+    hotspare_checks::notes(config)
         .iter()
         .for_each(|note| eprintln!("hotspare: {note}"));
-    for line in deferred_changes(&config) {
+    for line in deferred_changes(config) {
         say!("pending: {line}");
     }
     Ok(Exit::Done)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_volume_cannot_be_removed_while_in_use() {
-        let text = include_str!("../../../kdl-examples/volume.kdl");
-        let config = Config::parse("volume.kdl", text).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        let touch = |name: &str| std::fs::write(dir.path().join(name), "").unwrap();
-        ["data.sock", "data.open", "old.sock", "old.engine"]
-            .iter()
-            .for_each(|name| touch(name));
-        assert_eq!(removed_volumes(&config, dir.path()), ["old"]);
-        assert_eq!(find_removed_volume_in_use(None, &config, dir.path()), None);
-        touch("old.open");
-        let mut before = Config::parse("volume.kdl", text).unwrap();
-        before.groups[0].volumes[0].name = "old".into();
-        for (group, suffix) in [("default", ".target"), ("db", "@db.target")] {
-            before.groups[0].name = group.into();
-            let message = find_removed_volume_in_use(Some(&before), &config, dir.path()).unwrap();
-            assert!(
-                message.contains("\"old\": it is in use on this node"),
-                "{message}"
-            );
-            assert!(
-                message.contains(&format!("stop cluster-primary{suffix} ")),
-                "{message}"
-            );
-            assert!(
-                message.ends_with(&format!("start cluster-standby{suffix}")),
-                "{message}"
-            );
-        }
-        assert!(
-            find_removed_volume_in_use(None, &config, dir.path())
-                .unwrap()
-                .contains("primary@GROUP.target")
-        );
-    }
-
-    #[test]
-    fn voters_change_only_when_forced() {
-        let text = include_str!("../../../kdl-examples/forced.kdl");
-        let lost = Config::parse("forced.kdl", text).unwrap();
-        let voting = text.replace("back \"beta\"", "back \"beta\"\n    votes \"beta\"");
-        let voting = Config::parse("forced.kdl", &voting).unwrap();
-        let normal = include_str!("../../../kdl-examples/three-node.kdl");
-        let normal = Config::parse("three-node.kdl", normal).unwrap();
-        assert!(is_safe_voter_change(
-            &["alpha", "beta", "witness"],
-            &["alpha", "beta", "witness"],
-            &normal
-        ));
-        assert!(
-            !is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha"], &normal),
-            "nobody is lost"
-        );
-        assert!(!is_safe_voter_change(
-            &["alpha"],
-            &["alpha", "beta", "witness"],
-            &normal
-        ));
-        assert!(
-            !is_safe_voter_change(
-                &["alpha", "beta", "witness"],
-                &["alpha", "beta", "gamma"],
-                &normal
-            ),
-            "another name"
-        );
-        assert!(
-            is_safe_voter_change(&["alpha", "witness"], &["alpha"], &lost),
-            "the witness is lost"
-        );
-        assert!(
-            !is_safe_voter_change(&["alpha"], &["alpha", "beta"], &lost),
-            "beta has rejoined but does not vote yet"
-        );
-        assert!(is_safe_voter_change(
-            &["alpha"],
-            &["alpha", "beta"],
-            &voting
-        ));
-        assert!(!is_safe_voter_change(
-            &["alpha"],
-            &["alpha", "beta", "witness"],
-            &voting
-        ));
-    }
 }

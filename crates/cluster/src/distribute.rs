@@ -2,18 +2,18 @@
 
 use super::network::PortTest;
 use super::readmission::lacks_vote;
-use super::safeguards::new_groups_with_moved_resources;
 use crate::{ensure_no_problems, preflight_error};
 use hotspare_config::{Config, PATH};
+use hotspare_daemon::admission::local_data;
 use hotspare_daemon::print;
 use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
-use hotspare_node::local_data;
 use hotspare_node::revisions::ConfigState;
 use hotspare_remote::{Node, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use hotspare_ui::diff::difference;
 use hotspare_ui::prompt::{confirm, explain_undo, reveal};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// How a configuration is applied.
 #[derive(Clone, Copy, Default)]
@@ -362,6 +362,18 @@ fn ensure_data_follows(nodes: &[(String, ConfigState)], after: &Config) -> Resul
     Ok(())
 }
 
+/// Returns the groups of `after` that take over units or addresses, and that none of the `active` configurations has.
+/// They start only when every voter has answered (V8), whereas the old group gives up the resources at once.
+fn new_groups_with_moved_resources(active: &[Config], after: &Config) -> BTreeSet<String> {
+    let targets = active
+        .iter()
+        .flat_map(|before| before.moved_resources(after))
+        .map(|moved| moved.to);
+    targets
+        .filter(|name| active.iter().all(|before| before.group(name).is_none()))
+        .collect()
+}
+
 /// Lists the voters that keep a new group from starting. Each node must hear from a quorum disk itself.
 fn absent_voters(
     config: &Config,
@@ -486,6 +498,29 @@ fn roll_back(done: &[&(String, ConfigState)]) -> String {
 mod tests {
     use super::*;
     use hotspare_node::revisions::Revision;
+
+    const THREE: &str = include_str!("../../../kdl-examples/three-node.kdl");
+
+    #[test]
+    fn only_a_group_that_no_node_knows_needs_all_voters() {
+        let before = parse(THREE).unwrap();
+        let renamed = parse(&THREE.replace("group \"default\"", "group \"web\"")).unwrap();
+        let extra = "group \"extra\" { candidates \"alpha\" \"beta\"; unit \"a.service\"; }\n";
+        let extended = parse(&format!("{THREE}{extra}")).unwrap();
+        let active = [before, renamed.clone()];
+        assert_eq!(
+            Vec::from_iter(new_groups_with_moved_resources(&active[..1], &renamed)),
+            ["web"]
+        );
+        assert!(
+            new_groups_with_moved_resources(&active, &renamed).is_empty(),
+            "a node catches up"
+        );
+        assert!(
+            new_groups_with_moved_resources(&active[..1], &extended).is_empty(),
+            "nothing stops"
+        );
+    }
 
     #[test]
     fn only_a_node_without_the_local_data_may_skip_the_revision_that_gives_it_up() {

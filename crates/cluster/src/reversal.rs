@@ -5,14 +5,12 @@
 use super::distribute::Rollout;
 use crate::ensure_no_problems;
 use hotspare_config::{Config, Group, Volume};
+use hotspare_daemon::admission::data::{has_volume, shares_backing};
+use hotspare_daemon::admission::local_data;
 use hotspare_host::prelude::*;
 use hotspare_node::edit::parse;
 use hotspare_node::revisions::RevisionStore;
-use hotspare_node::{active, local_data};
 use hotspare_remote::Node;
-
-const REMINDER: &str =
-    "Undo this edit of the configuration first, because a node loads the file when it restarts.";
 
 /// How a configuration is being activated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,23 +30,6 @@ struct Transition<'a> {
     route: Route,
     /// Checks whether a directory on the node has files.
     has_files: fn(&str) -> bool,
-}
-
-/// Checks whether two volumes share a replica. A renamed volume does.
-fn shares_backing(one: &Volume, other: &Volume) -> bool {
-    one.backings.iter().any(|(node, backing)| {
-        other
-            .backings
-            .get(node)
-            .is_some_and(|it| it.path == backing.path)
-    })
-}
-
-fn contains(group: &Group, volume: &Volume) -> bool {
-    group
-        .volumes
-        .iter()
-        .any(|it| it.name == volume.name || shares_backing(it, volume))
 }
 
 /// Returns the groups whose storage changes, as they are before and after.
@@ -94,7 +75,7 @@ impl Transition<'_> {
         if let Some(volume) = new
             .volumes
             .iter()
-            .filter(|it| !contains(old, it))
+            .filter(|it| !has_volume(old, it))
             .find(returns)
         {
             let name = &volume.name;
@@ -129,7 +110,7 @@ impl Transition<'_> {
         if let Some(Volume { name, .. }) = old
             .volumes
             .iter()
-            .find(|it| is_rollback && !contains(new, it))
+            .find(|it| is_rollback && !has_volume(new, it))
         {
             return Some(format!(
                 "group {group} would continue without the data of volume {name}\nTo move the data back to a local \
@@ -192,19 +173,8 @@ pub fn check_rollback(before: &Config, after: &Config) -> Result {
 }
 
 /// Checks a configuration that is applied on this node alone.
-pub fn check_local(after: &Config) -> Result {
-    let Some(before) = active::last_applied() else {
-        return Ok(());
-    };
-    if let Some(problem) = before
-        .groups
-        .iter()
-        .find_map(|group| local_data::check(&before, group, after))
-    {
-        refuse!("{problem}");
-    }
-
-    if changed_groups(&before, after).next().is_none() {
+pub(crate) fn check_local(before: &Config, after: &Config) -> Result {
+    if changed_groups(before, after).next().is_none() {
         return Ok(());
     }
     let history: Vec<Config> = RevisionStore::system()
@@ -216,14 +186,13 @@ pub fn check_local(after: &Config) -> Result {
         std::fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some())
     };
     Transition {
-        before: &before,
+        before,
         after,
         history: &history,
         route: Route::Manual,
         has_files,
     }
     .check()
-    .help(REMINDER)
 }
 
 /// Checks `push` or `config sync`. A node that has merely missed a volume command may catch up.
@@ -259,8 +228,7 @@ pub fn check_rollout(rollout: &Rollout, text: &str, route: Route) -> Result {
             route,
             has_files: |_| false,
         }
-        .check()
-        .help(REMINDER)?;
+        .check()?;
     }
     Ok(())
 }

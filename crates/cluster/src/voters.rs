@@ -1,40 +1,14 @@
-//! The configurations that lead from one voter list to the next, and the conditions for applying them.
-//!
-//! The voters enforce safety by themselves (C2 to C6). The conditions here only keep a change from costing quorum.
+//! The configurations that lead from one voter list to the next.
 
 use crate::lines::{Line, parse_line, quoted_list};
 use hotspare_config::{Config, FenceKind, PATH, QuorumOverride};
 use hotspare_core::NodeId;
-use hotspare_core::membership::Phase;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
+use hotspare_daemon::admission::voters::roster;
+pub use hotspare_daemon::admission::voters::{obstacle, progress};
 use hotspare_host::prelude::*;
-use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use hotspare_node::edit::{parse, set_string};
 use kdl::{KdlDocument, KdlNode};
-
-/// The fix for a configuration whose voters cannot be applied.
-pub const HELP: &str =
-    "Run `hotspare voters` with the new list, or see \"Change the voters\" in nodes.md.";
-
-/// Builds the error for a voter list that is not the next stage of a change.
-pub(crate) fn unsafe_change(before: &[&str], after: &[&str]) -> Failure {
-    failure!(
-        No,
-        "cannot change the voters from {} to {}: the old and new majorities might not overlap",
-        before.join(", "),
-        after.join(", "),
-        help = "{HELP}"
-    )
-}
-
-/// Orders the configurations of a cluster by how far they have come in changing the voters.
-pub fn progress(config: &Config) -> (u32, ChangeStage) {
-    let of_change = |change: &VoterChange| (change.generation(), change.stage);
-    config
-        .voter_change
-        .as_ref()
-        .map_or((config.voters_generation, ChangeStage::Done), of_change)
-}
 
 /// Returns the names of `ids` in the order of the configuration.
 pub fn names(config: &Config, ids: &[NodeId]) -> Vec<String> {
@@ -43,50 +17,6 @@ pub fn names(config: &Config, ids: &[NodeId]) -> Vec<String> {
         .filter(|name| ids.contains(&NodeId::from_name(name)))
         .cloned()
         .collect()
-}
-
-/// Checks whether `config` is the stage that follows the use of the voters `before`.
-pub fn follows(before: &[&str], config: &Config) -> bool {
-    let Some(change) = &config.voter_change else {
-        return false;
-    };
-    let earlier = ChangeStage::ALL
-        .into_iter()
-        .find(|stage| stage.next() == Some(change.stage));
-    earlier
-        .map(|stage| change.voters_at(stage))
-        .is_some_and(|voters| {
-            voters.len() == before.len()
-                && before
-                    .iter()
-                    .all(|name| voters.contains(&NodeId::from_name(name)))
-        })
-}
-
-/// Returns why a new voter with the arbiter status `status` is not ready for the stage after `stage`.
-pub fn obstacle(stage: ChangeStage, status: Option<&ClusterStatus>) -> Option<String> {
-    let Some(status) = status else {
-        return Some("hotspare-arbiter is not running".into());
-    };
-    status.groups.iter().find_map(|group| {
-        let name = &group.name;
-        if let VotingState::Refused { refused } = &group.state {
-            return Some(refused.clone());
-        }
-        match (group.record().map(|record| record.voter_change), stage) {
-            (None, _) => Some(format!(
-                "it is joining {name}, which takes 66 s and needs a majority of the other voters; if this persists, \
-                 run `hotspare doctor` on them"
-            )),
-            (_, ChangeStage::Prepare) | (Some(Some(Phase::New)), _) => None,
-            (Some(Some(Phase::Sealed)), _) => Some(format!(
-                "it is copying the state of {name} from a majority of the previous voters; if {name} has no primary \
-                 and this persists, start or lock it once"
-            )),
-            _ => Some("it waits until no candidate has used the previous voters \
-                       for one lease".into()),
-        }
-    })
 }
 
 /// Returns the next list on the way from `current` to `target`. Unreachable voters leave first.
@@ -238,18 +168,6 @@ pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) 
     document.to_string()
 }
 
-/// Returns the list in use, including the voters that are lost.
-fn roster(config: &Config) -> Vec<String> {
-    let is_listed = |name: &String| {
-        config.voters.contains(name) || config.forced.iter().any(|it| it.lost.contains(name))
-    };
-    config
-        .possible_voters()
-        .filter(|name| is_listed(name))
-        .cloned()
-        .collect()
-}
-
 fn declares_voter(line: &KdlNode) -> bool {
     matches!(line.name().value(), "node" | "quorum-disk")
 }
@@ -328,24 +246,15 @@ pub fn end_joint_stage(
     Some(voters)
 }
 
-/// Checks whether `after` has an override that ends the joint stage of `before`, as [`end_joint_stage`] writes it.
-pub fn ends_joint_stage(before: &Config, after: &Config) -> bool {
-    let old = roster(before);
-    let new = roster(after);
-    after.era() > before.era()
-        && after.voter_change.is_none()
-        && old.len().is_multiple_of(2)
-        && old.len() == new.len() + 1
-        && after.voters.iter().all(|name| before.voters.contains(name))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use hotspare_config::quoted;
     use hotspare_core::joining::JoinStage;
+    use hotspare_core::membership::Phase;
+    use hotspare_daemon::admission::voters::{ends_joint_stage, follows};
     use hotspare_daemon::identity::voter_list;
-    use hotspare_local::status::voter::{VoterGroup, VoterRecord};
+    use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 
     const PREPARE: &str = include_str!("../../../kdl-examples/voter-change.kdl");
 

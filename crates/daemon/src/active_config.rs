@@ -1,9 +1,11 @@
-//! Selects the active configuration: the file itself or, if it is unusable, its last good copy.
+//! Selects the active configuration: the file itself or, if it is unusable or refused, its last good copy.
 
+use crate::admission::{self, Facts};
 use crate::journal::{self, Priority};
 use crate::message_id;
 use hotspare_config::{Config, LoadError};
-use hotspare_host::paths::LAST_GOOD;
+use hotspare_host::files;
+use hotspare_host::paths::{APPROVED, LAST_GOOD, RUNTIME};
 use std::path::{Path, PathBuf};
 
 /// The maximum length of a logged error. A file in the wrong format can have an error on every line.
@@ -38,34 +40,81 @@ pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
     places
 }
 
-/// Loads `file` with `read`, falling back to its last good copy.
+/// Loads `file` with `read`, falling back to its last good copy if it is invalid or refused.
 ///
 /// Returns the error of `file` if no copy is usable either.
 pub fn find<E: std::fmt::Display>(
     file: &Path,
     mut read: impl FnMut(&Path) -> Result<Config, E>,
 ) -> Result<ActiveConfig, E> {
-    let error = match read(file) {
-        Ok(config) => {
-            return Ok(ActiveConfig {
-                config,
-                file: file.into(),
-                refused: None,
-            });
-        }
-        Err(error) => error,
+    let admitted = |config| ActiveConfig {
+        config,
+        file: file.into(),
+        refused: None,
     };
-    let good = last_good_paths(file)
+    let copies = last_good_paths(file);
+    let loaded = read(file);
+    if loaded.as_ref().is_ok_and(|it| is_admitted(it, &copies)) {
+        return loaded.map(admitted);
+    }
+
+    let Some((config, copy)) = copies
         .into_iter()
-        .find_map(|kept| Some((read(&kept).ok()?, kept)));
-    let Some((config, good)) = good else {
-        return Err(error);
+        .find_map(|copy| Some((read(&copy).ok()?, copy)))
+    else {
+        return loaded.map(admitted);
+    };
+    let why = match loaded {
+        Ok(new) => match admission::check(&config, &new, &loader_facts(file, &config, &new)) {
+            Ok(()) => return Ok(admitted(new)),
+            Err(refusal) => truncate_error(&refusal),
+        },
+        Err(error) => truncate_error(&error),
     };
     Ok(ActiveConfig {
         config,
-        file: good,
-        refused: Some(truncate_error(&error)),
+        file: copy,
+        refused: Some(why),
     })
+}
+
+fn is_admitted(config: &Config, copies: &[PathBuf]) -> bool {
+    let saved = copies.iter().find_map(|it| hotspare_config::read(it).ok());
+    saved.is_some_and(|text| hotspare_config::digest(&text) == config.digest)
+        || files::value(APPROVED) == Some(config.digest)
+}
+
+/// Ignores the node's state once the lease client has loaded `after`, because it may already result from the change.
+fn loader_facts(file: &Path, before: &Config, after: &Config) -> Facts {
+    let facts = Facts::stored(file, before, after);
+    if files::read_or_empty(Path::new(RUNTIME).join("digest")) != format!("{:016x}", after.digest) {
+        return facts;
+    }
+    Facts {
+        me: facts.me,
+        lacks_registers: true,
+        ..Facts::default()
+    }
+}
+
+/// Tells the loaders that a command has checked `config`. This bridges the time until it is the last good copy.
+pub fn approve(config: &Config) -> hotspare_host::Result {
+    files::write(APPROVED, config.digest.to_string(), 0o644)
+}
+
+/// Loads `file` itself, and fails if it is invalid or refused.
+pub fn load_admitted(file: &Path) -> hotspare_host::Result<Config> {
+    let found = find(file, hotspare_config::load)?;
+    if let Some(why) = found.refused {
+        let file = file.display();
+        let copy = found.file.display();
+        fail!(
+            Config,
+            "{file} is not active: {why}",
+            help = "To undo the edit, restore the file from {copy}."
+        );
+    }
+    Ok(found.config)
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.

@@ -8,6 +8,7 @@ mod print;
 pub mod foreign_mounts;
 
 pub mod active_config;
+pub mod admission;
 pub mod alarm;
 pub mod block;
 pub mod cgroup;
@@ -23,6 +24,7 @@ pub mod machine;
 pub mod message_id;
 pub mod notify;
 pub mod permissions;
+pub mod registers;
 pub mod reload;
 pub mod reset;
 pub mod resolver;

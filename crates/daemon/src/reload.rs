@@ -1,7 +1,7 @@
 //! Reloads a daemon by re-executing it. A restart would wait for systemd, which can take longer than a lease on an
 //! overloaded host.
 
-use crate::{identity, journal};
+use crate::{active_config, identity, journal};
 use hotspare_host::prelude::*;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -9,9 +9,9 @@ use std::path::Path;
 /// Returns whether the loaded key is still that of this node in the configuration `file`. A changed key needs a
 /// restart, because systemd loads the credential.
 ///
-/// Fails if the file is invalid or does not name this node.
+/// Fails if the file is invalid, is refused or does not name this node.
 pub fn keeps_key(file: &Path, node: Option<&str>) -> Result<bool> {
-    let config = hotspare_config::load(file)?;
+    let config = active_config::load_admitted(file)?;
     Ok(identity::load_key(&config, identity::this_node(&config, node)?).is_ok())
 }
 

@@ -1,11 +1,10 @@
 //! `hotspare keep`, run by hotspare-keep.service: save the last known good configuration. It also logs configuration
 //! errors on behalf of the generator, which has neither persistent storage nor a journal.
 
-use hotspare_config::{Config, PATH};
+use hotspare_config::PATH;
 use hotspare_daemon::{Priority, active_config, identity, journal, message_id, permissions};
 use hotspare_host::{atomic_file, paths, prelude::*};
 use hotspare_node::active::previous_path;
-use hotspare_node::local_data;
 use hotspare_node::node::unknown_node_message;
 use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
@@ -40,10 +39,9 @@ fn save_last_good(file: &Path) -> Result<Exit> {
         log_rejection(active_config::fallback_message(file, &found.file, why));
     }
 
-    let me = match identity::this_node(&found.config, None) {
-        Ok(node) => &node.name,
-        Err(failure) => return Ok(log_rejection(unknown_node_message(&failure))),
-    };
+    if let Err(failure) = identity::this_node(&found.config, None) {
+        return Ok(log_rejection(unknown_node_message(&failure)));
+    }
 
     // A file that the daemons cannot read is not active.
     if found.refused.is_none() && permissions::unreadable(file).is_none() {
@@ -53,15 +51,8 @@ fn save_last_good(file: &Path) -> Result<Exit> {
         if hotspare_config::load(file).is_ok_and(|again| again.digest == found.config.digest) {
             if file == Path::new(PATH) {
                 save_previous(file, &text, &metadata);
-                if let Err(error) = record_local_data(
-                    Path::new(paths::LOCAL_DATA),
-                    &found.config,
-                    me,
-                    &text,
-                    &metadata,
-                ) {
-                    eprintln!("hotspare: cannot update {}: {error}", paths::LOCAL_DATA);
-                }
+                // After a downgrade, 0.4.0 would report its outdated record.
+                let _ = std::fs::remove_file(paths::LOCAL_DATA);
             }
             write_copies(&text, &metadata, &active_config::last_good_paths(file))?;
         }
@@ -85,26 +76,6 @@ fn save_previous(file: &Path, text: &[u8], metadata: &Metadata) {
         && let Err(error) = write_copy(&place, &previous, metadata)
     {
         eprintln!("hotspare: cannot write {}: {error}", place.display());
-    }
-}
-
-/// Saves `text` while `me` has a group's local data. A configuration that leaves this data behind does not replace the
-/// record, so that status continues to report it.
-fn record_local_data(
-    record: &Path,
-    config: &Config,
-    me: &str,
-    text: &[u8],
-    metadata: &Metadata,
-) -> std::io::Result<()> {
-    if local_data::left_behind(record, config, me).is_some() {
-        Ok(())
-    } else if local_data::groups_held(config, me).next().is_some() {
-        write_copy(record, text, metadata)
-    } else if record.exists() {
-        std::fs::remove_file(record)
-    } else {
-        Ok(())
     }
 }
 
@@ -193,50 +164,6 @@ mod tests {
             );
         }
         assert_eq!(std::fs::metadata(&previous).unwrap().mode() & 0o777, 0o640);
-    }
-
-    #[test]
-    fn an_unchecked_candidate_is_reported_until_the_edit_is_undone() {
-        let dir = tempfile::tempdir().unwrap();
-        let source = dir.path().join("cluster.kdl");
-        std::fs::write(&source, "").unwrap();
-        std::fs::set_permissions(&source, Permissions::from_mode(0o644)).unwrap();
-        let metadata = std::fs::metadata(&source).unwrap();
-        let head = include_str!("../../../kdl-examples/three-node.kdl");
-        let local = r#"candidates "alpha"; removed-data "1f""#;
-        let discarded = r#"candidates "alpha" "beta"; removed-data "1f""#;
-        let both = r#"candidates "alpha" "beta""#;
-        for (lines, is_left_behind) in [
-            (local, false),
-            (discarded, true),
-            (both, true),
-            (local, false),
-            (
-                r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#,
-                false,
-            ),
-            (discarded, false),
-            (local, false),
-            (r#"candidates "alpha""#, false),
-            (both, false),
-        ] {
-            let text = format!("{head}\ngroup \"g\" {{ unit \"g.service\"\n{lines}\n}}");
-            let config = Config::parse("", &text).unwrap();
-            for node in ["alpha", "beta"] {
-                let record = dir.path().join(node);
-                record_local_data(&record, &config, node, text.as_bytes(), &metadata).unwrap();
-                let problem = local_data::left_behind(&record, &config, node);
-                assert_eq!(
-                    problem.is_some(),
-                    is_left_behind && node == "alpha",
-                    "{node}: {lines}"
-                );
-                assert!(problem.is_none_or(|text| text.ends_with("only alpha has it")));
-            }
-        }
-        std::fs::write(&source, "{").unwrap();
-        let problem = local_data::left_behind(&source, &Config::parse("", head).unwrap(), "alpha");
-        assert!(problem.unwrap().starts_with("cannot load"));
     }
 
     #[test]

@@ -43,6 +43,7 @@ pub const ARBITER_DISK_SOCKET: &str = "/run/hotspare-arbiter/quorum-disk.sock";
 pub const RUNTIME: &str = "/run/hotspare";
 pub const ORDERS: &str = "/run/hotspare/orders";
 pub const ARBITER_RUNTIME: &str = "/run/hotspare-arbiter";
+pub const APPROVED: &str = "/run/hotspare-approved";
 pub const CHANGE_LOCK: &str = "/run/hotspare-change.lock";
 pub const DATABASE_RUNTIME: &str = "/run/hotspare-database";
 pub const DISKS: &str = "/run/hotspare-disk";

@@ -46,7 +46,8 @@ pub fn is_applied(config: &Config, digest: &str) -> bool {
 /// Returns the configuration that a changed file would replace, also on a node where hotspare-leased does not run.
 pub fn last_applied() -> Option<Config> {
     let copies = active_config::last_good_paths(Path::new(PATH));
-    running_config().or_else(|| {
+    let is_loaded = |it: &Config| digest() == Some(format!("{:016x}", it.digest));
+    running_config().filter(is_loaded).or_else(|| {
         copies
             .iter()
             .find_map(|copy| hotspare_config::load(copy).ok())
@@ -120,7 +121,8 @@ pub fn load_file() -> Result<Config, String> {
             format!("{PATH} has errors and is ignored; run `hotspare check` to list them")
         }
         error => error.to_string(),
-    })
+    })?;
+    active_config::load_admitted(Path::new(PATH)).map_err(String::from)
 }
 
 /// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
@@ -183,28 +185,6 @@ pub fn deferred_changes(config: &Config) -> Vec<String> {
         )
     };
     changed.map(line).collect()
-}
-
-pub fn voters_of(status: &NodeStatus) -> Vec<&str> {
-    let mut names: Vec<&str> = status
-        .groups
-        .iter()
-        .flat_map(|group| &group.voters)
-        .map(|voter| voter.name.as_str())
-        .collect();
-    names.sort_unstable();
-    names.dedup();
-    names
-}
-
-/// Checks whether a voter rejects this node's voter list. Changing the list is then allowed, because the voters
-/// validate the new one themselves.
-pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
-    status
-        .groups
-        .iter()
-        .flat_map(|group| &group.voters)
-        .any(|voter| voter.refuses)
 }
 
 /// Returns the number of links with heartbeats, and the nodes whose configuration digest differs from `own`. Returns

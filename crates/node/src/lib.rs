@@ -10,7 +10,6 @@ pub mod file;
 pub mod hook;
 pub mod journal;
 pub mod key;
-pub mod local_data;
 pub mod manual;
 pub mod nftables;
 pub mod node;

@@ -10,12 +10,12 @@ use hotspare_cluster::lines::{Line, group_blocks, parse_document, parse_line, qu
 use hotspare_cluster::network::{find_links, ssh_address};
 use hotspare_cluster::{readmission, unfinished};
 use hotspare_config::{Config, Group, Link, PATH, quoted};
+use hotspare_daemon::admission::local_data;
 use hotspare_daemon::identity;
 use hotspare_host::prelude::*;
 use hotspare_node::edit::{
     insert_node_line, load, remove_node_lines, set_keys, set_links, set_node_property,
 };
-use hotspare_node::local_data;
 use hotspare_protocol::interface_for;
 use hotspare_protocol::recipient::wrong_machine;
 use hotspare_remote::{Facts, Node, NodeRequest, call, identify, witness_facts};

@@ -16,7 +16,6 @@ use hotspare_config::PATH;
 use hotspare_core::NodeId;
 use hotspare_core::eligibility::Cause;
 use hotspare_core::takeover::{Loss, Outlook};
-use hotspare_host::paths::LOCAL_DATA;
 use hotspare_host::prelude::*;
 use hotspare_local::{ControlError, health};
 use std::collections::BTreeMap;
@@ -248,27 +247,6 @@ pub fn unknown_config(snapshot: &Snapshot) -> Option<Finding> {
     })
 }
 
-/// Reports a configuration that `push` would have refused, because it lets another node run without this node's data.
-fn data_left_behind(snapshot: &Snapshot) -> Option<Finding> {
-    let me = &snapshot.me;
-    let refusal = snapshot.data_left_behind.as_ref()?;
-    Some(
-        finding!(
-            LocalData,
-            "a failover may leave data behind, because the active configuration \
-             fails a check: {refusal}"
-        )
-        .on(me)
-        .advise([
-            format!(
-                "on all nodes, restore the group as it is in {LOCAL_DATA} on {me}; if \
-                 another node has run it since, first save what that node wrote"
-            ),
-            format!("if the data on {me} is no longer needed, delete {LOCAL_DATA} there"),
-        ]),
-    )
-}
-
 /// Returns the faults whose details only this node knows. The other nodes see their effects.
 fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
     let Snapshot { config, me, .. } = snapshot;
@@ -305,7 +283,6 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
         .map(|fault| fault.on(me).advise([advice::run_doctor(me)]))
         .chain(duplicates)
         .chain(unknown_config(snapshot))
-        .chain(data_left_behind(snapshot))
         .collect()
 }
 

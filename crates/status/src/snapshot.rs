@@ -15,7 +15,7 @@ use hotspare_local::status::links::{self, LinkStatus};
 use hotspare_local::status::volume::{self, VolumeStatus};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlError, ControlReply, ControlRequest, GroupStatus, NodeStatus, health};
-use hotspare_node::{active, control, file, local_data, node};
+use hotspare_node::{active, control, file, node};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -30,8 +30,6 @@ pub struct Snapshot {
     pub config: Config,
     /// The daemons run with a configuration of which there is no copy, so `config` is an edit that is not applied.
     pub is_config_unknown: bool,
-    /// Why a failover under `config` would leave data behind that only this node has.
-    pub data_left_behind: Option<String>,
     pub me: String,
     pub at: jiff::Zoned,
     pub leased: Result<NodeStatus>,
@@ -141,11 +139,9 @@ impl Snapshot {
 
         let lacks_leased = leased.is_err() && config.groups_of(&me).next().is_some();
         let startup_problem = lacks_leased.then(node::startup_problem).flatten();
-        let data_left_behind = local_data::left_behind(Path::new(paths::LOCAL_DATA), &config, &me);
         Ok(Snapshot {
             config,
             is_config_unknown,
-            data_left_behind,
             me,
             at: jiff::Zoned::now(),
             leased,

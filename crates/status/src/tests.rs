@@ -74,7 +74,6 @@ fn cluster(text: &str) -> Snapshot {
     Snapshot {
         config,
         is_config_unknown: false,
-        data_left_behind: None,
         me: "beta".into(),
         at: jiff::Timestamp::constant(100, 0).to_zoned(jiff::tz::TimeZone::UTC),
         leased: Ok(NodeStatus::default()),

@@ -54,7 +54,7 @@ problems! {
     Unprotected: PrimaryUnreachable,
         PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
         QuorumAtRisk, TooFewVoters, NoMajority, NoRoom, FenceDevice, SlowVoter, OneReplica, DaemonMissing, DuplicateNode,
-        ConfigUnknown, LocalData, Footprint, WitnessUnhealthy, StateUnknown;
+        ConfigUnknown, Footprint, WitnessUnhealthy, StateUnknown;
     Protected: Pending, WritesWaiting, LinksUnknown, Override, Warning;
 }
 
@@ -167,10 +167,7 @@ impl Assessment<'_> {
             && self.faults().all(|fault| {
                 matches!(
                     fault.cause,
-                    Problem::DaemonMissing
-                        | Problem::DuplicateNode
-                        | Problem::ConfigUnknown
-                        | Problem::LocalData
+                    Problem::DaemonMissing | Problem::DuplicateNode | Problem::ConfigUnknown
                 )
             })
     }

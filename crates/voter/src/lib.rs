@@ -3,7 +3,5 @@
 #[macro_use]
 extern crate hotspare_host;
 
-mod legacy;
 pub mod quorum_disk;
-pub mod safeguards;
 pub mod store;

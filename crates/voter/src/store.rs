@@ -1,7 +1,8 @@
 //! The register file of one group, in the format of `hotspare_wire::register`. Each change is one write and one
 //! `fdatasync`.
 
-use hotspare_core::id::fnv1a;
+use hotspare_daemon::registers::owner_digest;
+pub use hotspare_daemon::registers::{owner, path, read};
 use hotspare_host::atomic_file;
 pub use hotspare_wire::register::StoredRegister;
 use hotspare_wire::register::{self, BYTES, InvalidRegister, REGISTER_VERSION};
@@ -107,28 +108,6 @@ impl RegisterFile {
         self.stored = stored;
         Ok(())
     }
-}
-
-/// Returns the path of the register of `group`.
-pub fn path(directory: &Path, group: &str) -> PathBuf {
-    directory.join(format!("{group}.register"))
-}
-
-/// Returns the string that identifies the registers of `node` in `cluster`.
-pub fn owner(node: &str, cluster: &str) -> String {
-    format!("{node}\0{cluster}")
-}
-
-fn owner_digest(owner: &str, group: &str) -> u64 {
-    fnv1a(format!("{owner}\0{group}").as_bytes())
-}
-
-/// Reads the register of `group` without creating it. Returns `None` if there is none that a voter could use.
-pub fn read(directory: &Path, group: &str, owner: &str) -> Option<StoredRegister> {
-    let bytes = std::fs::read(path(directory, group)).ok()?;
-    register::read(&bytes, owner_digest(owner, group))
-        .ok()
-        .map(|(_, stored)| stored)
 }
 
 /// Detects a register that the first release left half-created on a full disk. It never held a promise.

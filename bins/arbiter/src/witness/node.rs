@@ -1,20 +1,19 @@
 //! `hotspare node` on a standalone witness: the requests of the node protocol that concern a voter.
 
-use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, ensure_durable, poll, status};
+use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, admitted, ensure_durable, poll, status};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::active_config::digest_of;
+use hotspare_daemon::admission::Origin;
 use hotspare_daemon::clusters;
 use hotspare_daemon::{identity, say};
 use hotspare_host::prelude::*;
 use hotspare_host::{atomic_file, files, paths};
-use hotspare_local::ControlError;
 use hotspare_local::status::voter::{self, ClusterStatus};
 use hotspare_protocol::recipient::{Machine, Recipient};
 use hotspare_protocol::revisions::{self, ConfigState};
 use hotspare_protocol::session::HostAction;
 use hotspare_protocol::standalone::{Incoming, encode};
 use hotspare_protocol::{Facts, NodeReply, NodeRequest, transport};
-use hotspare_voter::safeguards::{register_refusals, voter_refusals};
 use hotspare_wire::Key;
 use serde_json::json;
 use std::io;
@@ -114,6 +113,7 @@ fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
         NodeRequest::ConfigState => {
             let mut state = ConfigState::default();
             if let Some(text) = read_config(file)? {
+                let text = read_config(&admitted::path(file))?.unwrap_or(text);
                 state.revisions = revisions::record(&revisions::path(file), None, &text)?;
                 state.active = text;
             }
@@ -127,9 +127,15 @@ fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
         }
 
         NodeRequest::Install { text, .. } => install(file, &text)?,
-        NodeRequest::Apply if !is_supervised()? => say!("warning: {NOT_RUNNING}"),
         NodeRequest::Start if !is_supervised()? => fail!(No, "{NOT_RUNNING}"),
-        NodeRequest::Apply | NodeRequest::Start => wait_for_arbiter(file)?,
+        NodeRequest::Apply | NodeRequest::Start => {
+            admitted::save(file, |_| Ok(()))?;
+            if is_supervised()? {
+                wait_for_arbiter(file)?;
+            } else {
+                say!("warning: {NOT_RUNNING}");
+            }
+        }
         NodeRequest::Leave { .. } => leave(file)?,
         NodeRequest::Host {
             act: HostAction::Withdraw { text, .. },
@@ -150,21 +156,7 @@ fn predict(file: &Path, text: &str) -> Result {
         identity::load_key(&config, me)?;
     }
 
-    let before = hotspare_config::load(file).ok();
-    let reply = voter::query(&before.as_ref().unwrap_or(&config).cluster, TIMEOUT);
-    // The arbiter may run for other clusters only.
-    if file.exists() || !matches!(reply, Ok(None)) {
-        check_change(before.as_ref(), &config, reply)?;
-    }
-
-    let problems = register_refusals(
-        before.as_ref().unwrap_or(&config),
-        &config,
-        me,
-        Path::new(WITNESS_STATE),
-    );
-    ensure!(problems.is_empty(), No, "{}", problems.join("\n"));
-    Ok(())
+    admitted::check(file, &config, Origin::Rollout)
 }
 
 /// Parses a configuration, and refuses one that needs more than a voter on this machine.
@@ -182,42 +174,6 @@ fn parse(text: &str) -> Result<Config> {
         );
     }
     Ok(config)
-}
-
-/// Refuses an unsafe change. This may be the only reachable voter that knows of a lease.
-///
-/// `before` is `None` if the file is missing or invalid, in which case a running arbiter keeps its previous configuration.
-fn check_change(
-    before: Option<&Config>,
-    after: &Config,
-    reply: Result<Option<ClusterStatus>, ControlError>,
-) -> Result {
-    let is_running = reply.is_ok();
-    let voter = match reply {
-        Ok(voter) => voter,
-        Err(ControlError::Absent { .. }) => None,
-        Err(error) => {
-            fail!(
-                No,
-                "cannot check the change: the voter does not answer ({error})",
-                help = "Try again, or restart `hotspare witness`."
-            );
-        }
-    };
-
-    let is_active = voter
-        .as_ref()
-        .is_some_and(|voter| voter.config == Some(format!("{:016x}", after.digest)));
-    let problems = match before {
-        Some(before) => voter_refusals(before, after, voter.as_ref()),
-        None if is_active || !is_running => Vec::new(),
-        None => vec![format!(
-            "cannot check the change: {PATH} is invalid, and the voter runs with an earlier \
-             version\nRestore that version, or restart `hotspare witness`."
-        )],
-    };
-    ensure!(problems.is_empty(), No, "{}", problems.join("\n"));
-    Ok(())
 }
 
 fn read_config(file: &Path) -> Result<Option<String>> {
@@ -295,9 +251,12 @@ fn leave(file: &Path) -> Result {
     let Some(text) = read_config(file)? else {
         return Ok(());
     };
-    let cluster = hotspare_config::load(file)?.cluster;
+    let cluster = hotspare_daemon::active_config::find(file, hotspare_config::load)?
+        .config
+        .cluster;
     write(&file.with_added_extension("backup"), &text)?;
     remove(file, std::fs::remove_file)?;
+    remove(&admitted::path(file), std::fs::remove_file)?;
 
     let has_left = || {
         Ok(matches!(voter::query(&cluster, TIMEOUT), Ok(None))
@@ -363,80 +322,6 @@ mod tests {
         let reply = serde_json::from_str(&line).unwrap();
         assert!(
             matches!(reply, NodeReply::Facts(facts) if facts.standalone && facts.knows("on-hang"))
-        );
-    }
-
-    #[test]
-    fn neither_the_holders_key_nor_the_cluster_name_changes_under_a_lease() {
-        let before = Config::parse(
-            PATH,
-            include_str!("../../../../kdl-examples/three-node.kdl"),
-        )
-        .unwrap();
-        let mut rekeyed = before.clone();
-        rekeyed.nodes[0].key = [7; 32];
-        let renamed = Config {
-            cluster: "other".into(),
-            ..before.clone()
-        };
-        for holder in [Some("alpha"), None] {
-            let state = VotingState::Voting(VoterRecord {
-                holder: holder.map(Into::into),
-                ..VoterRecord::default()
-            });
-            let group = VoterGroup {
-                name: "default".into(),
-                state,
-                reports: vec![],
-                served_ms: None,
-                reachability: None,
-            };
-            let voter = ClusterStatus {
-                groups: vec![group],
-                ..ClusterStatus::default()
-            };
-            let accepted = [&before, &rekeyed, &renamed]
-                .map(|after| check_change(Some(&before), after, Ok(Some(voter.clone()))).is_ok());
-            assert_eq!(accepted, [true, holder.is_none(), holder.is_none()]);
-        }
-    }
-
-    #[test]
-    fn a_change_that_cannot_be_checked_is_refused() {
-        let config = Config::parse(
-            PATH,
-            include_str!("../../../../kdl-examples/three-node.kdl"),
-        )
-        .unwrap();
-        let running = |digest: u64| ClusterStatus {
-            config: Some(format!("{digest:016x}")),
-            ..ClusterStatus::default()
-        };
-        let absent = ControlError::Absent {
-            daemon: "",
-            path: String::new(),
-            source: io::ErrorKind::NotFound.into(),
-        };
-        assert!(
-            check_change(
-                Some(&config),
-                &config,
-                Err(ControlError::Slow { seconds: 1 })
-            )
-            .is_err()
-        );
-        assert!(check_change(None, &config, Ok(Some(running(!config.digest)))).is_err());
-        assert!(
-            check_change(None, &config, Ok(None)).is_err(),
-            "the cluster is renamed"
-        );
-        assert!(
-            check_change(None, &config, Ok(Some(running(config.digest)))).is_ok(),
-            "the file is repaired"
-        );
-        assert!(
-            check_change(None, &config, Err(absent)).is_ok(),
-            "a new witness"
         );
     }
 

@@ -1,9 +1,10 @@
 //! Replaces systemd on a standalone witness: runs the arbiter in a child process, and restarts it when it exits or the
 //! configuration changes.
 
-use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, ensure_durable, poll};
+use super::{CONFIG_DIR, Lock, SPARE_KEY, WITNESS_STATE, admitted, ensure_durable, poll};
 use crate::args::Args;
 use hotspare_config::Config;
+use hotspare_daemon::admission::Origin;
 use hotspare_daemon::{clusters, eprintln, identity};
 use hotspare_host::prelude::*;
 use hotspare_host::{atomic_file, files, paths};
@@ -172,7 +173,7 @@ fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit> 
     }
 
     crate::vote(&Args {
-        config: configs.keys().copied().cloned().collect(),
+        config: configs.keys().map(|file| admitted::path(file)).collect(),
         state: Some(WITNESS_STATE.into()),
         ..Args::default()
     })
@@ -185,31 +186,44 @@ struct ConfigFile {
     seen: Option<Vec<u8>>,
     /// The content that was last evaluated.
     settled: Option<Vec<u8>>,
+    /// Why that content is ignored, and when to check it again.
+    refusal: Option<(String, Instant)>,
     config: Option<Config>,
 }
 
 impl ConfigFile {
-    /// Returns whether the configuration was replaced or removed. A file that is still being written or that has
-    /// errors leaves the previous one active.
+    /// Returns whether the configuration was replaced or removed. A file that is still being written, has errors
+    /// or is refused leaves the previous one active.
     fn poll(&mut self, path: &Path) -> bool {
         let content = match hotspare_config::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             read => Some(read.unwrap_or_default()), // Loading it reports the error.
         };
         let previous = std::mem::replace(&mut self.seen, content);
-        if self.seen != previous || self.seen == self.settled {
+        let is_due = self
+            .refusal
+            .as_ref()
+            .is_some_and(|(_, retry)| Instant::now() >= *retry);
+        if self.seen != previous || (self.seen == self.settled && !is_due) {
             return false;
         }
         self.settled = previous;
-        let loaded = self
-            .settled
-            .as_ref()
-            .map(|_| hotspare_config::load(path))
-            .transpose();
-        loaded
-            .map(|config| self.config = config)
-            .inspect_err(|error| eprintln!("ignoring {}: {error}", path.display()))
-            .is_ok()
+
+        let copy = admitted::path(path);
+        let result = match self.settled {
+            Some(_) => admitted::save(path, |config| admitted::check(path, config, Origin::Load)),
+            None => files::remove(&copy).writing(&copy),
+        };
+        let logged = self.refusal.take();
+        if let Err(why) = result.map_err(String::from) {
+            if logged.is_none_or(|(earlier, _)| earlier != why) {
+                eprintln!("ignoring {}: {why}", path.display());
+            }
+            self.refusal = Some((why, Instant::now() + RESTART_DELAY));
+        }
+
+        let previous = std::mem::replace(&mut self.config, hotspare_config::load(&copy).ok());
+        self.config != previous
     }
 }
 

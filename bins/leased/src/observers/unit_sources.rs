@@ -60,9 +60,12 @@ impl OutdatedUnits {
 /// Reads the file on another thread, because its disk may be stalled.
 /// Returns its digest if it has these `settings`.
 async fn equivalent_digest(file: PathBuf, settings: u64) -> Option<String> {
-    let config = tokio::task::spawn_blocking(move || hotspare_config::load(&file).ok())
-        .await
-        .ok()??;
+    let config = tokio::task::spawn_blocking(move || {
+        hotspare_daemon::active_config::find(&file, hotspare_config::load).ok()
+    })
+    .await
+    .ok()??
+    .config;
     (config.settings == settings).then(|| format!("{:016x}", config.digest))
 }
 

@@ -4,27 +4,23 @@
 use std::path::{Path, PathBuf};
 
 const DIRECT_READERS: &[&str] = &[
-    // A standalone witness applies the file itself, and keeps no last good copy.
+    // A standalone witness applies the file itself.
+    "bins/arbiter/src/witness/admitted.rs",
     "bins/arbiter/src/witness/node.rs",
     "bins/arbiter/src/witness/supervisor.rs",
-    "bins/arbiter/src/witness.rs",
     "bins/cli/src/commands/check.rs",
     "bins/cli/src/commands/push.rs",
     "bins/leased/src/group/strays.rs",
-    "bins/leased/src/observers/unit_sources.rs",
     "crates/agent/src/configuration.rs",
     "crates/agent/src/other_cluster.rs",
     "crates/cluster/src/apply.rs",
     "crates/cluster/src/impact.rs",
-    "crates/cluster/src/local.rs",
     "crates/cluster/src/retire.rs",
     "crates/daemon/src/active_config.rs",
     "crates/daemon/src/clusters.rs",
-    "crates/daemon/src/reload.rs",
     "crates/helpers/src/keep.rs",
     "crates/node/src/active.rs",
     "crates/node/src/edit.rs",
-    "crates/node/src/local_data.rs",
     "crates/operations/src/members.rs",
     "crates/operations/src/rotate_key.rs",
 ];

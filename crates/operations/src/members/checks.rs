@@ -1,9 +1,9 @@
 //! The conditions for removing a node or replacing its machine.
 
 use hotspare_cluster::observation::Observation;
-use hotspare_cluster::safeguards::{holder_is_replaced, strands_data};
 use hotspare_config::{Config, FenceKind, PATH};
 use hotspare_core::joining::JoinStage;
+use hotspare_daemon::admission::{data::strands_data, leases::holder_is_replaced};
 use hotspare_daemon::identity;
 use hotspare_host::prelude::*;
 use hotspare_host::wait;

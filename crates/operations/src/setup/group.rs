@@ -267,7 +267,11 @@ mod tests {
         };
         let draft = volume_config::add(&complete, "mail", "mail", &options).unwrap();
         let refusal = |text: &str| {
-            hotspare_node::local_data::check(&before, existing.unwrap(), &parse(text).unwrap())
+            hotspare_daemon::admission::local_data::check(
+                &before,
+                existing.unwrap(),
+                &parse(text).unwrap(),
+            )
         };
         assert!(refusal(&complete).is_some());
         assert_eq!(refusal(&draft), None);

@@ -372,12 +372,6 @@ const CASES: &[Case] = &[
         "action: on beta, run `hotspare apply`",
         |s| s.is_config_unknown = true,
     ),
-    (
-        Problem::LocalData,
-        1,
-        "fails a check: only beta has it",
-        |s| s.data_left_behind = Some("only beta has it".into()),
-    ),
     (Problem::WitnessUnhealthy, 1, "reason: witness: full", |s| {
         causes::witness_reports(s, Cause::Unhealthy, "full")
     }),

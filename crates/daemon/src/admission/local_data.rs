@@ -3,7 +3,6 @@
 //! The voters no longer restrict such a group, so any new candidate would be eligible without the data.
 
 use hotspare_config::{Config, Group, PATH};
-use std::path::Path;
 
 /// Returns the only node that has the group's data, if that data is no longer replicated.
 pub fn holder(group: &Group) -> Option<&String> {
@@ -38,34 +37,7 @@ pub fn refusal(group: &Group) -> Option<String> {
 
 /// Refuses `after` if it lets a node run `group` of `before`, or one of its resources, without its data.
 pub fn check(before: &Config, group: &Group, after: &Config) -> Option<String> {
-    let problem =
-        check_candidates(before, group, after).or_else(|| check_moves(before, group, after))?;
-    Some(format!(
-        "{problem}\nDo not leave such an edit in the file, because a node loads it when it restarts."
-    ))
-}
-
-/// Returns the groups whose data only `node` has.
-pub fn groups_held<'a>(config: &'a Config, node: &'a str) -> impl Iterator<Item = &'a Group> {
-    config
-        .groups
-        .iter()
-        .filter(move |group| holder(group).is_some_and(|holder| holder == node))
-}
-
-/// Returns why [`check`] would have refused `active`, which was loaded without it, given the `record` of `node`.
-pub fn left_behind(record: &Path, active: &Config, node: &str) -> Option<String> {
-    if matches!(record.try_exists(), Ok(false)) {
-        return None;
-    }
-    let problem = match hotspare_config::load(record) {
-        Ok(before) => groups_held(&before, node).find_map(|group| check(&before, group, active))?,
-        Err(_) => format!(
-            "cannot load {}, which lists the groups whose data only {node} has",
-            record.display()
-        ),
-    };
-    problem.lines().next().map(str::to_owned)
+    check_candidates(before, group, after).or_else(|| check_moves(before, group, after))
 }
 
 /// Requires each destination to have the same only candidate, and a `removed-data` line so that the checks continue to
@@ -120,7 +92,7 @@ mod tests {
     const BOTH: &str = r#"candidates "alpha" "beta""#;
 
     fn config(lines: &str) -> Config {
-        let head = include_str!("../../../kdl-examples/three-node.kdl");
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
         Config::parse(
             "",
             &format!("{head}\ngroup \"g\" {{ unit \"g.service\"\n{lines}\n}}"),
@@ -161,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_unit_moves_only_to_a_group_that_keeps_its_data_local() {
-        let head = include_str!("../../../kdl-examples/three-node.kdl");
+        let head = include_str!("../../../../kdl-examples/three-node.kdl");
         let remainder = format!("group \"g\" {{ unit \"other.service\"\n{LOCAL}\n}}");
         let replicated = r#"candidates "alpha" "beta"; volume "v" { backing "/dev/a"; }"#;
         let elsewhere = r#"candidates "beta"; removed-data "1f""#;

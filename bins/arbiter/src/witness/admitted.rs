@@ -1,0 +1,55 @@
+//! The last good copy on a standalone witness. The voter runs only with these copies.
+
+use hotspare_config::Config;
+use hotspare_daemon::active_config::last_good_paths;
+use hotspare_daemon::admission::{self, Facts, Origin};
+use hotspare_host::files;
+use hotspare_host::prelude::*;
+use hotspare_local::ControlError;
+use hotspare_local::status::voter;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const VOTER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the path of the copy beside `file`, because only that directory is known to be durable.
+pub fn path(file: &Path) -> PathBuf {
+    last_good_paths(file)
+        .pop()
+        .expect("an installed file has a copy")
+}
+
+/// Refuses an unsafe change. This may be the only reachable voter that knows of a lease.
+pub fn check(file: &Path, after: &Config, origin: Origin) -> Result {
+    // The supervisor of an earlier release has saved no copy.
+    let Ok(before) = hotspare_config::load(&path(file)).or_else(|_| hotspare_config::load(file))
+    else {
+        return Ok(());
+    };
+    let voter = match voter::query(&before.cluster, VOTER_TIMEOUT) {
+        Err(ControlError::Absent { .. }) => None,
+        reply => reply
+            .context(
+                Exit::No,
+                "cannot check the change: the voter does not answer",
+            )
+            .help("Try again, or restart `hotspare witness`.")?,
+    };
+
+    let facts = Facts {
+        origin,
+        voter,
+        ..Facts::stored(file, &before, after)
+    };
+    admission::check(&before, after, &facts)
+}
+
+/// Saves `file` as its last good copy, if it differs and `accept` agrees.
+pub fn save(file: &Path, accept: impl FnOnce(&Config) -> Result) -> Result {
+    let text = hotspare_config::read(file).reading(file)?;
+    if hotspare_config::read(&path(file)).is_ok_and(|saved| saved == text) {
+        return Ok(());
+    }
+    accept(&hotspare_config::load_from(file, &text)?)?;
+    files::write(path(file), text, 0o600)
+}

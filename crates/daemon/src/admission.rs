@@ -1,0 +1,72 @@
+//! Decides whether a node may change from its admitted configuration to another one.
+//!
+//! Commands and loaders share these rules. A command adds the status of the daemons to the [`Facts`]. A loader has only
+//! what is stored on the node, and leaves a change that needs more to `hotspare apply`.
+
+pub mod data;
+mod facts;
+pub mod leases;
+mod legacy;
+pub mod local_data;
+#[cfg(test)]
+mod tests;
+pub mod voters;
+
+pub use facts::{Facts, Origin};
+use hotspare_config::Config;
+use hotspare_host::prelude::*;
+
+/// A change of the configuration on one node.
+pub struct Change<'a> {
+    pub before: &'a Config,
+    pub after: &'a Config,
+    pub facts: &'a Facts,
+}
+
+impl Change<'_> {
+    /// Returns whether it brings a new quorum override, with which an operator has accepted losses.
+    fn is_override(&self) -> bool {
+        self.after.era() > self.before.era()
+    }
+}
+
+/// Lists the reasons why a node with these `facts` must not change from `before` to `after`.
+#[must_use]
+pub fn refusals(before: &Config, after: &Config, facts: &Facts) -> Vec<String> {
+    let change = &Change {
+        before,
+        after,
+        facts,
+    };
+    let mut lines = leases::disrupted_primaries(change);
+    lines.extend(data::volume_in_use(change));
+    lines.extend(data::left_behind(change));
+    if before.cluster != after.cluster {
+        lines.extend(leases::renamed_cluster(change));
+        return lines;
+    }
+
+    lines.extend(data::moved(change));
+    lines.extend(data::stranded(change));
+    lines.extend(data::outdated_registers(change));
+    lines.extend(voters::withdrawn_override(change));
+    lines.extend(voters::unsafe_list(change));
+    lines.extend(voters::other_generation(change));
+    lines.extend(voters::premature_stage(change));
+    lines.extend(leases::endangered_holders(change));
+    lines.extend(leases::voided_pins(change));
+    lines.extend(leases::pair_mode(change));
+    lines
+}
+
+/// Fails if there are [`refusals`].
+pub fn check(before: &Config, after: &Config, facts: &Facts) -> Result {
+    let lines = refusals(before, after, facts);
+    ensure!(lines.is_empty(), No, "{}", lines.join("\n"));
+    Ok(())
+}
+
+/// Explains that a loader lacks the facts to admit `what`.
+fn needs_command(what: &str) -> String {
+    format!("{what} needs checks that a restart cannot make\nRun: hotspare apply")
+}
