@@ -51,11 +51,7 @@ pub fn run(remove: bool) -> Result<Exit> {
 fn clear_stale_repair(group: &str, me: &str) {
     let flag = hotspare_local::gate_files::file(group, "maintenance");
     let holder = || hotspare_node::control::group_status(group)?.holder;
-    let handover = std::time::Duration::from_secs(2);
-    if flag.exists()
-        && hotspare_host::wait::poll(handover, 100, holder, Option::is_some)
-            .is_some_and(|it| it != me)
-    {
+    if flag.exists() && holder().is_some_and(|it| it != me) {
         let _ = std::fs::remove_file(flag);
     }
 }

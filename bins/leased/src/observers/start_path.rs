@@ -334,7 +334,9 @@ impl StartCheck {
     /// Has the check repeated at doubling intervals until it passes, because disks and files can appear late in a boot.
     fn poll(&mut self, group: &str) {
         let has_passed = health::is_checked(group) && health::start_problem(group).is_none();
-        self.pending_polls = if has_passed {
+        // The same service removes the flag of a repair whose group has moved away.
+        let exists = |extension| hotspare_local::gate_files::file(group, extension).exists();
+        self.pending_polls = if has_passed && (!exists("maintenance") || exists("open")) {
             0
         } else {
             self.pending_polls.saturating_add(1)
