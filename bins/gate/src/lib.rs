@@ -17,6 +17,7 @@ mod premount;
 mod prove;
 mod replica;
 mod restart;
+mod retry;
 mod seal;
 mod slice;
 mod strays;

@@ -85,6 +85,10 @@ fn recover(request: &Recovery) -> Result {
     let is_replica =
         value(&shown, "Slice") == hotspare_config::Group::replica_slice(&request.group);
     let is_member = is_replica || members(&request.group)?.contains(&request.unit);
+    if is_member && request.action == RecoveryAction::FinishStop {
+        crate::retry::start(&request.group, unit).unwrap_or_else(|failure| eprintln!("{failure}"));
+        return Ok(());
+    }
     if !is_member
         || !open_file(&request.group).exists()
         || value(&shown, "InvocationID") != request.invocation
@@ -95,7 +99,7 @@ fn recover(request: &Recovery) -> Result {
     match request.action {
         RecoveryAction::Kill => Unit::read(&shown).iter().for_each(kill),
         // The job mode keeps this from replacing the stop job of a handover.
-        RecoveryAction::Restart | RecoveryAction::Revive { .. } => {
+        _ => {
             if let Err(failure) = systemd::run("try-restart --no-block --job-mode=fail", &[unit]) {
                 eprintln!("{failure}");
             }

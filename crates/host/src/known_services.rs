@@ -73,12 +73,6 @@ pub fn dummy_unit(unit: &str) -> Option<&'static str> {
     )
 }
 
-/// Recognises the `ExecStopPost=` of NixOS's `oci-containers`. It removes the container, as the next start does too.
-pub fn is_repeated_at_start(unit: &str, program: &str) -> bool {
-    program.starts_with("/nix/store/")
-        && (unit.starts_with("podman-") || unit.starts_with("docker-"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

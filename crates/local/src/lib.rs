@@ -16,6 +16,7 @@ pub mod pin_file;
 pub mod reachability;
 pub mod replica;
 pub mod status;
+pub mod stop_retry;
 pub mod strays;
 pub mod timers;
 

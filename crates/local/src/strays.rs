@@ -82,6 +82,8 @@ pub fn named() -> io::Result<Vec<String>> {
 pub enum RecoveryAction {
     Restart,
     Kill,
+    /// Repeat its unfinished stop commands on a standby.
+    FinishStop,
     /// Start a failed unit again, with what has stopped because of it. It may never have run, so the time of its
     /// failure on the boot clock takes the place of the invocation.
     Revive {

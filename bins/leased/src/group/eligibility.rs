@@ -45,7 +45,7 @@ pub struct Eligibility {
     /// Reasons that other local programs report.
     reported: BTreeMap<Caller, Vec<Reason>>,
     /// The services whose stop commands have not finished.
-    incomplete_stops: StopState,
+    pub incomplete_stops: StopState,
     /// The reporting client and current failure of each `check`, by its number.
     checks: BTreeMap<usize, (Caller, Option<String>)>,
     config_differs_since: Option<Timestamp>,

@@ -166,14 +166,15 @@ impl GroupDriver {
             .restarting
             .iter()
             .filter(|(unit, _)| self.strays.transition(unit).is_none());
-        waiting.map(|(unit, failure)| Recovery {
+        let revivals = waiting.map(|(unit, failure)| Recovery {
             group: self.config.name.clone(),
             unit: unit.clone(),
             invocation: String::new(),
             action: RecoveryAction::Revive {
                 failed_at: failure.boot,
             },
-        })
+        });
+        revivals.chain(self.eligibility.incomplete_stops.retries.clone())
     }
 
     /// Ends the restart of the units that run again, or that an operator has kept stopped for a minute.

@@ -1,23 +1,27 @@
-//! Watches for services whose stop commands have not finished.
+//! Watches for services whose stop commands have not finished, and has them repeated.
 //!
 //! Killing does not undo what a service has set up outside its processes. That remains until `ExecStop=` of a oneshot
 //! or `ExecStopPost=` has run, and usually makes the next start fail.
 
-use super::subscription::{Change, Manager, Subscription, service_at, unit_at};
+use super::subscription::{Change, Manager, Subscription, load_unit, service_at, unit_at};
 use super::{Outcome, Watched, WatchedGroup};
 use crate::events::{GroupEvent, StopState};
 use hotspare_bus::systemd::{ServiceProxy, UnitProxy};
+use hotspare_bus::unit::ExecCommand;
 use hotspare_config::is_own_unit;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
-use hotspare_host::known_services::is_repeated_at_start;
-use hotspare_host::{files, paths};
+use hotspare_host::files;
+use hotspare_local::gate_files::file;
+use hotspare_local::stop_retry::StopRetry;
+use hotspare_local::strays::{Recovery, RecoveryAction};
 use std::ops::RangeInclusive;
-use std::path::Path;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The polling interval while there is a problem. systemd may unload a unit that was reset without signalling that.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new lease term waits for the first retry to begin.
+const RETRY_START_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit statuses of a command that systemd could not execute (systemd.exec(5)).
 const NOT_EXECUTED: RangeInclusive<i32> = 200..=245;
 
@@ -39,6 +43,11 @@ impl StopState {
 
 fn still_stopping(name: &str) -> Reason {
     Reason::new(Cause::StopIncomplete, format!("{name} is still stopping"))
+}
+
+/// The prefix `-` excuses a command's own failure, but not a kill.
+fn has_failed(command: &ExecCommand) -> bool {
+    command.status != 0 && (!command.ignores_failure || command.code == nix::libc::CLD_KILLED)
 }
 
 /// How the last invocation of a failed service ended.
@@ -94,7 +103,38 @@ struct WatchedService {
 }
 
 impl WatchedService {
-    /// Describes an unfinished stop. A file remembers it until an operator deletes that or the service starts again,
+    /// Adds an unfinished stop and its retry to `state`. The node is ineligible during an attempt.
+    async fn check(&self, manager: &Manager, group: &str, state: &mut StopState) -> Outcome {
+        let Some(problem) = self.problem().await? else {
+            return Ok(());
+        };
+
+        let retry = StopRetry::new(&self.name);
+        let is_retrying = retry.unit_file.exists()
+            && load_unit(manager, &retry.unit)
+                .await?
+                .active_state()
+                .await?
+                .ends_with("activating");
+        if !is_retrying && retry.is_due() && !file(group, "claim").exists() {
+            state.retries.push(Recovery {
+                group: group.into(),
+                unit: self.name.clone(),
+                invocation: String::new(),
+                action: RecoveryAction::FinishStop,
+            });
+        }
+
+        let is_new = retry.age().is_some_and(|age| age < RETRY_START_TIMEOUT);
+        state.problems.push(if is_retrying || is_new {
+            still_stopping(&self.name)
+        } else {
+            problem
+        });
+        Ok(())
+    }
+
+    /// Describes an unfinished stop. A file remembers it until a retry succeeds or the service starts again,
     /// because `systemctl reset-failed` and every NixOS switch clear the failures of all units.
     async fn problem(&self) -> Outcome<Option<Reason>> {
         let Self {
@@ -103,16 +143,18 @@ impl WatchedService {
             unit,
             service,
         } = self;
-        let marker = Path::new(paths::RUNTIME).join(format!("{name}.unclean"));
+        let marker = StopRetry::new(name).marker;
         let saved: Option<Reason> = files::read_json(&marker).ok();
 
         let state = unit.active_state().await?;
         // A job without `RemainAfterExit=` is never active, so its next complete run counts instead.
         let has_cleaned_up = saved.is_some()
             && !remains
-            && service.exec_stop_post().await?.iter().all(|command| {
-                command.ignores_failure || (command.exited_monotonic > 0 && command.status == 0)
-            });
+            && service
+                .exec_stop_post()
+                .await?
+                .iter()
+                .all(|command| command.exited_monotonic > 0 && !has_failed(command));
         match state.as_str() {
             "deactivating" => return Ok(Some(still_stopping(name))),
             _ if state == "active" || has_cleaned_up => {
@@ -131,10 +173,6 @@ impl WatchedService {
             Vec::new()
         };
         let commands = [stop, service.exec_stop_post().await?].concat();
-        let mut statuses = commands
-            .iter()
-            .filter(|command| !command.ignores_failure)
-            .map(|command| command.status);
         let failed = FailedService {
             result: &service.result().await?,
             had_started: unit.active_enter_timestamp_monotonic().await?
@@ -142,7 +180,10 @@ impl WatchedService {
             needs_stop: *remains
                 && (service.service_type().await? == "oneshot"
                     || service.exec_main_status().await? == 0),
-            stop_status: statuses.find(|status| *status != 0),
+            stop_status: commands
+                .into_iter()
+                .find(has_failed)
+                .map(|command| command.status),
         };
         let Some((effect, what)) = failed.unfinished_stop() else {
             return Ok(None);
@@ -175,11 +216,7 @@ async fn find_services(manager: &Manager, group: &WatchedGroup) -> Outcome<Vec<W
         let path = manager.load_unit(&name).await?;
         let service = service_at(manager, path.clone()).await?;
         let remains = service.remain_after_exit().await?;
-        let cleans_up = service
-            .exec_stop_post()
-            .await?
-            .iter()
-            .any(|command| !is_repeated_at_start(&name, &command.path));
+        let cleans_up = !service.exec_stop_post().await?.is_empty();
         if cleans_up || (remains && !service.exec_stop().await?.is_empty()) {
             let unit = unit_at(manager, path).await?;
             found.push(WatchedService {
@@ -211,7 +248,9 @@ pub async fn observe(manager: Manager, group: Watched, reported: oneshot::Sender
                 if service.remains && service.unit.active_state().await? == "active" {
                     state.active.push(service.name.clone());
                 }
-                state.problems.extend(service.problem().await?);
+                service
+                    .check(&manager, &group.config.name, &mut state)
+                    .await?;
             }
             let has_problem = !state.problems.is_empty();
             group.report(GroupEvent::IncompleteStops(state)).await?;
@@ -303,8 +342,8 @@ mod tests {
     #[test]
     fn a_service_that_is_still_active_prevents_only_a_retake() {
         let state = StopState {
-            problems: Vec::new(),
             active: vec!["tunnel.service".into()],
+            ..StopState::default()
         };
         assert_eq!(
             hotspare_core::eligibility::restriction(&state.reasons(true)),
