@@ -67,6 +67,7 @@ let
     "hotspare-fence-test"
     "hotspare-fence@"
     "hotspare-reconcile"
+    "hotspare-recover"
     "hotspare-verify@"
   ];
 in

@@ -113,6 +113,7 @@ fn dispatch(command: Command, files: EmbeddedFiles) -> Result<Exit> {
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
         Command::Pause { pin: true } => pause::pin(),
         Command::Pause { pin: false } => pause::set_paused(true),
+        Command::Dismiss => hotspare_cluster::unfinished::dismiss(),
         Command::Resume => pause::set_paused(false),
         Command::Out { check: true } => maintenance::check_quorum(),
         Command::Out { check: false } => maintenance::enter(),

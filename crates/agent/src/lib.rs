@@ -232,6 +232,9 @@ fn handle_host(action: HostAction) -> Result {
             promote: true,
         } => service::start_primary(&group),
         HostAction::Configure { before, text } => configure(&before, &text),
+        HostAction::Note { subject, text } => {
+            hotspare_local::unfinished::store(&subject, text.as_deref())
+        }
         HostAction::Enable => run_if_present("enable --no-reload", &["hotspare.target"]),
         HostAction::CheckUnits { units } => service::check_units(&units),
         HostAction::Withdraw {

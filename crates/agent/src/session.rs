@@ -1,9 +1,9 @@
 //! The node's end of a session: it stores the recovery of each step, and runs it even if the command has died.
 //!
-//! A session does not survive a reboot. A node that boots starts its groups anyway. That is safe after every step,
-//! because a standby without the data also has a [`data_change`] marker.
+//! A session ends with a reboot, and hotspare-recover.service then runs its recovery. The node starts its groups
+//! meanwhile. That is safe after every step, because a standby without the data also has a [`data_change`] marker.
 
-use hotspare_host::paths::SESSION;
+use hotspare_host::paths::{RECOVERY, SESSION};
 use hotspare_host::prelude::*;
 use hotspare_host::{atomic_file, files, process, wait};
 use hotspare_local::data_change;
@@ -23,6 +23,8 @@ const CONNECTED: &str = "connected.lock";
 const WORKING: &str = "working.lock";
 const STATE: &str = "state.json";
 const WATCH_REQUEST: &str = "watch.json";
+/// The session that hotspare-recover.service watches.
+const PREVIOUS_BOOT: u64 = 0;
 const POLL_MS: u64 = 200;
 /// How long a new command waits for the recovery of an earlier one.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,7 +44,19 @@ struct State {
 
 impl State {
     fn read() -> State {
-        files::read_json(path(STATE)).unwrap_or_default()
+        files::read_json(path(STATE)).unwrap_or_else(|_| State {
+            id: Some(PREVIOUS_BOOT),
+            ..files::read_json(RECOVERY).unwrap_or_default()
+        })
+    }
+
+    fn save(&self) -> Result {
+        let pending = self
+            .pending
+            .is_some()
+            .then(|| serde_json::json!(self).to_string());
+        atomic_file::store(RECOVERY.as_ref(), pending.as_deref(), 0o600).writing(RECOVERY)?;
+        write(STATE, self)
     }
 
     fn of(id: u64) -> Result<State> {
@@ -72,11 +86,7 @@ impl State {
             return Ok(());
         };
         let marker = data_change::marker(&wait.group);
-        marker
-            .parent()
-            .map_or(Ok(()), atomic_file::create_directory)
-            .writing(&marker)?;
-        files::write(marker, self.epoch.to_string(), 0o644)
+        atomic_file::store(&marker, Some(&self.epoch.to_string()), 0o644).writing(&marker)
     }
 
     /// Runs an adopted recovery before that of `request` replaces it, unless `request` stops the same group again.
@@ -103,9 +113,13 @@ impl State {
     fn recover(&mut self, handler: Handler) -> Result {
         let is_installed = |text: &str| active::file_text().is_some_and(|file| file == text);
         let recovery = self.pending.take().unwrap_or_default();
-        recovery
-            .run(is_installed, |request| handler(request.clone()).map(drop))
-            .and(write(STATE, self))
+        let result = recovery.run(is_installed, |request| handler(request.clone()).map(drop));
+        if result.is_err()
+            && cmd!("systemctl", "is-system-running").capture()?.stdout == b"stopping\n"
+        {
+            return result; // The next boot repeats it.
+        }
+        result.and(self.save())
     }
 }
 
@@ -150,7 +164,7 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
                     .and_then(|wait| control::group_status(&wait.group));
                 state.epoch = group.map_or(u64::MAX, |group| group.epoch);
                 state.pending = Some(*recovery);
-                write(STATE, &state)?;
+                state.save()?;
                 state.mark_standby()?;
             }
 
@@ -163,7 +177,7 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
             let result = handler(*request);
             if leaves && (result.is_ok() || active::file_text().is_none()) {
                 state.pending = None;
-                write(STATE, &state)?; // No group is left to start.
+                state.save()?; // No group is left to start.
             }
             return result;
         }
@@ -183,9 +197,11 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
 /// Waits a while for the recovery from a command that has just died, so that the facts of this host are not transient.
 pub fn wait_for_recovery() {
     let _ = wait::until(RECOVERY_TIMEOUT, POLL_MS, || {
-        State::read()
-            .pending
-            .is_none_or(|recovery| recovery.standby.is_some())
+        // Nothing recovers at boot on a host that has not joined a cluster yet.
+        !path(WORKING).exists()
+            || State::read()
+                .pending
+                .is_none_or(|recovery| recovery.standby.is_some())
     });
 }
 
@@ -200,7 +216,7 @@ fn hold(id: u64, handler: Handler) -> Result {
     };
     if state.must_wait(Duration::ZERO) {
         start_watcher(id)?;
-        write(STATE, &state)?;
+        state.save()?;
     } else {
         state.recover(handler)?;
     }

@@ -20,6 +20,7 @@ pub mod retire;
 pub mod reversal;
 mod secret;
 pub mod switchover;
+pub mod unfinished;
 pub mod volume;
 pub mod volume_add;
 pub mod volume_config;

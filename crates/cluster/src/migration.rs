@@ -403,6 +403,8 @@ impl Migration {
     /// Creates the replicas and copies the data while the service runs. A rollback keeps both for the next attempt.
     pub fn prepare(&self, plan: &mut Plan) {
         let volume = &self.volume;
+        plan.subject = Some(volume.volume.name.clone());
+        plan.keeps_note = self.is_committed || !self.new_ids.is_empty();
         plan.summary += &self.summary;
         plan.way_back = match volume.group.volumes.len() {
             1 => format!(

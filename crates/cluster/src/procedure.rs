@@ -51,6 +51,10 @@ enum Step {
 /// The steps of a command, and what the user is told about them.
 #[derive(Default)]
 pub struct Plan {
+    /// Names the note that status shows until this plan, or another with the same subject, has finished.
+    pub subject: Option<String>,
+    /// A rollback leaves the note, because it does not undo everything.
+    pub keeps_note: bool,
     /// Shown before the confirmation.
     pub summary: String,
     /// Shown after the last step.
@@ -214,10 +218,21 @@ impl Plan {
 
     /// Carries out a plan that has been confirmed.
     pub fn carry_out(&self, cluster: &dyn Cluster) -> Result {
+        self.note(cluster, Some(""));
         self.run_steps(cluster, None)?;
         print(&self.result);
         self.way_back.lines().for_each(|line| say!("{line}"));
         Ok(())
+    }
+
+    /// Notes on the nodes that this plan has not finished, or removes that note.
+    fn note(&self, cluster: &dyn Cluster, way_back: Option<&str>) {
+        if let Some(subject) = &self.subject {
+            cluster.note(
+                subject,
+                way_back.map(crate::unfinished::describe).as_deref(),
+            );
+        }
     }
 
     /// `original` is the plan that this one reverses, if any.
@@ -233,6 +248,10 @@ impl Plan {
                     "hotspare: the change is complete; the replicas sync even if you interrupt this command"
                 );
                 cluster.close(); // A long resync must not block other commands.
+            }
+
+            if matches!(step, Step::CheckService { .. } | Step::Distribute { .. }) {
+                self.note(cluster, Some(&self.way_back)); // It applies only after the commit.
             }
 
             let result = match step {
@@ -268,7 +287,12 @@ impl Plan {
                 }
             };
 
-            let Err(mut failure) = result else { continue };
+            let Err(mut failure) = result else {
+                if Some(position) == last_change {
+                    original.unwrap_or(self).note(cluster, None);
+                }
+                continue;
+            };
             if is_complete {
                 return Err(self.with_way_back(
                     failure.help("The change has been made, but the replicas are not in sync yet."),
@@ -282,6 +306,9 @@ impl Plan {
                     original
                 }
                 .with_way_back(failure));
+            }
+            if is_committed == Some(false) && !self.keeps_early_steps && !self.keeps_note {
+                self.note(cluster, None);
             }
             return Err(failure.help(self.advice(cluster, is_committed).trim_end()));
         }

@@ -13,6 +13,20 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     })
 }
 
+/// Durably writes a marker together with its directory, or removes it.
+pub fn store(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
+    let directory = path.with_file_name("");
+    match text {
+        Some(text) => {
+            create_directory(&directory).and_then(|()| write(path, text.as_bytes(), mode))
+        }
+        None if path.exists() => {
+            std::fs::remove_file(path).and_then(|()| File::open(directory)?.sync_all())
+        }
+        None => Ok(()),
+    }
+}
+
 /// Like [`write()`], but `prepare` sets up the new file while it is still empty and private.
 pub fn write_as(
     path: &Path,

@@ -26,6 +26,7 @@ pub const GATE_STATE: &str = "/var/lib/hotspare-gate";
 pub const GATED_UNITS: &str = "/var/lib/hotspare-gate/gated";
 pub const MEMBERS: &str = "/var/lib/hotspare-gate/members.json";
 pub const PROTECTED_MOUNTS: &str = "/var/lib/hotspare-gate/protected";
+pub const RECOVERY: &str = "/var/lib/hotspare-gate/recovery.json";
 pub const LAST_GOOD: &str = "/var/lib/hotspare-keep/last-good";
 pub const LOCAL_DATA: &str = "/var/lib/hotspare-keep/local-data.kdl";
 pub const REVISIONS: &str = "/var/lib/hotspare-keep/revisions";

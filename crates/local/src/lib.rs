@@ -19,6 +19,7 @@ pub mod status;
 pub mod stop_retry;
 pub mod strays;
 pub mod timers;
+pub mod unfinished;
 
 pub use client::{Client, ControlError, connect_with_timeout, wait_readable};
 use hotspare_core::eligibility::Reason;

@@ -220,18 +220,31 @@ impl Case {
 
 #[test]
 fn every_command_survives_every_interruption() {
-    let cuts = NODES
+    let mut faults = on_each_node(Fault::Cut);
+    faults.extend([Fault::Kill, Fault::Fail, Fault::SwapDisk]);
+    interrupt_every_step(&faults);
+}
+
+#[test]
+fn every_command_survives_every_reboot() {
+    interrupt_every_step(&on_each_node(Fault::Reboot));
+}
+
+fn on_each_node(fault: fn(&'static str, bool) -> Fault) -> Vec<Fault> {
+    NODES
         .into_iter()
-        .flat_map(|node| [false, true].map(|after| Fault::Cut(node, after)));
-    let faults: Vec<Fault> = cuts
-        .chain([Fault::Kill, Fault::Fail, Fault::SwapDisk])
-        .collect();
+        .flat_map(|node| [false, true].map(|after| fault(node, after)))
+        .collect()
+}
+
+fn interrupt_every_step(faults: &[Fault]) {
     for case in CASES {
         let command = &parse_command(case.command);
         let initial = case.initial_state();
         let undisturbed = initial.clone();
         run(&undisturbed, case.node, command).unwrap();
         case.check_finished(&undisturbed);
+        assert!(undisturbed.notes.borrow().is_empty());
         for fault in (0..undisturbed.steps.get())
             .flat_map(|step| faults.iter().map(move |fault| (step, *fault)))
         {
@@ -242,6 +255,10 @@ fn every_command_survives_every_interruption() {
             let mut abandoned = cluster.clone();
             abandoned.end_command(Duration::MAX);
             let has_taken_effect = case.check(&abandoned);
+            // Whatever status does not show must be complete or rolled back.
+            if has_taken_effect && case.restarts_service && abandoned.notes.borrow().is_empty() {
+                case.check_finished(&abandoned);
+            }
             cluster.end_command(Duration::ZERO);
             if let Err(failure) = result {
                 assert!(
@@ -261,6 +278,8 @@ fn every_command_survives_every_interruption() {
                             .any(|it| it.0 == failure.exit && failure.to_string().contains(it.1)),
                         "{failure:?}"
                     );
+                } else {
+                    assert!(cluster.notes.borrow().is_empty());
                 }
             }
             cluster.end_command(Duration::ZERO);
@@ -282,5 +301,35 @@ fn a_change_is_reversed_if_the_service_does_not_start() {
         );
         cluster.end_command(Duration::ZERO);
         assert!(!case.check(&cluster), "{}", case.command);
+        assert!(cluster.notes.borrow().is_empty(), "{}", case.command);
+    }
+}
+
+#[test]
+fn an_interrupted_reversal_is_shown_and_loses_no_write() {
+    for case in CASES
+        .iter()
+        .filter(|case| case.restarts_service && !case.before.is_empty())
+    {
+        let command = &parse_command(case.command);
+        let mut initial = case.initial_state();
+        initial.world.get_mut().is_broken = Some(case.is_result);
+        let undisturbed = initial.clone();
+        run(&undisturbed, case.node, command).unwrap_err();
+
+        for step in 0..undisturbed.steps.get() {
+            for fault in [
+                Fault::Kill,
+                Fault::Reboot("alpha", false),
+                Fault::Reboot("beta", false),
+            ] {
+                eprintln!("--- {}: {}: {step} {fault:?}", case.node, case.command);
+                let mut cluster = initial.clone();
+                cluster.fault = Some((step, fault));
+                run(&cluster, case.node, command).unwrap_err();
+                cluster.end_command(Duration::MAX);
+                assert!(!cluster.notes.borrow().is_empty());
+            }
+        }
     }
 }

@@ -5,9 +5,9 @@
 
 use hotspare_bus::Unit;
 use hotspare_config::Group;
-use hotspare_host::paths::GATES;
 use hotspare_host::prelude::*;
-use hotspare_host::{atomic_file, files, systemctl};
+use hotspare_host::{atomic_file, systemctl};
+use hotspare_local::unfinished::repair_path;
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, gate_files};
 use hotspare_node::control::{call, into_result};
 use hotspare_node::node;
@@ -59,10 +59,7 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
         .collect();
     let group = select(&groups, name)?;
 
-    let flags: Vec<String> = groups
-        .iter()
-        .filter_map(|group| std::fs::read_to_string(flag(group)).ok())
-        .collect();
+    let flags: Vec<String> = groups.iter().filter_map(|group| read_flag(group)).collect();
     let owns_pause = flags.iter().any(|content| content == RESUME);
     if on {
         let plan = format!(
@@ -73,7 +70,7 @@ pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<E
         if (confirmation.yes && !confirmation.dry_run) || confirmation.approve(&plan)? {
             enter(group, status.paused, owns_pause)?;
         }
-    } else if flag(group).exists() {
+    } else if read_flag(group).is_some() {
         leave(group, owns_pause)?;
         if is_pinned(&status) {
             say!(
@@ -129,10 +126,16 @@ fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group> {
 
 fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
     set_paused(true)?;
-    let acquired = write_flag(group, owns_pause || !was_paused)
-        .and_then(|()| control_units("start", &[primary_target(group)]));
+    let content = if owns_pause || !was_paused {
+        RESUME
+    } else {
+        ""
+    };
+    let acquired = store_flag(group, Some(content))
+        .and_then(|()| control_units("start", &[primary_target(group)]))
+        .and_then(|()| store_flag(group, Some(content))); // `reconcile` removes it from a standby.
     if let Err(failure) = acquired {
-        let _ = std::fs::remove_file(flag(group));
+        let _ = store_flag(group, None);
         set_paused(was_paused)?;
         return Err(failure
             .prefix(format!(
@@ -175,7 +178,7 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result {
 }
 
 fn leave(group: &Group, owns_pause: bool) -> Result {
-    std::fs::remove_file(flag(group)).cannot(Exit::OsErr, "remove", flag(group))?;
+    store_flag(group, None)?;
     if !gate_files::open_file(&group.name).exists() {
         return Ok(());
     }
@@ -194,10 +197,15 @@ fn flag(group: &Group) -> PathBuf {
     gate_files::file(&group.name, "maintenance")
 }
 
-fn write_flag(group: &Group, owns_pause: bool) -> Result {
-    let content = if owns_pause { RESUME } else { "" };
-    atomic_file::create_directory(Path::new(GATES)).writing(flag(group))?;
-    files::write(flag(group), content, 0o644)
+fn read_flag(group: &Group) -> Option<String> {
+    [flag(group), repair_path(&group.name)]
+        .iter()
+        .find_map(|path| std::fs::read_to_string(path).ok())
+}
+
+fn store_flag(group: &Group, content: Option<&str>) -> Result {
+    let _ = atomic_file::store(&repair_path(&group.name), content, 0o644); // The disk may be full.
+    atomic_file::store(&flag(group), content, 0o644).writing(flag(group))
 }
 
 fn set_paused(on: bool) -> Result {

@@ -33,6 +33,11 @@ pub enum HostAction {
     StartGroup { group: String, promote: bool },
     /// Replaces the configuration `before` with `text` on this node, or leaves it unchanged.
     Configure { before: String, text: String },
+    /// Stores or removes the note of an unfinished command.
+    Note {
+        subject: String,
+        text: Option<String>,
+    },
     /// Enables hotspare.target without starting it.
     Enable,
     /// Fails unless these units keep running. Read-only.

@@ -299,14 +299,12 @@ fn notes(snapshot: &Snapshot) -> Vec<Finding> {
         .iter()
         .map(|text| Finding::new(Problem::Pending, text))
         .collect();
-    notes.extend(details.unfinished.iter().map(|name| {
-        let action = "if `hotspare setup` or `hotspare volume add` was interrupted, repeat \
-            it with the same options";
-        finding!(
-            Warning,
-            "the move of data to volume {name} has not finished; {action}"
-        )
-    }));
+    notes.extend(
+        details
+            .unfinished
+            .iter()
+            .map(|text| Finding::new(Problem::Warning, text)),
+    );
 
     for disk in config.quorum_disks_of(me) {
         if let Some(cause) = snapshot

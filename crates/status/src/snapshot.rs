@@ -56,7 +56,7 @@ pub struct Details {
     pub health: Option<Vec<health::Finding>>,
     /// Changes of the configuration that are not active.
     pub pending: Vec<String>,
-    /// The volumes that `setup` or `volume add` has not finished on this node.
+    /// The notes of commands that have not finished.
     pub unfinished: Vec<String>,
     /// The result of [`Snapshot::local_versions`].
     pub local_versions: BTreeSet<Option<String>>,
@@ -170,12 +170,7 @@ impl Snapshot {
         details.volumes = volumes
             .filter_map(|volume| volume::query(&volume.name, DETAIL_TIMEOUT).ok())
             .collect();
-        details.unfinished = snapshot
-            .config
-            .volumes()
-            .map(|(_, volume)| volume.name.clone())
-            .filter(|name| hotspare_storage::is_migrating(name))
-            .collect();
+        details.unfinished = hotspare_local::unfinished::describe_all();
 
         details.local_versions = snapshot.local_versions();
         details.health = health::read(Path::new(paths::FINDINGS_FILE)).ok();

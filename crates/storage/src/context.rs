@@ -17,26 +17,6 @@ use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-/// Checks whether this node still has the marker of a migration to `volume`.
-pub fn is_migrating(volume: &str) -> bool {
-    let path = format!("{VOLUMES}/{volume}.migration");
-    let is_abandoned = || {
-        let config = node::config()?;
-        let (_, configured) = config.volume(volume)?;
-        Some(is_for_other_directories(
-            &fs::read(&path).ok()?,
-            &data_directories(configured),
-        ))
-    };
-    Path::new(&path).exists() && is_abandoned() != Some(true)
-}
-
-/// Recognises the marker of an abandoned attempt with the same volume name. No command resumes or removes it.
-fn is_for_other_directories(marker: &[u8], directories: &[&str]) -> bool {
-    serde_json::from_slice::<MigrationMarker>(marker)
-        .is_ok_and(|it| it.directory.lines().ne(directories.iter().copied()))
-}
-
 /// A volume with its group, as configured for this node.
 pub struct LocalVolume {
     pub group: Group,
@@ -242,15 +222,11 @@ impl LocalVolume {
     /// Writes or removes a marker durably.
     fn store(&self, kind: &str, content: Option<&str>) -> Result {
         let path = self.marker_path(kind);
-        fs::create_dir_all(VOLUMES)
-            .and_then(|()| match content {
-                Some(content) => atomic_file::write(Path::new(&path), content.as_bytes(), 0o600),
-                None if Path::new(&path).exists() => {
-                    fs::remove_file(&path).and_then(|()| File::open(VOLUMES)?.sync_all())
-                }
-                None => Ok(()),
-            })
-            .cannot(Exit::CantCreate, "update", &path)
+        atomic_file::store(Path::new(&path), content, 0o600).cannot(
+            Exit::CantCreate,
+            "update",
+            &path,
+        )
     }
 
     /// Returns the marker of an unfinished migration of the same directory.
@@ -300,15 +276,6 @@ impl LocalVolume {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_marker_that_names_other_directories_is_abandoned() {
-        let marker = br#"{"role":"source","directory":"/srv/data","backing":"/dev/sdb"}"#;
-        assert!(!is_for_other_directories(marker, &["/srv/data"]));
-        assert!(is_for_other_directories(marker, &["/srv/other"]));
-        assert!(is_for_other_directories(marker, &[]));
-        assert!(!is_for_other_directories(b"{", &["/srv/other"]));
-    }
 
     #[test]
     fn a_marker_of_release_0_3_0_opens_and_vouches_for_no_disk() {

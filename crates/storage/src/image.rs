@@ -253,12 +253,17 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result {
         &local.group.name,
         "maintenance",
     ));
+    let _ = fs::remove_file(hotspare_local::unfinished::repair_path(&local.group.name));
     local.set_restoring(Some(&facts.id))
 }
 
 /// Undoes [`write()`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
 pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result {
-    if local.recall(OVERWRITING) != Some(true) {
+    // A reboot leaves only the marker.
+    if !local
+        .recall(OVERWRITING)
+        .unwrap_or(local.restoring().is_some())
+    {
         return Ok(());
     }
     let _ = local.set_restoring(Some(INCOMPLETE)); // The disk may be full.
@@ -271,26 +276,14 @@ pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result {
 fn write_back(local: &LocalVolume, saved: Option<&str>) -> Result {
     let backing = local.backing()?;
     let disk = probe::survey(local)?;
-    let Some(planned) = local
-        .planned
-        .as_ref()
-        .filter(|planned| planned.device == disk.identity.device)
-    else {
-        return Err(probe::changed(backing));
-    };
-    if *planned == disk.identity
-        && disk
-            .replica
-            .is_some_and(|replica| ![0, offline::ADOPTED].contains(&replica.generation))
-    {
-        return Ok(()); // Nothing was written.
-    }
-    if disk.replica.is_none() {
-        return if *planned == disk.identity {
-            Ok(())
-        } else {
-            Err(probe::changed(backing))
-        };
+    // Device numbers change at boot. The replica's metadata then identifies the disk.
+    let has_rebooted = local.recall::<bool>(OVERWRITING).is_none();
+    let planned = local.planned.as_ref();
+    let is_same = has_rebooted || planned.is_some_and(|it| it.device == disk.identity.device);
+    match disk.replica.filter(|_| is_same).map(|it| it.generation) {
+        Some(0 | offline::ADOPTED) => {}
+        None if planned != Some(&disk.identity) => return Err(probe::changed(backing)),
+        _ => return Ok(()), // Nothing was written, or the replica has been used since.
     }
 
     disk::erase(local, &["--destroy", "last-copy"])?;

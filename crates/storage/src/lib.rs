@@ -20,8 +20,6 @@ pub mod service;
 mod tree;
 mod writers;
 
-pub use context::is_migrating;
-
 use context::LocalVolume;
 use hotspare_host::prelude::*;
 use hotspare_node::{active, control};

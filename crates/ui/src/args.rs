@@ -274,6 +274,8 @@ pub enum Command {
     },
     /// Resume automatic failover.
     Resume,
+    /// Remove the warnings about unfinished commands from the status.
+    Dismiss,
     /// Put this node into maintenance.
     ///
     /// Its groups are switched over first. The node still votes, but cannot become primary until `hotspare back`, even

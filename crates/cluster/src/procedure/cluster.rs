@@ -20,6 +20,8 @@ pub trait Cluster {
     /// Opens the session on a node, which first recovers from any earlier command.
     fn open(&self, node: &str) -> Result;
     fn send(&self, node: &str, action: SessionAction) -> Result;
+    /// Stores or removes the note of an unfinished command on all nodes with a session.
+    fn note(&self, subject: &str, text: Option<&str>);
     /// Ends all sessions.
     fn close(&self);
     /// Checks `text` on all nodes and shows the changes.
@@ -144,6 +146,10 @@ impl Cluster for SshCluster {
         })?;
         bar.iter_mut().for_each(|bar| bar.set(100));
         Ok(())
+    }
+
+    fn note(&self, subject: &str, text: Option<&str>) {
+        crate::unfinished::note(self.sessions.borrow().keys(), subject, text);
     }
 
     fn close(&self) {

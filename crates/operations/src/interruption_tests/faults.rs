@@ -6,7 +6,7 @@ use hotspare_daemon::{Exit, Failure};
 use hotspare_protocol::session::{Recovery, SessionAction};
 use hotspare_remote::{NodeReply, NodeRequest};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -15,6 +15,8 @@ pub enum Fault {
     Kill,
     /// The connection to this node is cut, before the step or after it.
     Cut(&'static str, bool),
+    /// This node loses power, in the middle of the step or after it, and the command ends.
+    Reboot(&'static str, bool),
     Fail,
     /// The backing's path leads to another disk during the step.
     SwapDisk,
@@ -25,6 +27,8 @@ pub struct Simulation {
     pub world: RefCell<World>,
     pub fault: Option<(usize, Fault)>,
     pub steps: Cell<usize>,
+    /// The subjects that status shows as unfinished.
+    pub notes: RefCell<BTreeSet<String>>,
     disconnected: RefCell<Vec<&'static str>>,
     /// The recovery of each node, and the epoch at which it was stored.
     pending: RefCell<BTreeMap<String, (Recovery, u64)>>,
@@ -47,6 +51,18 @@ impl Simulation {
         self.disconnected.take();
         self.steps.take();
         self.fault = None;
+    }
+
+    /// The node starts its group before its recovery runs.
+    fn reboot(&self, node: &str) {
+        self.disconnected.replace(NODES.into());
+        let pending = self.pending.borrow();
+        let wait = pending
+            .get(node)
+            .and_then(|(recovery, _)| recovery.standby.as_ref());
+        self.world
+            .borrow_mut()
+            .reboot(node, wait.is_some_and(|wait| !wait.has_data));
     }
 
     fn run_watchers(&self, busy: Option<&str>, waited: Duration) {
@@ -132,6 +148,13 @@ impl Cluster for Simulation {
             _ => {}
         }
         self.run_watchers(Some(node), Duration::ZERO);
+        let (rebooted, fault) = match fault {
+            Some(Fault::Reboot(victim, after)) => (
+                Some(victim),
+                (victim == node && !after).then_some(Fault::Fail),
+            ),
+            _ => (None, fault),
+        };
         let result = match action {
             _ if matches!(fault, Some(Fault::Cut(victim, false)) if victim == node) => Ok(()),
             SessionAction::Step { request, recovery } => {
@@ -147,8 +170,19 @@ impl Cluster for Simulation {
             }
             _ => Err(Failure::new(Exit::No, "injected")),
         };
+        if let Some(victim) = rebooted {
+            self.reboot(victim);
+        }
         self.run_watchers(None, Duration::ZERO);
         self.open(node).and(result)
+    }
+
+    fn note(&self, subject: &str, text: Option<&str>) {
+        if NODES.iter().any(|node| self.open(node).is_ok()) {
+            let mut notes = self.notes.borrow_mut();
+            notes.remove(subject);
+            notes.extend(text.map(|_| subject.to_owned()));
+        }
     }
 
     fn close(&self) {}

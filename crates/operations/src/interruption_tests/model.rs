@@ -302,6 +302,16 @@ impl World {
         self.holder.take_if(|holder| holder == node && !is_standby);
     }
 
+    /// A host with a data-change marker replicates, but does not bid.
+    pub fn reboot(&mut self, node: &str, has_marker: bool) {
+        self.holder.take_if(|holder| holder == node);
+        let host = self.host(node);
+        host.is_standby = host.has_daemons && !has_marker;
+        host.replicates = host.has_daemons;
+        host.is_standalone |= node == "alpha" && host.config.active.is_empty();
+        self.tick();
+    }
+
     /// Runs a request. One that `fails` stops halfway.
     pub fn handle(
         &mut self,
@@ -348,7 +358,7 @@ impl World {
                     assert!([before, text].contains(&&self.hosts[node].config.active));
                     self.install(node, text);
                 }
-                HostAction::Enable | HostAction::CheckUnits { .. } => {}
+                HostAction::Enable | HostAction::Note { .. } | HostAction::CheckUnits { .. } => {}
                 HostAction::Withdraw { units, .. } => {
                     self.set_standby(node, false);
                     let host = self.host(node);
@@ -417,6 +427,7 @@ impl World {
         {
             return Err(Failure::new(Exit::No, "injected"));
         }
+        host.replicates &= !matches!(action, RevertImage { .. });
         let is_open = host.replicates
             && disk.replica.is_some()
             && backing(&host.config.active, node).as_deref() == Some(path);
@@ -484,7 +495,9 @@ impl World {
                 host.restoring.clone_from(id);
             }
             RevertImage { saved } => {
-                disk = host.disks[saved.as_ref().unwrap()].clone();
+                if disk.replica.is_some_and(|it| it.generation == 0) {
+                    disk = host.disks[saved.as_ref().unwrap()].clone();
+                }
                 host.restoring = None;
             }
             EndRestore => host.restoring = None,

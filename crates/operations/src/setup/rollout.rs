@@ -93,6 +93,7 @@ impl Rollout {
     pub fn plan(self) -> Plan {
         let source = self.source();
         let mut plan = Plan::default();
+        plan.subject = Some("setup.cluster".into());
         plan.way_back = match &self.database {
             Some(_) => {
                 "To undo this, see \"Stop using replication\" in replicas.md of the manual.".into()

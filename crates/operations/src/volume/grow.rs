@@ -36,6 +36,7 @@ pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>)
         .filter_map(|state| state.capacity)
         .min();
     let mut plan = Plan::default();
+    plan.subject = Some(format!("{name}.size"));
     plan.summary = format!(
         "Volume {name} ({}) will grow to fill {}. The service keeps running. A volume cannot shrink again.\n",
         bytes(before),

@@ -26,6 +26,7 @@ pub fn plan(
     let group = &volume.group.name.clone();
 
     let mut plan = Plan::default();
+    plan.subject = Some(name.into());
     plan.result =
         format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
     plan.result.extend(

@@ -39,6 +39,7 @@ pub fn plan(
 
     let old = current.backing(node);
     let mut plan = Plan::default();
+    plan.subject = Some(format!("{name}.{node}.disk"));
     let mut volume = current.clone();
     if let Some(disk) = disk.filter(|disk| *disk != old) {
         volume = ClusterVolume::read(

@@ -60,6 +60,8 @@ impl Restore {
 
         let state = &volume.states[me];
         let mut plan = Plan::default();
+        plan.subject = Some(name.clone());
+        plan.keeps_note = state.restoring.is_some();
         let mut text = volume.text.clone();
         let has_run =
             volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);

@@ -411,7 +411,7 @@ const CASES: &[Case] = &[
         |s| reason(s, 0, Cause::NearMiss, "close"),
     ),
     (Problem::Warning, 0, "was interrupted, repeat it", |s| {
-        s.details.unfinished = vec!["data".into()]
+        s.details.unfinished = vec!["if it was interrupted, repeat it".into()]
     }),
     (Problem::Warning, 0, "a firewall may be", |s| {
         observe(s, "alpha", [Some(true), None])

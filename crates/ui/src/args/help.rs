@@ -40,7 +40,7 @@ const ALL_COMMANDS: Sections = &[
     (
         "Monitoring",
         &[
-            "status", "health", "events", "timeline", "metrics", "notify",
+            "status", "health", "events", "timeline", "metrics", "notify", "dismiss",
         ],
     ),
     (

@@ -1,0 +1,52 @@
+//! Notes the running command on all nodes, so that status shows it until it has finished.
+
+use hotspare_daemon::{identity, shell_quote};
+use hotspare_host::prelude::*;
+use hotspare_local::unfinished;
+use hotspare_protocol::session::HostAction;
+
+/// Describes this process's command, and how to continue or reverse it.
+pub fn describe(way_back: &str) -> String {
+    let words: Vec<_> = std::env::args_os()
+        .skip(1)
+        .map(|word| shell_quote(word.display()))
+        .collect();
+    let text = format!(
+        "a command has not finished: `hotspare {}` (on {}, in {})\n\
+         If it was interrupted, repeat it. To only remove this warning, run: hotspare dismiss\n{way_back}",
+        words.join(" "),
+        identity::host_name().unwrap_or_default(),
+        std::env::current_dir().unwrap_or_default().display()
+    );
+    text.trim_end().into()
+}
+
+/// Stores or removes a note. Earlier releases, and shared and standalone witnesses, refuse to keep one.
+pub fn note<'a>(nodes: impl IntoIterator<Item = &'a String>, subject: &str, text: Option<&str>) {
+    let request = HostAction::Note {
+        subject: subject.into(),
+        text: text.map(Into::into),
+    }
+    .into();
+    for node in nodes {
+        if let Err(error) = hotspare_remote::call(node, &request)
+            && !matches!(error.exit, Exit::Usage | Exit::No)
+        {
+            eprintln!(
+                "hotspare: warning: cannot update the status of {node}: {}",
+                error.reason
+            );
+        }
+    }
+}
+
+/// `hotspare dismiss`: removes this node's notes from all nodes.
+pub fn dismiss() -> Result<Exit> {
+    hotspare_node::edit::require_root()?;
+    let config = hotspare_node::node::load(hotspare_config::PATH.as_ref())?;
+    hotspare_remote::login::register(&config);
+    for subject in unfinished::subjects() {
+        note(config.active_nodes().map(|node| &node.name), &subject, None);
+    }
+    Ok(Exit::Done)
+}
