@@ -175,7 +175,7 @@ pub fn release_mount_points(groups: &[&Group]) -> Result {
         .iter()
         .flat_map(|group| mounts::all(group))
         .map(Mount::unit);
-    for unit in mounts.chain(["hotspare-reconcile.service".into()]) {
+    for unit in mounts.chain(["hotspare-reconcile.*".into()]) {
         let _ = systemctl::run("stop", &unit);
     }
     mount_point::release_except(&[])

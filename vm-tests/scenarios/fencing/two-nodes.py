@@ -66,6 +66,13 @@ with Power(alpha, beta) as power:
         shot(beta, alpha)
         ready(beta, alpha)
 
+    with subtest("a partition powers off only the standby, although it is the preferred node"):
+        lives = beta.lives
+        alpha.succeed(BETWEEN)
+        shot(beta, alpha, times=2)
+        ready(beta, alpha)
+        t.assertEqual(beta.lives, lives)
+
     with subtest("a plug that dies with its machine proves nothing: the other one waits for an operator's word"):
         power.dead.add("beta")
         beta.crash()

@@ -76,4 +76,6 @@ with subtest("the standby takes over after a power cut, and the former primary f
 with subtest("without hotspare, both nodes have writable databases with all rows"):
     for node in (alpha, beta):
         node.succeed(switch_command(plain[node.name]))
+        node.fail("valkey-cli -e --no-auth-warning -a test incr rows")
+        node.succeed("rm /etc/systemd/system.control/*.d/50-hotspare-removed.conf; systemctl daemon-reload; systemctl start multi-user.target hotspare-release")
         write(node, 3)

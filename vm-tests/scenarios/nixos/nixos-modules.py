@@ -103,12 +103,15 @@ with subtest("the files and the database move together"):
     t.assertEqual(beta.succeed("cat /var/lib/notes-index/hosts").split(), ["alpha", "alpha", "beta"])
     t.assertIn("not permitted", alpha.fail("touch /var/lib/notes/new"))
 
-with subtest("booting or switching to a generation without hotspare returns to the local data"):
+with subtest("booting or switching to a generation without hotspare returns to the local data, once the units are released"):
     alpha.succeed(f"ln -sfT {plain['alpha']} /nix/var/nix/profiles/system")
     alpha.crash()
     alpha.start()
     beta.succeed(switch_command(plain["beta"]))
     for node in (alpha, beta):
+        node.wait_for_unit("multi-user.target")
+        node.fail("systemctl is-active notes postgresql")
+        node.succeed("rm /etc/systemd/system.control/*.d/50-hotspare-removed.conf; systemctl daemon-reload; systemctl start multi-user.target")
         assert_serves(node, [node.name])
         node.wait_until_fails("find /etc/systemd/system.control -type l | grep .")
 

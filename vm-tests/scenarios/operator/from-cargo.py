@@ -22,8 +22,8 @@ client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta"
 
 with subtest("all of it goes again"):
     beta.succeed("sed -i 's/candidates .*/candidates \"alpha\" \"witness\"/' /etc/hotspare/cluster.kdl")  # an edit that is not applied
-    t.assertIn("nginx.service", beta.succeed("hotspare install --remove"))
-    beta.fail("systemctl is-enabled nginx")
+    beta.succeed("hotspare install --remove", "systemctl daemon-reload; systemctl restart nginx")
+    beta.fail("systemctl is-active nginx")
     beta.fail("ls /usr/bin/hotspare* /usr/lib/systemd/system/hotspare*")
 
 with subtest("the service is also disabled on a machine that the configuration no longer names"):

@@ -103,6 +103,8 @@ with subtest("the cluster ends: the service runs on one machine as before, and t
         node.succeed("DEBIAN_FRONTEND=noninteractive apt-get purge -y -qq hotspare", timeout=120)
         node.fail("ls -d /etc/hotspare /var/lib/hotspare* /usr/bin/hotspare*")
     t.assertEqual(beta.get_unit_property("nginx.service", "ActiveState"), "active")
+    alpha.fail("systemctl start nginx; systemctl is-active nginx")
+    alpha.succeed("rm /etc/systemd/system.control/nginx.service.d/50-hotspare-removed.conf; systemctl daemon-reload")
     alpha.succeed("systemctl start nginx; curl -sf http://127.0.0.1/who")
 
 with subtest("the same cluster again, from a copy of its file"):

@@ -1,8 +1,6 @@
 # An address and its unit stay on one node while the nodes disagree about their group, and a lock survives a reload.
 # lab-config: outage-budget "8s"
 # lab-slow: yes
-from cluster import REPO
-
 FILE = "/etc/hotspare/cluster.kdl"
 MOVED = '    unit "nginx.service"\n    address "192.0.2.100/24" interface="eth1"\n'
 HAS_ADDRESS = "ip -o address show eth1 | grep ' 192.0.2.100/'"
@@ -94,28 +92,15 @@ with subtest("the moved unit stays blocked after a reboot"):
     alpha.succeed("systemctl start nginx")
     alpha.fail("systemctl is-active nginx")
 
-with subtest("the manual's step before a downgrade masks every blocked unit"):
-    [mask] = (line for line in (REPO / "UPGRADING.md").read_text().splitlines() if "-name 50-hotspare-former.conf" in line)
-    alpha.succeed("touch /var/lib/hotspare-gate/gated/second.service; systemctl daemon-reload", mask)
-    t.assertEqual(alpha.execute("systemctl is-enabled nginx second")[1].split(), ["masked", "masked"])
-    alpha.succeed("rm /var/lib/hotspare-gate/gated/second.service; systemctl unmask nginx second")
-
-with subtest("a unit that has run outside all groups stops when other nodes may have it, until it is released"):
+with subtest("a group that needs a blocked unit is reported, until the unit is released"):
     current = alpha.succeed(f"cat {FILE}").replace('unit "nginx.service"', 'unit "unknown.target"')
-    alpha.copy_text(FILE, current.partition('group "www"')[0])
-    alpha.succeed("hotspare apply; systemctl start nginx; systemctl is-active nginx")
     alpha.copy_text(FILE, current)
-    release = "rm /var/lib/hotspare-gate/gated/nginx.service"
+    release = "rm /etc/systemd/system.control/nginx.service.d/50-hotspare-removed.conf; systemctl daemon-reload"
     t.assertIn(release, alpha.succeed("hotspare apply; systemctl start nginx"))
     alpha.fail("systemctl is-active nginx")
     alpha.succeed("systemctl add-wants other.service nginx.service")
     alpha.wait_until_succeeds("grep 'other.service needs nginx.service' /run/hotspare-gate/default.ungated")
     alpha.succeed(f"{release}; systemctl start nginx; systemctl is-active nginx")
-
-with subtest("a former name of a gated unit does not block it"):
-    alpha.succeed("ln -s other.service /etc/systemd/system/alias.service; touch /var/lib/hotspare-gate/gated/alias.service")
-    t.assertNotIn("alias.service", alpha.succeed("hotspare apply"))
-    t.assertNotIn("former", alpha.get_unit_property("other.service", "DropInPaths"))
 
 with subtest("an implicit member does not also join a group of other nodes"):
     alpha.copy_text("/etc/systemd/system/part.service", "[Unit]\nRequires=other.service\n[Service]\nExecStart=sleep infinity\n")

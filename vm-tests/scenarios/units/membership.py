@@ -72,8 +72,6 @@ with subtest("nothing starts when the standby boots, and it can still take over"
     runs_members(alpha)
 
 with subtest("nothing starts on a standby from which hotspare was removed"):
-    output = beta.succeed("hotspare reconcile --remove")
-    assert "disabled nginx.service" in output, output
     beta.succeed("rm -r /usr/lib/systemd/system{,-generators}/hotspare* /usr/bin/hotspare*")
     beta.shutdown()
     beta.start()

@@ -76,6 +76,6 @@ with subtest("another file system on the mount point is reported, and no service
 with subtest("removing hotspare frees the mount point and keeps the database from starting there"):
     for node in (alpha, beta):  # the standby, then the primary
         node.copy_text("/root/prerm", (REPO / "packaging/deb/core.prerm").read_text())
-        assert "blocked postgresql@17-main.service" in node.succeed("sh /root/prerm remove")
+        assert "postgresql@17-main.service is blocked" in node.succeed("sh /root/prerm remove 2>&1")
         node.fail(f"findmnt {DATA}")
         node.succeed(f"touch {DATA}/17/main/PG_VERSION {DATA}/new")
