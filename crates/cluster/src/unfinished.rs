@@ -42,9 +42,7 @@ pub fn note<'a>(nodes: impl IntoIterator<Item = &'a String>, subject: &str, text
 
 /// `hotspare dismiss`: removes this node's notes from all nodes.
 pub fn dismiss() -> Result<Exit> {
-    hotspare_node::edit::require_root()?;
-    let config = hotspare_node::node::load(hotspare_config::PATH.as_ref())?;
-    hotspare_remote::login::register(&config);
+    let config = hotspare_node::edit::load()?;
     for subject in unfinished::subjects() {
         note(config.active_nodes().map(|node| &node.name), &subject, None);
     }
