@@ -9,21 +9,32 @@ use hotspare_host::unit_block::{self, DIRECTORY};
 use hotspare_host::{files, systemctl};
 use hotspare_local::mount_point;
 use hotspare_node::units::is_running;
-use hotspare_units::membership::{self, MemberKind, Members};
+use hotspare_units::membership::{self, MemberKind};
 use hotspare_units::{former, mounts};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Where releases up to 0.4.0 wrote the drop-in.
 const OLD_DIRECTORY: &str = "/etc/systemd/system";
-const AUXILIARY: &str = "X-Auxiliary=yes\n";
 
-/// Returns the listed units, implicit members and replicas of `groups`.
-fn units_of(groups: &[&Group]) -> Members {
-    let mut units: Members = membership::gated(groups).into_values().flatten().collect();
+/// Marks the drop-in of an implicit member that is not essential.
+fn member_note(group: &str) -> String {
+    format!("X-MemberOf={group}\n")
+}
+
+/// Returns the listed units, implicit members and replicas of `groups`, each with the note for its drop-in.
+fn units_of(groups: &[&Group]) -> BTreeMap<String, String> {
+    let mut units = BTreeMap::new();
+    for (group, members) in membership::gated(groups) {
+        for (unit, kind) in members {
+            let note = (kind != MemberKind::Essential).then(|| member_note(&group));
+            units.insert(unit, note.unwrap_or_default());
+        }
+    }
     for group in groups {
         let replica = group.replica.iter().map(|replica| &replica.unit);
         for unit in group.units.iter().chain(replica) {
-            units.insert(unit.clone(), MemberKind::Essential);
+            units.insert(unit.clone(), String::new());
         }
     }
     units
@@ -50,19 +61,18 @@ pub fn convert_old_blocks(config: &Config, me: &str) -> Result<bool> {
 pub fn record_units(config: &Config, me: &str, groups: &[&Group]) -> Result<bool> {
     let units = units_of(groups);
     let mut has_changed = false;
-    for (unit, kind) in units.iter().filter(|(unit, _)| has_gate(unit)) {
-        let is_auxiliary = *kind == MemberKind::Auxiliary;
-        has_changed |= unit_block::write(unit, if is_auxiliary { AUXILIARY } else { "" })?;
+    for (unit, note) in units.iter().filter(|(unit, _)| has_gate(unit)) {
+        has_changed |= unit_block::write(unit, note)?;
     }
 
-    // A group must still start if a unit is now gated under an alias, or a private dependency has gained another user.
-    for (unit, is_alias) in without_gate() {
-        let is_shared = files::read_or_empty(unit_block::path(DIRECTORY, &unit))
-            .ends_with(AUXILIARY)
-            && former::foreign_groups(config, me).is_empty()
-            && !units.contains_key(&unit)
-            && users_of(&unit, &[]).iter().any(|it| units.contains_key(it));
-        if is_alias || is_shared {
+    // A member also leaves its group when it gains another user, or when the data moves to the only candidate's disk.
+    for (unit, is_alias) in without_gate().filter(|(unit, _)| !units.contains_key(unit)) {
+        let text = files::read_or_empty(unit_block::path(DIRECTORY, &unit));
+        let is_needed = || users_of(&unit, &[]).iter().any(|it| units.contains_key(it));
+        let keeps = |group: &&Group| {
+            text.ends_with(&member_note(&group.name)) && (group.candidates == [me] || is_needed())
+        };
+        if is_alias || (former::foreign_groups(config, me).is_empty() && groups.iter().any(keeps)) {
             has_changed |= unit_block::release(&unit)?;
         }
     }
