@@ -54,14 +54,16 @@ pub fn check(file: &Path, origin: Origin) -> Result<Vec<String>> {
 ///
 /// Fails with [`Exit::No`] if the change is refused, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, origin: Origin) -> Result<Exit> {
-    let effects = check(file, origin)?;
+    let config = hotspare_config::load(file)?;
+    hotspare_checks::locations::ensure_safe(&config)?;
+    let effects = check(file, origin).with_exit(Exit::No)?;
     if let Some(why) = permissions::unreadable(file).filter(|_| permissions::is_installed(file)) {
         fail!(No, "{why}");
     }
 
     // The switch that follows restarts the daemons without another command.
     if is_generation(file) && hotspare_host::is_root() {
-        active_config::approve(&hotspare_config::load(file)?)?;
+        active_config::approve(&config)?;
     }
     say!("{}", effects.join("\n"));
     Ok(Exit::Done)

@@ -11,14 +11,16 @@ use hotspare_cluster::volume_add;
 use hotspare_config::PATH;
 use hotspare_daemon::identity;
 use hotspare_host::prelude::*;
+use hotspare_node::active;
 use hotspare_node::edit::parse;
-use hotspare_node::{active, node};
 use hotspare_ui::args::VolumeCommand;
 use hotspare_ui::prompt::is_interactive;
 use std::path::Path;
 
 pub fn run(mut command: VolumeCommand) -> Result<Exit> {
-    let config = node::load(Path::new(PATH))?;
+    // No warning about a refused edit, because `volume add` may complete it.
+    let config =
+        hotspare_daemon::active_config::find(Path::new(PATH), hotspare_config::load)?.config;
     if let VolumeCommand::Backup { volume, to } = &command {
         return hotspare_storage::backup::run(volume, to);
     }

@@ -1,4 +1,4 @@
-//! The last good copy on a standalone witness. The voter runs only with these copies.
+//! The last good copy on a standalone witness. Its voter loads this copy instead of the file.
 
 use hotspare_config::Config;
 use hotspare_daemon::active_config::last_good_paths;
@@ -19,11 +19,15 @@ pub fn path(file: &Path) -> PathBuf {
         .expect("an installed file has a copy")
 }
 
+/// Returns the copy, or `file` itself if none has been saved yet.
+pub fn active(file: &Path) -> PathBuf {
+    let copy = path(file);
+    if copy.exists() { copy } else { file.into() }
+}
+
 /// Refuses an unsafe change. This may be the only reachable voter that knows of a lease.
 pub fn check(file: &Path, after: &Config, origin: Origin) -> Result {
-    // The supervisor of an earlier release has saved no copy.
-    let Ok(before) = hotspare_config::load(&path(file)).or_else(|_| hotspare_config::load(file))
-    else {
+    let Ok(before) = hotspare_config::load(&active(file)) else {
         return Ok(());
     };
     let voter = match voter::query(&before.cluster, VOTER_TIMEOUT) {
@@ -46,6 +50,10 @@ pub fn check(file: &Path, after: &Config, origin: Origin) -> Result {
 
 /// Saves `file` as its last good copy, if it differs and `accept` agrees.
 pub fn save(file: &Path, accept: impl FnOnce(&Config) -> Result) -> Result {
+    // The supervisor and a request may save at the same time.
+    let directory = std::fs::File::open(file.with_file_name(".")).reading(file)?;
+    directory.lock().cannot(Exit::IoErr, "lock", file)?;
+
     let text = hotspare_config::read(file).reading(file)?;
     if hotspare_config::read(&path(file)).is_ok_and(|saved| saved == text) {
         return Ok(());

@@ -112,8 +112,7 @@ fn handle(request: NodeRequest, file: &Path) -> Result<NodeReply> {
         }
         NodeRequest::ConfigState => {
             let mut state = ConfigState::default();
-            if let Some(text) = read_config(file)? {
-                let text = read_config(&admitted::path(file))?.unwrap_or(text);
+            if let Some(text) = read_config(&admitted::active(file))? {
                 state.revisions = revisions::record(&revisions::path(file), None, &text)?;
                 state.active = text;
             }

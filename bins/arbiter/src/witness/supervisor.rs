@@ -173,7 +173,7 @@ fn vote(configs: &BTreeMap<&PathBuf, &Config>, supervisor: Pid) -> Result<Exit> 
     }
 
     crate::vote(&Args {
-        config: configs.keys().map(|file| admitted::path(file)).collect(),
+        config: configs.keys().map(|file| admitted::active(file)).collect(),
         state: Some(WITNESS_STATE.into()),
         ..Args::default()
     })
@@ -222,7 +222,10 @@ impl ConfigFile {
             self.refusal = Some((why, Instant::now() + RESTART_DELAY));
         }
 
-        let previous = std::mem::replace(&mut self.config, hotspare_config::load(&copy).ok());
+        let previous = std::mem::replace(
+            &mut self.config,
+            hotspare_config::load(&admitted::active(path)).ok(),
+        );
         self.config != previous
     }
 }
@@ -246,6 +249,8 @@ mod tests {
         assert_eq!(polls(), ([false, true, false], true));
         std::fs::write(&path, "group {").unwrap();
         assert_eq!(polls(), ([false; 3], true));
+        let mut restarted = ConfigFile::default();
+        assert_eq!([(); 2].map(|()| restarted.poll(&path)), [false, true]);
         std::fs::remove_file(&path).unwrap();
         assert_eq!(polls(), ([false, true, false], false));
     }

@@ -1,5 +1,6 @@
 //! Tests that run the programs. They share one binary, so that their dependencies are linked only once.
 
+mod admission;
 mod arbiter;
 mod cli;
 mod cockpit;
