@@ -140,7 +140,10 @@ in
       systemd.packages = [ cfg.package ];
 
       systemd.services = replicationUnits // {
-        hotspare-heartbeat = daemon true;
+        # On a node without a vote, a switch restarts no other daemon that saves the admitted configuration.
+        hotspare-heartbeat = daemon true // {
+          wants = [ "hotspare-keep.service" ];
+        };
         # On a busy host, a restart can outlast the lease, because it waits for the arbiter's restart.
         hotspare-leased = lib.mkMerge [
           (daemon isCandidate)

@@ -24,6 +24,7 @@ def record(node, members):
 def reboot_with(configuration):
     for node in (alpha, beta, witness):
         node.copy_text(FILE, configuration)
+        node.succeed("rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good; sync")  # bypasses the admission
         node.crash()
     start_all()
 

@@ -28,6 +28,7 @@ with subtest("all of it goes again"):
 
 with subtest("the service is also disabled on a machine that the configuration no longer names"):
     alpha.start()
+    alpha.succeed("systemctl start hotspare-keep; rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good")  # bypasses the admission
     alpha.succeed("systemctl is-enabled nginx", "sed -i 's/\"alpha\"/\"gamma\"/' /etc/hotspare/cluster.kdl; rm /etc/hotspare/node.key")
     alpha.succeed("sed -i 's/^ *candidates .*/&\\n    replica \"ssh.service\"/' /etc/hotspare/cluster.kdl; hotspare check")
     alpha.succeed("systemctl is-enabled ssh", "hotspare install --remove", timeout=120)

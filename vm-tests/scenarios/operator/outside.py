@@ -67,10 +67,12 @@ with subtest("all of these said what to do"):
 
 with subtest("the configuration of another cluster: a stranger is not heard, and is told why it gets nowhere"):
     text = alpha.succeed("base64 -w0 /etc/hotspare/cluster.kdl")
+    beta.succeed("rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good")  # bypasses the admission
     beta.succeed("cp /etc/hotspare/cluster.kdl /root/good.kdl; sed -i 's/^cluster \"lab\"/cluster \"other\"/' /etc/hotspare/cluster.kdl; systemctl restart hotspare-leased hotspare-heartbeat")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep -E 'no quorum: 0 of 3 voters answer'")
     beta.wait_until_succeeds("(hotspare doctor || true) | grep 'warn  voter: alpha is unreachable'")
     alpha.succeed("(hotspare status -v || true) | grep 'primary     alpha'")
+    beta.succeed("systemctl start hotspare-keep; rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good")
     beta.succeed("cp /root/good.kdl /etc/hotspare/cluster.kdl; systemctl restart hotspare-leased hotspare-heartbeat")
     beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
 

@@ -46,6 +46,7 @@ with subtest("other voters (hotspare-arbiter(8)): refused while it runs; after a
     alpha.succeed("(hotspare status -v || true) | grep 'primary     alpha (epoch 1,'")
 
 with subtest("a node whose file has other voters, and whose own has forgotten everything, hears who leads, and does not lead beside it"):
+    beta.succeed("rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good")  # bypasses the admission
     beta.succeed("sed -i 's/^voters .*/voters \"beta\"/' /etc/hotspare/cluster.kdl; systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-leased")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'other voters'")
     beta.fail("systemctl is-active cluster-lease.service nginx.service")

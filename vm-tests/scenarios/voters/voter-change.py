@@ -92,6 +92,7 @@ with subtest("the last stage is interrupted, and the new witness finishes the ch
 with subtest("the former witness cannot give a node with the old configuration a majority"):
     witness.start()
     beta.succeed(f"cp {FILE} /tmp/current.kdl")
+    beta.succeed("rm -f /etc/hotspare/last-good /var/lib/hotspare-keep/last-good")  # bypasses the admission
     beta.copy_text(FILE, witness.succeed(f"cat {FILE}"))
     beta.succeed("systemctl restart hotspare-arbiter hotspare-leased")
     t.assertIn("refused", register(beta, "jobs"))
