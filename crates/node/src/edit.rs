@@ -29,8 +29,6 @@ pub fn require_root() -> Result {
 
 /// Applies `edit` to the configuration file.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result {
-    // The result is applied unchecked, so it must not include a refused edit.
-    hotspare_daemon::active_config::load_admitted(Path::new(PATH))?;
     write(&edited(
         &hotspare_config::read_as_standard_kdl(Path::new(PATH))?,
         edit,

@@ -19,7 +19,7 @@ use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus};
 use hotspare_node::control::{arbiter_status, call, volume_status};
-use hotspare_node::edit::{self, change, load};
+use hotspare_node::edit::{self, change};
 use hotspare_ui::args::{Confirmation, Force};
 use hotspare_ui::prompt::is_interactive;
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
@@ -49,6 +49,12 @@ pub fn run(args: &Force) -> Result<Exit> {
     } else {
         declare_lost(&args.lost, reason, confirmation)
     }
+}
+
+/// Loads the file. An override is applied unchecked, so it must not carry a refused edit along.
+fn load() -> Result<Config> {
+    edit::require_root()?;
+    hotspare_daemon::active_config::load_admitted(PATH.as_ref())
 }
 
 fn validate_reason(reason: &str, question: &str) -> Result {
