@@ -1,6 +1,7 @@
 //! `hotspare force`: override quorum by an operator's decision. The decision is recorded in the configuration and
 //! applied on this node; the other surviving nodes need the same file (docs/internals/protocol.md).
 
+mod address;
 mod checks;
 mod loss;
 mod takeover;
@@ -37,7 +38,7 @@ pub fn run(args: &Force) -> Result<Exit> {
     };
 
     if let Some(node) = &args.takeover_from {
-        takeover::take_over(node, reason, confirmation)
+        takeover::take_over(node, reason, args.ignore_address, confirmation)
     } else if let Some(node) = &args.back {
         rejoin(node)
     } else if args.vote {

@@ -438,6 +438,9 @@ pub struct Force {
     /// Take over from a powered-off primary that is pinned or has manual failover. It rejoins when it boots.
     #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "back", "vote", "volume", "replica"])]
     pub takeover_from: Option<String>,
+    /// Take over although the service address answers, for example through proxy ARP.
+    #[arg(long, requires = "takeover_from")]
+    pub ignore_address: bool,
     /// Show what would be lost without changing anything.
     #[arg(long, conflicts_with_all = ["back", "vote"])]
     pub dry_run: bool,

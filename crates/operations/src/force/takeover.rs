@@ -20,7 +20,12 @@ use std::time::{Duration, Instant};
 const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes this node the primary of all its groups that wait for the node `from`.
-pub fn take_over(from: &str, reason: &str, confirmation: Confirmation) -> Result<Exit> {
+pub fn take_over(
+    from: &str,
+    reason: &str,
+    ignore_address: bool,
+    confirmation: Confirmation,
+) -> Result<Exit> {
     let snapshot = Snapshot::collect()?;
     let Snapshot { config, me, .. } = &snapshot;
     if from == me || config.node(from).is_none() {
@@ -57,6 +62,17 @@ pub fn take_over(from: &str, reason: &str, confirmation: Confirmation) -> Result
     // A lock alone is no reason to go on, because the advice for the other groups may be to bring the node back.
     if groups.iter().all(|(group, _)| group.is_lock()) && !refused.is_empty() {
         return Err(Failure::new(Exit::No, refused.join("\n")));
+    }
+
+    if !ignore_address {
+        let addresses = groups.iter().flat_map(|(group, _)| &group.addresses);
+        if let Some(answer) = super::address::find_answer(addresses, me) {
+            fail!(
+                No,
+                "cannot take over from {from}: the service address {answer}",
+                help = "Power {from} off. If it is off and a router answers instead, add --ignore-address."
+            );
+        }
     }
 
     let names: Vec<&str> = groups
