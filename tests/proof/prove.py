@@ -6,8 +6,9 @@ import re
 from checker import clocks
 from checker.disk_examples import check_disk_runs
 from checker.examples import check_protocol_runs
-from checker.induction import DISK, PIN, PROTOCOL, SPECIFICATIONS, obligations
+from checker.induction import DISK, PIN, PROTOCOL, SPECIFICATIONS, TAKEOVER, obligations
 from checker.pin_examples import check_pin_runs
+from checker.takeover_examples import check_takeover_runs
 from checker.traces import check_traces
 from checker.translation import Specification
 
@@ -53,7 +54,7 @@ def check_mutations(spec: Specification) -> None:
 
 
 def check_examples(spec: Specification) -> None:
-    {PROTOCOL: check_protocol_runs, PIN: check_pin_runs, DISK: check_disk_runs}[spec]()
+    {PROTOCOL: check_protocol_runs, PIN: check_pin_runs, DISK: check_disk_runs, TAKEOVER: check_takeover_runs}[spec]()
 
 
 def main() -> None:

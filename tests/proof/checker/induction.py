@@ -7,7 +7,7 @@ from itertools import product
 from types import ModuleType
 
 import z3  # type: ignore
-from spec import consensus, disk, disk_safety, leases, pin, pin_safety, protocol, replicas
+from spec import consensus, disk, disk_safety, leases, pin, pin_safety, protocol, replicas, takeover, takeover_safety
 from spec.language import Constant
 
 from checker.logic import TRUE, Expression, declare, declare_small_sorts, declare_sorts, formula, is_decidable, quantify
@@ -23,7 +23,8 @@ PIN = Specification(
     pin, [pin_safety], {"Pin": 2, "Quorum": 2, "Voter": 2, "Ballot": 4, "Term": 2, "Node": 2, "EpochRank": 2}
 )
 DISK = Specification(disk, [disk_safety], {"Instance": 2, "Cycle": 2, "Counter": 3, "Ballot": 3, "Term": 2, "Node": 2})
-SPECIFICATIONS = {spec.name: spec for spec in (PROTOCOL, PIN, DISK)}
+TAKEOVER = Specification(takeover, [takeover_safety], {"Ballot": 4, "Quorum": 2, "Voter": 2, "Rank": 2, "EpochRank": 3})
+SPECIFICATIONS = {spec.name: spec for spec in (PROTOCOL, PIN, DISK, TAKEOVER)}
 
 
 def solve(name: str, script: str) -> z3.ModelRef | None:

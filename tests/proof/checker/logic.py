@@ -9,7 +9,7 @@ from functools import cached_property
 from itertools import combinations
 
 BUILT_IN = {"bool": "Bool", "Epoch": "Int", "Time": "Real"}
-ORDERED = ["Generation", "Counter", "Ballot", "EpochRank"]
+ORDERED = ["Generation", "Counter", "Ballot", "Rank", "EpochRank"]
 
 
 @dataclass(frozen=True)
