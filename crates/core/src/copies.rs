@@ -106,13 +106,15 @@ pub struct InSyncSet {
     /// Identifies the data since its creation or the last forced discard; 0 if there is none.
     pub generation: u64,
     /// Increases with every change under one holder. The upper 48 bits hold [`InSyncSet::noted`]; releases without
-    /// checkpoints preserve them within a lease term and reset them for the next.
+    /// checkpoints preserve them within a lease term and reset them for the next. Bit 15 is [`InSyncSet::is_solo`].
     pub rev: u64,
     /// These nodes have every write that was acknowledged.
     pub insync: NodeSet,
 }
 
 impl InSyncSet {
+    const SOLO: u64 = 1 << (Checkpoint::BELOW - 1);
+
     /// Creates the initial set with one node. `generation` is random.
     #[must_use]
     pub fn initial(generation: u64, on: NodeId) -> InSyncSet {
@@ -127,6 +129,20 @@ impl InSyncSet {
     #[must_use]
     pub fn noted(&self) -> Checkpoint {
         Checkpoint(self.rev >> Checkpoint::BELOW)
+    }
+
+    /// Returns whether the holder may replace this set with its own voter alone (P13).
+    #[must_use]
+    pub fn is_solo(&self) -> bool {
+        self.rev & Self::SOLO != 0
+    }
+
+    pub(crate) fn with_solo(mut self, is_solo: bool) -> InSyncSet {
+        self.rev &= !Self::SOLO;
+        if is_solo && self.generation != 0 {
+            self.rev |= Self::SOLO;
+        }
+        self
     }
 
     /// Returns the next revision with this set. The checkpoint is used only if it is newer.

@@ -131,6 +131,12 @@ pub enum Fault {
     TakeoverOutlivesRequest,
     /// P9: a takeover outbids the ballots that only the old primary's voter has seen.
     TakeoverKeepsBallot,
+    /// P11: a holder does not outbid a takeover with its own voter.
+    SoloOutbidsTakeover,
+    /// P12: a standby stores that it was dropped.
+    DropForgotten,
+    /// P13: a solo holder's voter does not recover the other in-sync replicas.
+    SoloSetRecovered,
     /// D1: writes also wait for sets that may have been chosen.
     OnlyChosenCounts,
     /// D3: writes wait for a replica until the voters have dropped it.

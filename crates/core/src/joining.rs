@@ -12,11 +12,12 @@
 //! Cowling, Viewstamped Replication Revisited, 4.3, and Michael et al., Recovering Shared Objects Without Stable
 //! Storage, DISC 2017. Here, leases bound the validity of every reply.
 
+use crate::copies::NodeSet;
 use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
 use crate::message::VoterMessage;
 use crate::time::Timestamp;
-use crate::voter::Register;
+use crate::voter::{Register, outbid};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ pub enum JoinCommand {
 /// A voter that does not vote yet.
 #[derive(Clone, Debug)]
 pub struct VoterJoin {
+    me: NodeId,
     peers: Vec<NodeId>,
     /// The number of peer replies needed for recovery.
     enough: usize,
@@ -112,6 +114,7 @@ impl VoterJoin {
             enough
         };
         VoterJoin {
+            me,
             peers,
             enough,
             stage,
@@ -309,7 +312,19 @@ impl VoterJoin {
         if !self.waited || known.len() < self.enough {
             return None;
         }
-        Some(JoinCommand::Persist(JoinStage::Joined, newest(&known)))
+
+        // P13: the lost register may have been the only one to record that a replica was dropped.
+        let mut register = newest(&known);
+        if let Some((ballot, value)) = &mut register.accepted
+            && value.holder == self.me
+            && value.copies.is_solo()
+            && !is_disabled(Fault::SoloSetRecovered)
+        {
+            value.copies.insync = NodeSet::only(self.me);
+            ballot.nonce = ballot.nonce.saturating_add(1); // outranks the peers' copies, and no later value
+            register.promised = outbid(register.promised);
+        }
+        Some(JoinCommand::Persist(JoinStage::Joined, register))
     }
 
     /// Merges the registers of all voters, including this one (F4, V12).

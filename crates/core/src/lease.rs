@@ -161,6 +161,8 @@ pub struct Lease {
     /// The highest ballot counter seen anywhere. It starts at the epoch floor, so that a value which was chosen after a
     /// quorum override outranks whatever a surviving voter accepted before it.
     counter: u64,
+    /// The proposer whose ballot last raised the counter.
+    outbidder: NodeId,
     /// The incarnation that a predecessor may name in a handover.
     incarnation: Incarnation,
     phase: Phase,
@@ -236,6 +238,7 @@ impl Lease {
             .collect();
         let counter = config.epoch_floor.0;
         Lease {
+            outbidder: config.me,
             config,
             rng,
             now,
@@ -389,6 +392,7 @@ impl Lease {
         self.step_request();
         self.step_expected();
         self.step_takeover();
+        self.note_drop();
         self.step_pin();
         self.consider_fence();
         match &self.phase {

@@ -580,7 +580,7 @@ impl Voter {
 }
 
 /// Returns the lowest ballot of no node that is not below `ballot`.
-fn outbid(ballot: Ballot) -> Ballot {
+pub(crate) fn outbid(ballot: Ballot) -> Ballot {
     if ballot.node == NodeId::default() {
         return ballot;
     }

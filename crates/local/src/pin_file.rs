@@ -7,17 +7,25 @@ use hotspare_core::{Epoch, NodeId};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-pub fn encode(PinRecord { pin, wish, relied }: PinRecord) -> String {
+pub fn encode(
+    PinRecord {
+        pin,
+        wish,
+        relied,
+        dropped,
+    }: PinRecord,
+) -> String {
     let relied = relied.map_or("-".into(), |digest| digest.to_string());
+    let dropped = dropped.map_or(String::new(), |counter| format!(" {counter}"));
     format!(
-        "{} {} {} {wish} {relied}\n",
+        "{} {} {} {wish} {relied}{dropped}\n",
         pin.epoch.0, pin.version, pin.holder.0
     )
 }
 
 pub fn decode(text: &str) -> Option<PinRecord> {
     let words: Vec<&str> = text.strip_suffix('\n')?.split(' ').collect();
-    let [epoch, version, holder, wish, relied, ..] = words.as_slice() else {
+    let [epoch, version, holder, wish, relied, rest @ ..] = words.as_slice() else {
         return None;
     };
     let number = |word: &str| word.parse::<u64>().ok();
@@ -35,6 +43,7 @@ pub fn decode(text: &str) -> Option<PinRecord> {
         pin,
         wish: number(wish)?,
         relied,
+        dropped: rest.first().and_then(|word| number(word)),
     })
 }
 

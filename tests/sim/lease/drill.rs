@@ -47,7 +47,7 @@ fn other_detection(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
-const BY_OUTCOME: [(&str, Scenario); 25] = [
+const BY_OUTCOME: [(&str, Scenario); 28] = [
     ("NoReservations", Scenario::Regrouping),
     ("ReservationsForgotten", Scenario::Regrouping),
     ("AcceptIgnoresLease", Scenario::ThreeVoters),
@@ -68,6 +68,9 @@ const BY_OUTCOME: [(&str, Scenario); 25] = [
     ("PinnedIsFenced", Scenario::Pin),
     ("TakeoverWhileHeard", Scenario::ManualPair),
     ("TakeoverKeepsBallot", Scenario::ManualPair),
+    ("SoloOutbidsTakeover", Scenario::ManualPair),
+    ("DropForgotten", Scenario::ManualPair),
+    ("SoloSetRecovered", Scenario::Pin),
     ("DiskRepliesUnwritten", Scenario::QuorumDisk),
     ("DiskGrantNotCounted", Scenario::QuorumDisk),
     ("DiskChangeIgnored", Scenario::QuorumDisk),

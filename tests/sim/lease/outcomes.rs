@@ -12,6 +12,7 @@ mod oracles;
 mod pin;
 mod quorum_disk;
 mod resources;
+mod solo;
 mod voter;
 mod world;
 

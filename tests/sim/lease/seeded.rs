@@ -596,6 +596,21 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
             "a takeover does not outbid the old primary's register",
         ),
         core(
+            F::SoloOutbidsTakeover,
+            "P11",
+            "an old primary that was only cut off outbids its successor",
+        ),
+        core(
+            F::DropForgotten,
+            "P12",
+            "a restarted standby forgets that it is out of sync",
+        ),
+        core(
+            F::SoloSetRecovered,
+            "P13",
+            "a primary that ran alone recovers an outdated in-sync set",
+        ),
+        core(
             F::DiskRepliesUnwritten,
             "Q1",
             "a quorum disk replies before its write has succeeded",

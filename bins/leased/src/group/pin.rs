@@ -185,11 +185,16 @@ mod tests {
             version: 3,
             holder: NodeId(9),
         };
-        for (relied, text) in [(None, "7 3 9 5 -\n"), (Some(42), "7 3 9 5 42\n")] {
+        for (relied, dropped, text) in [
+            (None, None, "7 3 9 5 -\n"),
+            (Some(42), None, "7 3 9 5 42\n"),
+            (None, Some(8), "7 3 9 5 - 8\n"),
+        ] {
             let record = PinRecord {
                 pin,
                 wish: 5,
                 relied,
+                dropped,
             };
             assert_eq!(encode(record), text);
             std::fs::write(&path, text).unwrap();

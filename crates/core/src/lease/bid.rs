@@ -301,7 +301,7 @@ impl Lease {
                         epoch,
                         holder: me,
                         incarnation,
-                        copies,
+                        copies: copies.with_solo(self.pinning.is_manual),
                     },
                     now,
                 );

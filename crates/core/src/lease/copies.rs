@@ -192,7 +192,7 @@ impl Lease {
     }
 
     /// If an operator discarded this generation, returns whether the local replica replaces it.
-    fn abandoned(&self, copies: InSyncSet) -> Option<bool> {
+    pub(super) fn abandoned(&self, copies: InSyncSet) -> Option<bool> {
         let (generation, here) = self.config.abandoned?;
         (copies.generation == generation)
             .then_some(here && self.config.data.is_none_or(|data| data.is_initial))

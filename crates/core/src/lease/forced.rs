@@ -1,14 +1,15 @@
-//! Takes a group over from a node that an operator has confirmed to be off (P8, P9).
+//! Takes a group over from a node that an operator has confirmed to be off (P8 to P12).
 
 use super::view::LeaseView;
 use super::{Command, Lease, Request, Verdict};
+use crate::ballot::Ballot;
 use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
 use crate::joining::UNSEEN_BOOT;
 use crate::message::Pin;
 use crate::time::Timestamp;
 
-/// More ballots than a primary is assumed to use with its own voter alone (P9).
+/// Twice as many ballots as a primary is assumed to use with its own voter alone (P9).
 pub const TAKEOVER_BALLOTS: u64 = 1 << 26;
 
 /// Why an operator's takeover is refused.
@@ -67,22 +68,40 @@ impl Lease {
             Err(TakeoverRefusal::Heard)
         } else if !self.knows_recorded_value() {
             Err(TakeoverRefusal::NoQuorum)
-        } else if !self.is_in_sync() || self.was_dropped_by(from) {
+        } else if !self.is_in_sync() || self.was_dropped() {
             Err(TakeoverRefusal::NotInSync)
         } else {
             Ok(())
         }
     }
 
-    /// Returns whether `node` has recorded an in-sync set without this replica. Its voter alone can choose a value (P1),
-    /// so its last report counts even if no remaining voter has that value.
-    fn was_dropped_by(&self, node: NodeId) -> bool {
-        let newest = self
-            .voters
-            .values()
-            .filter_map(|view| view.accepted)
-            .max_by_key(|(ballot, _)| *ballot);
-        newest.is_some_and(|(_, value)| value.holder == node && !self.counts(value.copies))
+    /// Records whether the primary has dropped this replica, which only its own voter may know (P12).
+    pub(super) fn note_drop(&mut self) {
+        let primary = self.depends_on();
+        if let Some((ballot, value)) = primary.and_then(|node| self.voters.get(&node)?.accepted) {
+            let is_dropped = Some(value.holder) == primary && !self.counts(value.copies);
+            self.pinning.record.dropped = is_dropped.then_some(ballot.counter);
+        }
+    }
+
+    /// Returns whether neither a newer value nor an operator has overruled the recorded drop.
+    fn was_dropped(&self) -> bool {
+        let reports = self.voters.values().filter_map(|view| view.accepted);
+        let newest = reports.max_by_key(|(ballot, _)| *ballot);
+        newest.is_some_and(|(ballot, value)| {
+            Some(ballot.counter) <= self.pinning.record.dropped
+                && self.abandoned(value.copies) != Some(true)
+        })
+    }
+
+    /// Stops a solo holder whose refresh of the value at `base` would outbid a takeover (P11).
+    pub(super) fn yield_to_takeover(&mut self, base: Ballot, refresh: Ballot) {
+        let base = base.counter.max(self.config.epoch_floor.0);
+        if refresh.counter.saturating_sub(base) >= TAKEOVER_BALLOTS / 2
+            && !is_disabled(Fault::SoloOutbidsTakeover)
+        {
+            self.depose(self.outbidder);
+        }
     }
 
     /// Returns whether the lease client or the voter of `node` may be running.

@@ -205,7 +205,7 @@ impl Lease {
                 return;
             };
             let (holder, incarnation) = handover.successor;
-            let copies = current.copies.next_term();
+            let copies = current.copies.next_term().with_solo(self.pinning.is_manual);
             if !copies.is_in_sync(holder) && !is_disabled(Fault::HandoverToOutOfSync) {
                 let why = handover.why;
                 self.journal(Event::Released {

@@ -430,6 +430,7 @@ impl Lease {
     fn consider_refresh(&mut self) {
         let (now, quorum, proof) = (self.now, self.holder_quorum(), self.proof());
         let is_for_pin = self.pin_needs_refresh();
+        let may_run_solo = self.may_run_solo();
         let lease = self.config.timetable.lease;
         let Phase::Held(held) = &mut self.phase else {
             return;
@@ -498,7 +499,8 @@ impl Lease {
                             .is_some_and(ReplicaState::can_start_generation);
                     let born = can_start_generation
                         .then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
-                    let next = held.next_value(newest, born);
+                    let mut next = held.next_value(newest, born);
+                    next.copies = next.copies.with_solo(may_run_solo);
                     held.refresh
                         .as_mut()
                         .expect("it is being dealt with")
@@ -558,6 +560,11 @@ impl Lease {
                 .filter(|refresh| refresh.ballot == ballot)
         {
             refresh.on_promise(from, accepted, credit);
+            if let Some((base, _)) = accepted
+                && self.holder_quorum().solo == Some(from)
+            {
+                self.yield_to_takeover(base, ballot);
+            }
         }
     }
 }

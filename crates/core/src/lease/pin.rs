@@ -27,6 +27,8 @@ pub struct PinRecord {
     pub wish: u64,
     /// On a holder that relies on the pin, a digest of its term, the candidates and the voters (P5).
     pub relied: Option<u64>,
+    /// The ballot counter with which a solo holder has recorded this replica as out of sync (P12).
+    pub dropped: Option<u64>,
 }
 
 /// The state of a pin, as one candidate sees it.
@@ -55,7 +57,7 @@ pub(super) struct Pinning {
     /// The cluster is a manual pair.
     pub is_manual: bool,
     voters_are_changing: bool,
-    record: PinRecord,
+    pub record: PinRecord,
     /// The last record that is known to be durable.
     stored: PinRecord,
     writing: Option<PinRecord>,
@@ -90,6 +92,9 @@ impl Lease {
     #[must_use]
     pub fn with_pin(mut self, record: PinRecord, voters_are_changing: bool) -> Lease {
         self.pinning.record = record;
+        if is_disabled(Fault::DropForgotten) {
+            self.pinning.record.dropped = None;
+        }
         self.pinning.voters_are_changing = voters_are_changing;
         self
     }
@@ -142,6 +147,13 @@ impl Lease {
             solo: is_solo.then_some(self.config.me),
             ..self.quorum()
         }
+    }
+
+    /// Returns whether the holder's own voter may be a quorum after the next refresh (P13).
+    pub(super) fn may_run_solo(&self) -> bool {
+        self.pinning.is_manual
+            || self.relies_on_pin()
+            || matches!(self.pinning.barrier, Some((Goal::Rely, _)))
     }
 
     fn relies_on_pin(&self) -> bool {

@@ -95,7 +95,7 @@ impl Lease {
             _ => view.grants && !matches!(self.phase, Phase::Watching),
         };
 
-        let (counter, live) = match *message {
+        let (promised, live) = match *message {
             FromVoter::State {
                 promised,
                 accepted,
@@ -106,18 +106,18 @@ impl Lease {
                     (view.credit, view.peer_boot_changed) = (false, Some(now)); // it is back, in another boot
                 }
                 (view.accepted, view.reported, view.peer_voter) = (accepted, Some(now), peer_voter);
-                (promised.counter, Some(live))
+                (promised, Some(live))
             }
-            FromVoter::Refused { promised, live, .. } => (promised.counter, Some(live)),
+            FromVoter::Refused { promised, live, .. } => (promised, Some(live)),
             FromVoter::Renewed { promised, .. } => {
                 view.promised = promised;
-                (promised.counter, None)
+                (promised, None)
             }
             FromVoter::Promise { accepted, .. } => {
                 (view.accepted, view.reported) = (accepted, Some(now));
-                (0, Some(None)) // a promise implies no live grant to another node (V1)
+                (Ballot::default(), Some(None)) // a promise implies no live grant to another node (V1)
             }
-            FromVoter::Accepted { .. } => (0, None),
+            FromVoter::Accepted { .. } => (Ballot::default(), None),
         };
         if let FromVoter::Promise { credit, .. }
         | FromVoter::Accepted { credit, .. }
@@ -130,8 +130,9 @@ impl Lease {
             view.live = live.map(|lease| (lease, now.plus(lease.left)));
             self.seen_holder |= live.is_some();
         }
-        if !is_disabled(Fault::CounterNotRaised) {
-            self.counter = self.counter.max(counter);
+        if promised.counter > self.counter && !is_disabled(Fault::CounterNotRaised) {
+            self.counter = promised.counter;
+            self.outbidder = promised.node;
         }
         true
     }

@@ -194,6 +194,11 @@ impl World {
         {
             self.submit_to_disk(packet.to, sender, &packet.body);
         }
+        if self.scenario == Scenario::ManualPair
+            && matches!(packet.body, Body::Request(..) | Body::PeerVoter(..))
+        {
+            self.note_sender(packet.to, from, packet.boot.id);
+        }
         match packet.body {
             _ if standing == Standing::Refused => {}
             _ if self.is_disk(packet.to) => self.submit_to_disk(packet.from, sender, &packet.body),

@@ -15,6 +15,7 @@ impl World {
         let is_active = |machine: &Machine| {
             machine.live.page.as_ref().is_some_and(|page| {
                 (page.held || machine.live.running.is_some())
+                    && self.written_off != Some(page.value.incarnation)
                     && machine
                         .live
                         .proof

@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Requests a takeover, and returns whether it was accepted.
-    fn take_over(&mut self, machine: usize, from: usize) -> bool {
+    pub fn take_over(&mut self, machine: usize, from: usize) -> bool {
         self.input(machine, Input::Tick);
         let verdict = self
             .lease(machine)
@@ -147,6 +147,17 @@ impl World {
         // A takeover from a primary that is reachable must be refused.
         self.take_over(standby, primary);
         self.expect_to_stay(primary, LEASE);
+        match self.pick(8) {
+            0 | 1 => self.take_over_by_mistake(primary, standby),
+            2 if self.has_data => self.restart_dropped_standby(primary, standby),
+            3 if self.has_data => self.lose_solo_register(primary, standby),
+            _ => self.run_alone(primary, standby),
+        }
+        (0..self.nodes).for_each(|machine| self.revive(machine));
+        self.resume();
+    }
+
+    fn run_alone(&mut self, primary: usize, standby: usize) {
         let span = LEASE_MAX * 4;
         if self.rng.one_in(2) {
             self.isolate(primary, [u64::MAX; 2], span + LEASE);
@@ -167,8 +178,6 @@ impl World {
         if self.rng.one_in(2) {
             self.replace_primary(primary, standby);
         }
-        (0..self.nodes).for_each(|machine| self.revive(machine));
-        self.resume();
     }
 
     fn other_nodes(&self, machine: usize) -> impl Iterator<Item = usize> + use<> {

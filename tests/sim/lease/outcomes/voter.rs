@@ -135,6 +135,16 @@ impl World {
             .max(self.now + 1000);
     }
 
+    /// Ends the double vote if a peer that was declared off sends in the same boot.
+    pub fn note_sender(&mut self, machine: usize, from: NodeId, boot: u64) {
+        if let VoterState::Voting(voter) = &mut self.arbiter(machine).state
+            && voter.note_sender(from, boot)
+        {
+            let command = VoterCommand::Remember(*voter.memory());
+            self.execute_votes(machine, vec![command]);
+        }
+    }
+
     pub fn on_request(
         &mut self,
         machine: usize,

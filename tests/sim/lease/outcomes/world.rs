@@ -213,6 +213,8 @@ pub struct World {
     pub faults: Option<FaultMix>,
     /// For each group.
     pub last_epoch: [Epoch; 2],
+    /// A running lease term that an operator has wrongly declared dead. Its writes are given up.
+    pub written_off: Option<Incarnation>,
     pub stats: Stats,
     pub trace: Option<Vec<String>>,
     events: BTreeMap<(u64, u64), Event>,
@@ -284,6 +286,7 @@ impl World {
             device: Device::default(),
             faults: None,
             last_epoch: [Epoch(0); 2],
+            written_off: None,
             stats: Stats::default(),
             trace: trace.then(Vec::new),
             events: BTreeMap::new(),
