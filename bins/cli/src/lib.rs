@@ -15,7 +15,6 @@ use hotspare_cluster::{impact, switchover};
 use hotspare_daemon::{print, run};
 use hotspare_helpers::keep;
 use hotspare_host::prelude::*;
-use hotspare_node::control::call;
 use hotspare_node::node;
 use hotspare_operations::{
     drift, force, maintenance, members, pause, rehearse, replace_peer, rotate_key, setup,

@@ -121,6 +121,7 @@ fn is_unfinished(bytes: &[u8], owner: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_core::id::fnv1a;
     use hotspare_core::joining::JoinStage;
     use hotspare_core::voter::Register;
     use hotspare_core::{Ballot, NodeId};
