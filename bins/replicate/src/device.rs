@@ -319,7 +319,8 @@ impl DeviceServer {
                 }
                 EngineReply::Verified { .. }
                 | EngineReply::Resized { .. }
-                | EngineReply::Stalled => {}
+                | EngineReply::Stalled
+                | EngineReply::Discarded => {}
             }
         }
     }
